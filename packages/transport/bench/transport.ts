@@ -1,14 +1,15 @@
 // Requests and messages of 256 bytes between two processes over the loopback interface:
 // `npm run bench -w @quorate/transport`, with `-- --rounds 9 --only bare,quorate` to look closer,
-// and with `--profile DIR` to have CPU profiles of every process written there. With `--broker redis` or `mqtt` everybody talks
-// through that broker, which is found or started.
+// and with `--profile DIR` to have CPU profiles of every process written there. With `--broker redis`, `nats`, `mqtt` or
+// `rabbitmq` everybody talks through that broker, which is started.
 //
 // Every contender has a server process and a client process of its own for each load. The rounds are interleaved, so that
 // a slow moment of the machine hits all of them, and the ratios are medians of the ratios within one round.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
-import { service } from '@quorate/testing';
+import { choiceOption } from '@quorate/runtime';
+import { isolated } from '@quorate/testing';
 import type { Answer, Command } from './contenders/process.js';
 
 const { values } = parseArgs({
@@ -23,10 +24,12 @@ const { values } = parseArgs({
 const ROUNDS = Number(values.rounds);
 const PHASE_MS = Number(values.ms);
 const FLOOD_BYTES = 64 * 2 ** 20;
-const { broker } = values;
-if (broker !== undefined && broker !== 'redis' && broker !== 'mqtt')
-  throw new Error('--broker: redis or mqtt');
-const medium = broker === undefined ? [] : [broker, await service(broker)];
+const broker =
+  values.broker === undefined
+    ? undefined
+    : choiceOption('--broker', values.broker, ['redis', 'nats', 'mqtt', 'rabbitmq']);
+const settings = broker === 'mqtt' ? { set_tcp_nodelay: 'true' } : {};
+const medium = broker === undefined ? [] : [broker, (await isolated(broker, { settings })).url];
 const all = broker === undefined ? 'bare,split,quorate,ws,moleculer,nest' : 'client,quorate,moleculer,nest';
 const names = (values.only ?? all).split(',');
 

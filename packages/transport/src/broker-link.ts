@@ -9,6 +9,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
+import { BrokerCheck } from './broker-check.js';
 import {
   type Capabilities,
   type DownReason,
@@ -23,12 +24,14 @@ import {
   BUS_MESSAGE_OVERHEAD,
   type BusMessage,
   encodeBusMessage,
+  LENGTH_BYTES,
   PACKET_OVERHEAD,
   readBusMessage,
   subjectOf,
 } from './core/bus-message.js';
 import { type FifoBounds, type FifoEffect, FifoSession } from './core/fifo.js';
 import { transportEvents } from './events.js';
+import { notOpen } from './request-errors.js';
 import { SendWindow } from './send-window.js';
 
 /**
@@ -38,6 +41,11 @@ import { SendWindow } from './send-window.js';
 export interface Bus {
   /** The largest message that the broker accepts, in bytes. */
   readonly maxBytes: number;
+  /**
+   * Whether a node receives what it publishes on its own subjects. If so, the link checks at its start that messages pass.
+   * @defaultValue false
+   */
+  readonly echoes?: boolean;
   /**
    * Subscribes to the subjects, and again after each interruption. Resolves when messages published from now on arrive.
    * Rejects if the broker cannot be reached or refuses.
@@ -83,6 +91,11 @@ export interface BrokerLinkOptions {
    * @defaultValue 1_000
    */
   readonly heartbeatMs?: number;
+  /**
+   * How long `start` waits for each answer of the broker, in milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly connectTimeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -111,7 +124,8 @@ const FORGET_AFTER = 600;
  * Within a session nothing is lost, repeated or reordered: a message that the broker loses ends the session on both sides.
  * `queued` means that the broker gets the frame. Anybody who may use the broker can claim any name.
  *
- * Throws `InvalidOptionError` for invalid options, such as a `maxPayload` that the broker does not accept.
+ * Throws `InvalidOptionError` for invalid options, such as a `maxPayload` that the broker does not accept. `start`
+ * rejects with `BROKER_UNUSABLE` if the broker is down, refuses this client, or drops messages of `maxPayload`.
  */
 export function createBrokerLink(options: BrokerLinkOptions): Link {
   optionNames('createBrokerLink', options, {
@@ -121,6 +135,7 @@ export function createBrokerLink(options: BrokerLinkOptions): Link {
     maxPayload: true,
     maxQueueBytes: true,
     heartbeatMs: true,
+    connectTimeoutMs: true,
     runtime: true,
   });
   return new BrokerLink(options);
@@ -136,6 +151,10 @@ class BrokerLink implements Link {
   readonly #heartbeatMs: number;
   readonly #bounds: FifoBounds;
   readonly #everybody: string;
+  /** The most bytes of packets in one message: no message is larger than the one that was tried at the start. */
+  readonly #batchBytes: number;
+  readonly #closed = new AbortController();
+  readonly #check: BrokerCheck;
   readonly #peers = new Map<NodeId, Peer>();
   /** Peers with packets to send. */
   readonly #due = new Set<Peer>();
@@ -166,6 +185,9 @@ class BrokerLink implements Link {
       },
     );
     this.#heartbeatMs = numberOption('heartbeatMs', options.heartbeatMs ?? 1_000, { min: 10 });
+    this.#batchBytes = maxPayload + FRAME_OVERHEAD_BYTES + PACKET_OVERHEAD;
+    const connectTimeoutMs = numberOption('connectTimeoutMs', options.connectTimeoutMs ?? 10_000, { min: 1 });
+    this.#check = new BrokerCheck(runtime, connectTimeoutMs, this.#closed.signal);
     this.#everybody = subjectOf(this.#clusterId);
     this.#bounds = {
       gapMs: this.#heartbeatMs,
@@ -184,7 +206,8 @@ class BrokerLink implements Link {
 
   async start(events: LinkEvents): Promise<void> {
     this.#events = events;
-    await this.#bus.start([subjectOf(this.#clusterId, this.self), this.#everybody], {
+    const own = subjectOf(this.#clusterId, this.self);
+    const subscribed = this.#bus.start([own, this.#everybody], {
       message: (bytes) => {
         this.#receive(bytes);
       },
@@ -197,6 +220,22 @@ class BrokerLink implements Link {
         this.#announce();
       },
     });
+    await this.#check.step(subscribed, 'is down, or refuses this client or its subscriptions');
+    if (this.#bus.echoes === true) {
+      const echo = (bytes: number, problem: string): Promise<void> =>
+        this.#check.echo(
+          encodeBusMessage(this.self, { kind: 'packets', packets: [new Uint8Array(bytes)] }),
+          (message) => {
+            this.#bus.publish(own, message);
+          },
+          problem,
+        );
+      await echo(0, `delivers nothing on ${own}: allow this client to publish and subscribe there`);
+      await echo(
+        this.#batchBytes - LENGTH_BYTES,
+        `drops messages of ${String(this.#batchBytes)} bytes: raise its limit, or lower maxPayload`,
+      );
+    }
     this.#beat();
   }
 
@@ -225,6 +264,7 @@ class BrokerLink implements Link {
 
   async close(drainMs: number): Promise<void> {
     if (this.#events === undefined) return;
+    this.#closed.abort(notOpen(undefined));
     const until = this.#runtime.monotonic() + drainMs;
     this.#flush();
     for (const { live } of this.#peers.values()) {
@@ -278,7 +318,10 @@ class BrokerLink implements Link {
       return;
     }
     const { from } = message;
-    if (from === this.self) return;
+    if (from === this.self) {
+      this.#check.received(bytes);
+      return;
+    }
     const peer = this.#peers.get(from) ?? this.#meet(from);
     peer.silent = 0;
     switch (message.kind) {
@@ -397,12 +440,11 @@ class BrokerLink implements Link {
 
   readonly #flush = (): void => {
     for (const peer of this.#due) {
-      const most = this.#bus.maxBytes - BUS_MESSAGE_OVERHEAD;
       let packets: Uint8Array[] = [];
       let bytes = 0;
       for (const packet of peer.packets) {
         const size = packet.length + PACKET_OVERHEAD;
-        if (bytes + size > most) {
+        if (bytes > 0 && bytes + size > this.#batchBytes) {
           this.#publish(peer.subject, { kind: 'packets', packets });
           [packets, bytes] = [[], 0];
         }

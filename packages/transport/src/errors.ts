@@ -17,6 +17,7 @@ import type { NodeId } from './contract.js';
  * - `CLOSED`: this transport is closed, or was never started
  * - `ALREADY_HANDLED`: the channel has a handler
  * - `NAME_TAKEN`: another process of the cluster has this node's name
+ * - `BROKER_UNUSABLE`: at the start, the broker is down, refuses this client, or drops large messages
  */
 export type TransportErrorCode =
   | 'TIMEOUT'
@@ -31,7 +32,8 @@ export type TransportErrorCode =
   | 'PROTOCOL'
   | 'CLOSED'
   | 'ALREADY_HANDLED'
-  | 'NAME_TAKEN';
+  | 'NAME_TAKEN'
+  | 'BROKER_UNUSABLE';
 
 /** The fields of a {@link TransportError} besides its code and message. */
 export interface TransportErrorDetails {

@@ -21,7 +21,8 @@ const BROKERS = {
   nats: async (url: string): Promise<Bus> =>
     natsBus(await connectNats({ servers: url, maxReconnectAttempts: -1 })),
   mqtt: async (url: string): Promise<Bus> => mqttBus(await connectMqtt(url)),
-  rabbitmq: (url: string): Promise<Bus> => Promise.resolve(rabbitmqBus(() => connectRabbitmq(url))),
+  rabbitmq: (url: string): Promise<Bus> =>
+    Promise.resolve(rabbitmqBus(() => connectRabbitmq(url, { noDelay: true }))),
 };
 
 /** Opens connections between the nodes, without a broker. `own` is the address of this node. */

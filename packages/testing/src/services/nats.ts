@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { type ServiceDescriptor, which } from '../descriptor.js';
 import { firstBytes } from './socket.js';
 
@@ -7,8 +8,16 @@ export const nats: ServiceDescriptor = {
   variable: 'NATS_URL',
   debianPackage: 'nats-server',
   locate: () => which('nats-server'),
-  plan: ({ program, folder, ports }) => ({
-    run: { command: program, args: ['-a', '127.0.0.1', '-p', String(ports[0]), '-js', '-sd', folder] },
+  plan: ({ program, folder, ports, settings }) => ({
+    files: {
+      conf: Object.entries({ host: '127.0.0.1', ...settings })
+        .map(([name, value]) => `${name}: ${value}\n`)
+        .join(''),
+    },
+    run: {
+      command: program,
+      args: ['-c', join(folder, 'conf'), '-p', String(ports[0]), '-js', '-sd', folder],
+    },
   }),
   url: (port) => `nats://127.0.0.1:${String(port)}`,
   async probe(url) {

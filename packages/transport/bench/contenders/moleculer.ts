@@ -57,10 +57,16 @@ export const moleculer: Contender = {
   connect: (port) => connect(broker('client', '', tcp(null, [`tcp://127.0.0.1:${port}/server`]))),
 };
 
+/** By default it takes one request at a time from RabbitMQ. */
+const over = (url: string): Transporter =>
+  url.startsWith('amqp:')
+    ? { type: 'AMQP', options: { url, prefetch: 64, socketOptions: { noDelay: true } } }
+    : url;
+
 export const moleculerOver = (url: string): Contender => ({
   async serve(received) {
-    await serve(broker('server', String(process.pid), url), received);
+    await serve(broker('server', String(process.pid), over(url)), received);
     return { port: process.pid };
   },
-  connect: (port) => connect(broker('client', String(port), url)),
+  connect: (port) => connect(broker('client', String(port), over(url))),
 });

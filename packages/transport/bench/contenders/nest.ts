@@ -10,12 +10,15 @@ import {
   MessagePattern,
   type MicroserviceOptions,
   type MqttOptions,
+  type NatsOptions,
   type RedisOptions,
+  type RmqOptions,
   type TcpClientOptions,
   type TcpOptions,
   Transport,
 } from '@nestjs/microservices';
 import { firstValueFrom } from 'rxjs';
+import type { BrokerName } from '../../test/integration/brokers.js';
 import { type Client, type Contender, TEXT } from './contender.js';
 
 let count = (): void => {};
@@ -90,12 +93,18 @@ export const nest: Contender = {
 };
 
 /** Its patterns are the names of the channels, so only one pair can be at work at a time. */
-export const nestOver = (kind: 'redis' | 'mqtt', url: string): Contender => {
+export const nestOver = (kind: BrokerName, url: string): Contender => {
   const { hostname: host, port } = new URL(url);
-  const options: RedisOptions | MqttOptions =
-    kind === 'redis'
-      ? { transport: Transport.REDIS, options: { host, port: Number(port) } }
-      : { transport: Transport.MQTT, options: { url } };
+  const all: Record<BrokerName, RedisOptions | MqttOptions | NatsOptions | RmqOptions> = {
+    redis: { transport: Transport.REDIS, options: { host, port: Number(port) } },
+    mqtt: { transport: Transport.MQTT, options: { url } },
+    nats: { transport: Transport.NATS, options: { servers: [url] } },
+    rabbitmq: {
+      transport: Transport.RMQ,
+      options: { urls: [url], queue: 'bench', queueOptions: { durable: false, autoDelete: true } },
+    },
+  };
+  const options = all[kind];
   return {
     async serve(received) {
       await serve(options, received);

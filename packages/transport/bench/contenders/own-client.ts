@@ -1,3 +1,6 @@
+import type { Socket } from 'node:net';
+import { connect as connectNats } from '@nats-io/transport-node';
+import { connect as connectAmqp } from 'amqplib-newest';
 import { Redis } from 'ioredis-newest';
 import { connectAsync } from 'mqtt-newest';
 import { BODY, type Contender } from './contender.js';
@@ -21,8 +24,41 @@ const channels = {
       publish: (subject, message) => void publisher.publish(subject, message),
     });
   },
+  async nats(url: string): Promise<Channel> {
+    const connection = await connectNats({ servers: url });
+    return {
+      subscribe(subject, handle) {
+        connection.subscribe(subject, {
+          callback: (_, { data }) => {
+            handle(Buffer.from(data.buffer, data.byteOffset, data.length));
+          },
+        });
+        return connection.flush();
+      },
+      publish: (subject, message) => {
+        connection.publish(subject, message);
+      },
+    };
+  },
+  async rabbitmq(url: string): Promise<Channel> {
+    const channel = await (await connectAmqp(url, { noDelay: true })).createChannel();
+    return {
+      async subscribe(subject, handle) {
+        await channel.assertQueue(subject, { exclusive: true, durable: false });
+        await channel.consume(
+          subject,
+          (message) => {
+            if (message !== null) handle(message.content);
+          },
+          { noAck: true },
+        );
+      },
+      publish: (subject, message) => void channel.sendToQueue(subject, message),
+    };
+  },
   async mqtt(url: string): Promise<Channel> {
     const client = await connectAsync(url);
+    (client.stream as Socket).setNoDelay(true);
     return {
       subscribe(subject, handle) {
         client.on('message', (_, message) => {

@@ -1,23 +1,27 @@
 // One end of one contender, in a process of its own. Started by ../transport.ts, which tells it what to do.
 import { systemRuntime } from '@quorate/runtime';
-import { bare, split } from './bare.js';
+import type { BrokerName } from '../../test/integration/brokers.js';
 import { BODY_BYTES, type Client, type Contender } from './contender.js';
-import { moleculer, moleculerOver } from './moleculer.js';
-import { nest, nestOver } from './nest.js';
-import { clientOf } from './own-client.js';
-import { quorate, quorateOver } from './quorate.js';
-import { ws } from './ws.js';
 
-const [, , name = '', medium = 'tcp', url = ''] = process.argv;
-const contenders: Readonly<Record<string, Contender>> =
-  medium === 'redis' || medium === 'mqtt'
+const [, , name = '', medium, url = ''] = process.argv;
+const broker = medium as BrokerName | undefined;
+/** A process loads only its own contender. */
+const contenders: Readonly<Record<string, () => Promise<Contender>>> =
+  broker === undefined
     ? {
-        client: clientOf(medium, url),
-        quorate: quorateOver(medium, url),
-        moleculer: moleculerOver(url),
-        nest: nestOver(medium, url),
+        bare: async () => (await import('./bare.js')).bare,
+        split: async () => (await import('./bare.js')).split,
+        quorate: async () => (await import('./quorate.js')).quorate,
+        ws: async () => (await import('./ws.js')).ws,
+        moleculer: async () => (await import('./moleculer.js')).moleculer,
+        nest: async () => (await import('./nest.js')).nest,
       }
-    : { bare, split, quorate, ws, moleculer, nest };
+    : {
+        client: async () => (await import('./own-client.js')).clientOf(broker, url),
+        quorate: async () => (await import('./quorate.js')).quorateOver(broker, url),
+        moleculer: async () => (await import('./moleculer.js')).moleculerOver(url),
+        nest: async () => (await import('./nest.js')).nestOver(broker, url),
+      };
 
 /** Commands from the parent. */
 export type Command =
@@ -44,7 +48,7 @@ export interface Answer {
 }
 
 const SAMPLED = 16;
-const contender = present(contenders[name], `no contender is called ${name}`);
+const contender = await present(contenders[name], `no contender is called ${name}`)();
 
 let client: Client | undefined;
 let received = 0;

@@ -3,11 +3,13 @@
  *
  * @packageDocumentation
  */
+import { Socket } from 'node:net';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The methods of a client of `mqtt` (5) that the bus calls. */
 export interface MqttClientLike {
   readonly connected: boolean;
+  readonly stream?: unknown;
   publish(topic: string, message: Buffer, options: { qos: 0 }): unknown;
   subscribeAsync(topics: string[], options: { qos: 0 }): Promise<unknown>;
   unsubscribeAsync(topics: string[]): Promise<unknown>;
@@ -25,12 +27,16 @@ export interface MqttBusOptions {
   readonly maxBytes?: number;
 }
 
-/** An MQTT broker as the medium of `createBrokerLink`, with quality of service 0. */
+/**
+ * An MQTT broker as the medium of `createBrokerLink`, with quality of service 0. Turns Nagle's algorithm off on the client's
+ * socket, because it holds some messages back for 40 ms. Do the same at the broker: `set_tcp_nodelay true` in Mosquitto.
+ */
 export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): Bus {
   return new MqttBus(client, options.maxBytes ?? 2 ** 20);
 }
 
 class MqttBus implements Bus {
+  readonly echoes = true;
   readonly #listeners: [string, (...args: never[]) => void][] = [];
   #topics: string[] = [];
 
@@ -45,18 +51,23 @@ class MqttBus implements Bus {
       // The client may have other subscriptions.
       if (subjects.includes(topic)) events.message(message);
     });
-    await this.client.subscribeAsync(this.#topics, { qos: 0 });
+    await this.#subscribe();
     this.#listen('close', () => {
       events.down();
     });
     this.#listen('connect', () => {
-      this.client.subscribeAsync(this.#topics, { qos: 0 }).then(
+      this.#subscribe().then(
         () => {
           events.up();
         },
         () => undefined, // the connection is lost again
       );
     });
+  }
+
+  async #subscribe(): Promise<void> {
+    await this.client.subscribeAsync(this.#topics, { qos: 0 });
+    if (this.client.stream instanceof Socket) this.client.stream.setNoDelay(true);
   }
 
   #listen(event: string, listener: (...args: never[]) => void): void {

@@ -24,6 +24,7 @@ export function natsBus(connection: NatsClient): Bus {
 }
 
 class NatsBus implements Bus {
+  readonly echoes = true;
   readonly maxBytes: number;
   #subscriptions: { unsubscribe(): void }[] = [];
   #open = false;

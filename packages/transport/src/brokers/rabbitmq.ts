@@ -17,6 +17,7 @@ export interface AmqpChannel {
     options: object,
   ): Promise<unknown>;
   publish(exchange: string, key: string, content: Buffer): boolean;
+  on(event: string, listener: () => void): unknown;
 }
 
 /** The methods of a connection of `amqplib` that the bus calls. */
@@ -37,7 +38,8 @@ const EXCHANGE = 'quorate';
 const MAX_BYTES = 2 ** 24;
 
 /**
- * RabbitMQ as the medium of `createBrokerLink`. `connect` opens a connection, such as `() => connect(url)` of `amqplib`. The
+ * RabbitMQ as the medium of `createBrokerLink`. `connect` opens a connection, such as
+ * `() => connect(url, { noDelay: true })` of `amqplib`; without `noDelay`, some messages wait for 40 ms. The
  * bus opens two, because RabbitMQ stops reading from a connection that publishes when it runs out of memory, and opens
  * them again when they are lost. Each node has a queue of its own, which goes with its connection.
  */
@@ -46,6 +48,7 @@ export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: Rab
 }
 
 class RabbitmqBus implements Bus {
+  readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
   readonly #closing = new AbortController();
   #connections: readonly AmqpConnection[] = [];
@@ -92,7 +95,13 @@ class RabbitmqBus implements Bus {
       connection.on('close', () => {
         lost.resolve();
       });
-      return connection.createChannel();
+      this.#closing.signal.throwIfAborted();
+      const channel = await connection.createChannel();
+      // The server ends a channel on which it refuses something.
+      channel.on('error', () => {
+        lost.resolve();
+      });
+      return channel;
     };
     try {
       const consumer = await open();

@@ -28,6 +28,7 @@ export function redisBus(redis: PubSubRedis): Bus {
 }
 
 class RedisBus implements Bus {
+  readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
   #subscriber: PubSubRedis | undefined;
 

@@ -7,8 +7,10 @@ import { FIFO_OVERHEAD } from './fifo.js';
 const VERSION = 1;
 /** The most bytes of a message besides its packets. */
 export const BUS_MESSAGE_OVERHEAD = MAX_IDENTIFIER_BYTES + 4;
+/** The most bytes of the length before a packet. */
+export const LENGTH_BYTES = 5;
 /** The most bytes that a packet adds to its frame. */
-export const PACKET_OVERHEAD = FIFO_OVERHEAD + 5;
+export const PACKET_OVERHEAD = FIFO_OVERHEAD + LENGTH_BYTES;
 
 export type BusMessage =
   /** The sender is there. */

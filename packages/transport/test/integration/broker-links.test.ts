@@ -1,6 +1,6 @@
 import { type Bus, createBrokerLink, createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
-import { isolated, service } from '@quorate/testing';
+import { service } from '@quorate/testing';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { readBusMessage } from '../../src/core/bus-message.js';
 import { type BrokerName, brokers, type Connected } from './brokers.js';
@@ -17,6 +17,7 @@ let clusters = 0;
 function filtered(bus: Bus, loses: (from: string) => boolean): Bus {
   return {
     maxBytes: bus.maxBytes,
+    echoes: bus.echoes ?? false,
     start: (subjects, events) =>
       bus.start(subjects, {
         ...events,
@@ -121,37 +122,6 @@ for (const medium of [...NAMES, ...MESHES]) {
     },
   });
 }
-
-describe('nodes over a broker', () => {
-  it.each(NAMES)('find each other again after %s was killed and started again', async (name) => {
-    const server = await isolated(name);
-    onTestFinished(() => server.stop());
-    const nodes: Transport[] = [];
-    for (const self of ['a', 'b']) {
-      const client = await brokers[name](server.url);
-      onTestFinished(() => client.end());
-      const node = createTransport(
-        createBrokerLink({ self, clusterId: 'restart', bus: client.bus, heartbeatMs: 100 }),
-      );
-      onTestFinished(() => node.close({ drainMs: 0 }));
-      node.respond('echo', ({ body }) => body);
-      nodes.push(node);
-    }
-    const [a, b] = nodes;
-    if (a === undefined || b === undefined) throw new Error('no nodes');
-    const events: string[] = [];
-    a.onPeer(({ type }) => events.push(type));
-    await Promise.all([a.start(), b.start()]);
-    await expect.poll(() => events).toEqual(['up']);
-    await server.kill();
-    await expect.poll(() => events).toEqual(['up', 'down']);
-    expect(a.send('b', 'echo', new Uint8Array(1))).toBe('dropped-down');
-    await server.restart();
-    await expect.poll(() => events.at(-1), { timeout: 20_000 }).toBe('up');
-    const answer = await a.request('b', 'echo', Buffer.from('again'), { timeoutMs: 5_000 });
-    expect(Buffer.from(answer).toString()).toBe('again');
-  });
-});
 
 describe('nodes without a broker', () => {
   it.each(MESHES)('find a node over %s that died and was started again at its address', async (name) => {

@@ -42,7 +42,10 @@ export const brokers = {
     return { bus: mqttBus(client), end: () => client.endAsync(true) };
   },
   rabbitmq(url: string): Promise<Connected> {
-    return Promise.resolve({ bus: rabbitmqBus(() => connectAmqp(url)), end: () => Promise.resolve() });
+    return Promise.resolve({
+      bus: rabbitmqBus(() => connectAmqp(url, { noDelay: true })),
+      end: () => Promise.resolve(),
+    });
   },
 } as const;
 
