@@ -42,6 +42,8 @@ class LogDecisions implements DecisionLog {
   readonly #known = new Map<string, Known>();
   /** Completed ones among them. */
   #completed = 0;
+  /** Outcomes that nobody may follow yet. A write that failed stays here: only a restart tells whether the disk has it. */
+  readonly #unsynced = new Map<string, Promise<void>>();
   #last = 0;
   #snapshotAt = 0;
   #loaded: Promise<void> | undefined;
@@ -56,23 +58,28 @@ class LogDecisions implements DecisionLog {
     await this.#load();
     const stored = this.#known.get(id);
     if (stored !== undefined) {
-      // It may still be on its way to the disk; a write after it is durable no earlier.
-      await this.storage.write({ entries: [] }, { sync: true });
+      await this.#unsynced.get(id);
       return stored.outcome;
     }
-    await this.#append({ kind: outcome, id, receipts }, true);
+    const written = this.#append({ kind: outcome, id, receipts }, true);
+    this.#unsynced.set(id, written);
+    await written;
+    this.#unsynced.delete(id);
     return outcome;
   }
 
   async find(id: string): Promise<Outcome | undefined> {
     await this.#load();
-    return this.#known.get(id)?.outcome;
+    const outcome = this.#known.get(id)?.outcome;
+    await this.#unsynced.get(id);
+    return outcome;
   }
 
   async unfinished(prefix: string): Promise<readonly Decision[]> {
     await this.#load();
     return [...this.#known]
       .filter(([id, { outcome, complete }]) => outcome === 'commit' && !complete && id.startsWith(prefix))
+      .filter(([id]) => !this.#unsynced.has(id))
       .map(([id, { receipts }]) => ({ id, receipts }));
   }
 

@@ -66,6 +66,8 @@ interface OpenBranch<Tx> {
   readonly branch: Branch<Tx>;
   /** Rolls back when the coordinator is silent for too long. */
   idle: Deadline;
+  /** Its one vote, for however many requests. */
+  vote?: Promise<string | undefined>;
 }
 
 /** Offers a participant to coordinators on other nodes, until the returned function is called. */
@@ -85,16 +87,23 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
     });
     return limit;
   };
-  const branchOf = (id: string): Branch<Tx> => {
+  const find = (id: string): OpenBranch<Tx> => {
     const found = open.get(id);
     if (found === undefined) throw new AtomicCommitError('BRANCH_GONE', `${id} has no branch here any more`);
+    return found;
+  };
+  /** A branch that still works. A late request must not start the timer of one that has voted. */
+  const working = (id: string): Branch<Tx> => {
+    const found = find(id);
+    if (found.vote !== undefined)
+      throw new AtomicCommitError('BRANCH_VOTED', `${id} has voted, and waits for the decision`);
     found.idle[Symbol.dispose]();
     found.idle = watch(id);
     return found.branch;
   };
   const close = (id: string): Branch<Tx> => {
-    const branch = branchOf(id);
-    open.get(id)?.idle[Symbol.dispose]();
+    const { branch, idle } = find(id);
+    idle[Symbol.dispose]();
     open.delete(id);
     return branch;
   };
@@ -103,13 +112,14 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
     switch (request.do) {
       case 'begin': {
         const { id, isolation } = request;
+        if (open.has(id)) throw new AtomicCommitError('BRANCH_EXISTS', `${id} has a branch here already`);
         const idle = watch(id);
         const branch = await participant.begin(id, { isolation, signal: idle.signal });
         open.set(id, { branch, idle });
         return undefined;
       }
       case 'call': {
-        const { tx } = branchOf(request.id);
+        const { tx } = working(request.id);
         const operation = Object.hasOwn(operations, request.operation)
           ? operations[request.operation]
           : undefined;
@@ -122,14 +132,15 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
         return operation(tx, request.input as never);
       }
       case 'changes':
-        return branchOf(request.id).hasChanges();
+        return working(request.id).hasChanges();
       case 'prepare': {
-        const branch = branchOf(request.id);
+        const found = find(request.id);
         // From its vote on, only the decision ends it.
-        open.get(request.id)?.idle[Symbol.dispose]();
-        return branch.prepare();
+        found.idle[Symbol.dispose]();
+        return (found.vote ??= found.branch.prepare());
       }
       case 'commit-alone':
+        working(request.id);
         return close(request.id).commitAlone();
       case 'leave':
         close(request.id).leave();

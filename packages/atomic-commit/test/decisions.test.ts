@@ -6,12 +6,24 @@ import { startNode } from '@quorate/replicated-log';
 import { createKvClient, type KvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import fc from 'fast-check';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { decodeDecision, encodeDecision } from '../src/core/decision-format.js';
 import { decisionRules } from './decisions-suite.js';
 
 describe('decisions in a log on this machine', () => {
   decisionRules(() => Promise.resolve(logDecisions(createMemoryLog())));
+
+  it('are shown to nobody if the disk did not take them', async () => {
+    const storage = createMemoryLog();
+    const decisions = logDecisions(storage);
+    vi.spyOn(storage, 'write').mockRejectedValueOnce(new Error('the disk is full'));
+    const decision = { id: 'quorate/a/1-0', receipts: {} };
+    await expect(decisions.decide(decision, 'commit')).rejects.toThrow('the disk is full');
+    // Recovery would commit at one participant, and after a restart roll back at the others.
+    expect(await decisions.unfinished('quorate/a/')).toEqual([]);
+    await expect(decisions.find(decision.id)).rejects.toThrow('the disk is full');
+    await expect(decisions.decide(decision, 'abort')).rejects.toThrow('the disk is full');
+  });
 
   it('are there after a crash, also behind a snapshot', async () => {
     const medium = createMemoryMedium();

@@ -12,7 +12,11 @@ waiting as (
   select h.transaction, w.pid
   from held h
   join lock w on not w.granted and w.locktype = h.locktype
-    and (w.transactionid = h.transactionid or (w.database = h.database and w.relation = h.relation))
+    and (
+      w.transactionid = h.transactionid
+      or (w.database, w.relation) = (h.database, h.relation)
+      or (w.database, w.classid, w.objid, w.objsubid) = (h.database, h.classid, h.objid, h.objsubid) -- advisory locks
+    )
   group by h.transaction, w.pid
 )
 select

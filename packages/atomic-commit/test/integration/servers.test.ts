@@ -8,9 +8,9 @@ import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Bank, fillBank, openBank, transfer, uniqueName } from './bank.fixture.js';
+import { dying, MOMENTS } from './death.fixture.js';
 
 type Server = Awaited<ReturnType<typeof isolated>>;
-type Moment = 'before its vote' | 'after its vote' | 'before its commit' | 'after its commit';
 
 let servers: { readonly orders: Server; readonly stock: Server };
 let bank: Bank;
@@ -27,43 +27,8 @@ afterAll(async () => {
   await Promise.all([servers.orders.stop(), servers.stock.stop()]);
 });
 
-/** A participant whose server is killed at a moment of the protocol. */
-function dying(
-  participant: Participant<SqlTransaction>,
-  server: Server,
-  moment: Moment,
-): Participant<SqlTransaction> {
-  const around = async <T>(what: 'vote' | 'commit', work: () => Promise<T>): Promise<T> => {
-    if (moment === `before its ${what}`) await server.kill();
-    const result = await work();
-    if (moment === `after its ${what}`) await server.kill();
-    return result;
-  };
-  return {
-    name: participant.name,
-    inDoubt: (prefix) => participant.inDoubt(prefix),
-    finish: (id, outcome) => participant.finish(id, outcome),
-    async begin(id, options) {
-      const branch = await participant.begin(id, options);
-      return {
-        tx: branch.tx,
-        hasChanges: () => branch.hasChanges(),
-        prepare: () => around('vote', () => branch.prepare()),
-        finish: (outcome) =>
-          outcome === 'commit' ? around('commit', () => branch.finish(outcome)) : branch.finish(outcome),
-        commitAlone: () => branch.commitAlone(),
-        leave: () => {
-          branch.leave();
-        },
-      };
-    },
-  };
-}
-
 const moments = (['orders', 'stock'] as const).flatMap((victim) =>
-  (['before its vote', 'after its vote', 'before its commit', 'after its commit'] as const).map(
-    (moment) => [victim, moment] as const,
-  ),
+  MOMENTS.map((moment) => [victim, moment] as const),
 );
 
 it.each(moments)(
@@ -71,7 +36,7 @@ it.each(moments)(
   async (victim, moment) => {
     const name = uniqueName();
     const participants = (['orders', 'stock'] as const).map((each) =>
-      each === victim ? dying(bank[each], servers[each], moment) : bank[each],
+      each === victim ? dying(bank[each], () => servers[each].kill(), moment) : bank[each],
     );
     const [orders, stock] = participants as [Participant<SqlTransaction>, Participant<SqlTransaction>];
     const manager = createTransactionManager({
