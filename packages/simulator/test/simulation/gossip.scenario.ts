@@ -1,3 +1,3 @@
-import { faults, quiet } from './gossip.js';
+import { detection, faults, quiet } from './gossip.js';
 
-export const scenarios = [faults, quiet];
+export const scenarios = [faults, quiet, detection];

@@ -125,3 +125,55 @@ export const quiet: Scenario = {
     await simulation.runFor(600_000);
   },
 };
+
+/** Periods until every member has dropped a dead one, and until every member lists one again that had been cut off. */
+export const periods = { detection: [] as number[], comeback: [] as number[] };
+
+/**
+ * Up to a tenth of the packets is lost, and one member is slow: it hears everything up to two periods late. Another one
+ * dies, and a third is cut off until all take it for dead. Both are dropped in time, nobody else is, and the third refutes.
+ */
+export const detection: Scenario = {
+  name: 'gossip-detection',
+  options: { network: { kind: 'datagram' } },
+  async run(simulation) {
+    const { network } = simulation;
+    const [slow, dead, cutOff] = ['n5', 'n6', 'n7'];
+    const cluster = new Cluster(simulation);
+    await simulation.runUntil(() => cluster.agrees(), 60_000);
+    network.configure({ loss: simulation.random() / 10 });
+    const lag = (): void => {
+      const clogs = NODES.filter((id) => id !== slow).map((id) => network.clog(id, slow));
+      simulation.after(2 * PERIOD_MS * simulation.random(), () => {
+        for (const undo of clogs) undo();
+        simulation.after(50, lag);
+      });
+    };
+    lag();
+    const others = NODES.filter((id) => id !== dead && id !== cutOff);
+    const lists = (id: string, member: string): boolean =>
+      cluster.running
+        .get(id)
+        ?.members()
+        .some(({ name }) => name === member) === true;
+    cluster.changed = (id) => {
+      const missing = others.find((member) => !lists(id, member));
+      if (others.includes(id) && missing !== undefined)
+        simulation.fail('present', `${id} takes ${missing} for dead`);
+    };
+    const within = async (most: number, what: string, holds: (id: string) => boolean): Promise<number> => {
+      for (let count = 1; count <= most; count++) {
+        await simulation.runFor(PERIOD_MS);
+        if (others.every(holds)) return count;
+      }
+      throw new Error(`${what} after ${String(most)} periods`);
+    };
+    await simulation.runFor(10 * PERIOD_MS);
+    simulation.nodes.get(dead)?.crash();
+    periods.detection.push(await within(45, 'the dead member is still listed', (id) => !lists(id, dead)));
+    const reconnect = network.isolate(cutOff);
+    await within(45, 'the member that is cut off is still listed', (id) => !lists(id, cutOff));
+    reconnect();
+    periods.comeback.push(await within(60, 'a member that answers is still dead', (id) => lists(id, cutOff)));
+  },
+};
