@@ -2,12 +2,16 @@
 //
 // Three nodes in this process, each with a copy of its own on one private server, beside the same writes into the bare
 // server; on Redis also beside its own replication with WAIT. All writers share the process, so the figures are ratios at
-// the cost of one core. Then: how fast a new node copies, what anti-entropy compares, and backups beside pg_dump.
+// the cost of one core. Then: how fast a new node copies, and backups beside pg_dump.
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { createFileLog } from '@quorate/durable-log/file';
+import { createRaft, raftCodec } from '@quorate/raft-core';
+import { startNode } from '@quorate/replicated-log';
+import { KvMachine } from '@quorate/replicated-log/kv';
 import {
   type GroupOptions,
   memoryStore,
@@ -29,7 +33,7 @@ import pg from 'pg';
 
 const WRITERS = 64;
 const KEYS = 10_000;
-const ROUND_MS = 1_200;
+const ROUND_MS = 700;
 const ROUNDS = 3;
 const VALUE = 'x'.repeat(256);
 const MEMBERS = ['a', 'b', 'c'];
@@ -124,6 +128,25 @@ async function compare(title: string, subjects: readonly Subject[]): Promise<voi
   }
 }
 
+/** The mode consensus has no store: its log is in files that are synced. */
+const folder = await mkdtemp(join(tmpdir(), 'quorate-bench-'));
+const consensus = await group(
+  async ({ transport }) => {
+    const id = transport.self;
+    const log = await startNode({
+      core: (recovered, seed) =>
+        createRaft({ id, membership: { voters: MEMBERS, learners: [] }, recovered, seed }),
+      codec: raftCodec({ group: 'bench' }),
+      transport,
+      storage: createFileLog({ directory: join(folder, id) }),
+      stateMachine: new KvMachine(),
+    });
+    await transport.start();
+    return replicate({ mode: 'consensus', log });
+  },
+  () => Promise.resolve(memoryStore()),
+);
+
 const postgresModes: Subject[] = [];
 const redisModes: Subject[] = [];
 for (const [name, start] of MODES) {
@@ -143,6 +166,7 @@ await compare('PostgreSQL', [
       ]),
   },
   ...postgresModes,
+  { name: 'consensus, in files', write: (key) => consensus.write(key, VALUE) },
 ]);
 const waiting = Array.from({ length: WRITERS }, () => redis.duplicate());
 let turn = 0;
@@ -198,7 +222,6 @@ for (let after = 0; ;) {
   await copied.append({ epoch: 1, notes: '' }, after, page);
   after = end.seq;
 }
-const folder = await mkdtemp(join(tmpdir(), 'quorate-bench-'));
 const timed = async (work: () => Promise<unknown>): Promise<number> => {
   const times: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {

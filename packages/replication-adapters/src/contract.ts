@@ -205,11 +205,16 @@ export interface KeyPlacement {
 interface WithoutPrimary<T> extends GroupOptions<T> {
   /**
    * Merges values that were written concurrently into one. The result must not depend on their order.
-   * @defaultValue the last one by the wall clocks of the nodes that took them
+   * @defaultValue the last one by hybrid logical time
    */
   readonly merge?: (values: readonly T[]) => T;
   /** How often a node compares its data with each other node, in milliseconds. @defaultValue 10_000 */
   readonly antiEntropyMs?: number;
+  /**
+   * Throttles the background work. A node repairs and moves one key at a time, and waits this many milliseconds after each.
+   * @defaultValue 0
+   */
+  readonly movePauseMs?: number;
   /**
    * How long a deletion is kept at least, in milliseconds. After that it is removed once every member has it. Choose more
    * than the time for which a node may be suspended or a message delayed: an older value that arrives later comes back.
@@ -235,6 +240,11 @@ export interface QuorumOptions<T> extends WithoutPrimary<T> {
    * @defaultValue false
    */
   readonly sloppy?: boolean;
+  /**
+   * Allows `r + w <= n`, with which a read may miss an acknowledged write. `newest` is then refused.
+   * @defaultValue false
+   */
+  readonly staleReads?: boolean;
 }
 
 /** Options of a group in which every node accepts writes at once, and the others receive them afterwards. */
@@ -251,7 +261,7 @@ export interface QuorumReadResult<T> extends ReadResult<T> {
 /** A key with several values that were written at the same time. */
 export interface Conflict<T> {
   readonly key: string;
-  /** Each value with the wall clock of the node that took it; undefined for a deletion. */
+  /** Each value with its hybrid time in milliseconds; undefined for a deletion. */
   readonly values: readonly { readonly value: T | undefined; readonly atMs: number }[];
 }
 
@@ -263,6 +273,8 @@ export interface QuorumStatus {
   readonly unresolved: number;
   /** How many deletions are kept until every member has them. */
   readonly deletions: number;
+  /** How many keys this node still has to deliver to their owners. A node that leaves can be switched off at 0. */
+  readonly moving: number;
 }
 
 /** A node of a group without a primary. */
@@ -290,7 +302,7 @@ export interface MergingSet<V> {
 
 /** A map that several nodes change at the same time. Its values are JSON. */
 export interface MergingMap<V> {
-  /** Sets a field. If other nodes set it at the same time, the last one wins, by their wall clocks. */
+  /** Sets a field. If other nodes set it at the same time, the last one wins, by hybrid logical time. */
   set(field: string, value: V, options?: CallOptions): Promise<WriteResult>;
   delete(field: string, options?: CallOptions): Promise<WriteResult>;
   entries(options?: CallOptions): Promise<ReadonlyMap<string, V>>;

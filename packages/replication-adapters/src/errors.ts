@@ -14,6 +14,8 @@ import { QuorateError } from '@quorate/runtime';
  * - `OVERLOADED`: more bytes wait to be acknowledged than `maxQueueBytes`; slow down
  * - `UNSUPPORTED`: the mode cannot promise this
  * - `STORE_DIVERGED`: the store's entries contradict what the group has confirmed; see the message
+ * - `STORE_CORRUPT`: the store's content is not what was written; empty it, and the node copies from the others
+ * - `STORE_TOO_NEW`: a later version of this package wrote the store
  * - `RESTORE_UNFINISHED`: restoring a backup into the store was interrupted; call `restore` again
  * - `CLOSED`: this replica is closed
  */
@@ -29,6 +31,8 @@ export type ReplicationErrorCode =
   | 'OVERLOADED'
   | 'UNSUPPORTED'
   | 'STORE_DIVERGED'
+  | 'STORE_CORRUPT'
+  | 'STORE_TOO_NEW'
   | 'RESTORE_UNFINISHED'
   | 'CLOSED';
 

@@ -4,7 +4,7 @@
  * @packageDocumentation
  */
 import { createHash } from 'node:crypto';
-import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { coalesce, identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   type Entry,
@@ -56,6 +56,11 @@ export function redisStore(client: Redis | Cluster, options: RedisStoreOptions =
 
 class RedisStore implements ReplicaStore {
   readonly #keys: readonly string[];
+  /** Concurrent reads share a call of the script. */
+  readonly #get = coalesce(
+    async (keys: readonly string[]) => (await this.#run(READ, ['get', ...keys])).map(entryOf),
+    { maxItems: 128 },
+  );
 
   constructor(
     private readonly client: Redis | Cluster,
@@ -78,8 +83,8 @@ class RedisStore implements ReplicaStore {
     return this.#write(head, after, Math.min(keep, after), []);
   }
 
-  async get(key: string): Promise<Entry | undefined> {
-    return entryOf((await this.#run(READ, ['get', key]))[0]);
+  get(key: string): Promise<Entry | undefined> {
+    return this.#get(key);
   }
 
   async at(seq: number): Promise<Entry | undefined> {

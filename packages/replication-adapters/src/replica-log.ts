@@ -1,9 +1,13 @@
-import { chain, START, type Position } from './core/position.js';
+import { chain, follows, START, type Position } from './core/position.js';
 import { ReplicationError, StaleWriterError } from './errors.js';
 import type { Entry, ReplicaStore, StoredHead } from './store.js';
 
 /** Notes about a log that a node stores besides the entries. */
 export interface LogNotes {
+  /** The version of the stored data. A new or restored store has none. */
+  readonly format?: number;
+  /** The mode and the name of the group. A new or restored store belongs to none. */
+  readonly group?: string;
   /** No primary takes back entries up to here. */
   readonly commit: number;
   /** Up to here, entries may be missing if their keys were written again by then. */
@@ -33,10 +37,31 @@ export interface CausalNotes {
   readonly pulled: Readonly<Record<string, { readonly disk: string; readonly after: number }>>;
 }
 
+const FORMAT = 1;
+/** How many of the last entries are checked when a node starts. */
+const CHECKED_ENTRIES = 10_000;
+const PAGE_BYTES = 1024 * 1024;
 const NEW: LogNotes = { commit: 0, compacted: 0, reaped: 0, completeAt: 0 };
 
+/** Throws `STORE_CORRUPT` or `STORE_TOO_NEW`. */
 export function notesOf({ notes }: StoredHead): LogNotes {
-  return notes === '' ? NEW : (JSON.parse(notes) as LogNotes);
+  if (notes === '') return NEW;
+  let parsed: LogNotes;
+  try {
+    parsed = { ...(JSON.parse(notes) as LogNotes) };
+  } catch {
+    throw corrupt('its notes are not JSON');
+  }
+  const { format = FORMAT, commit, compacted, reaped, completeAt } = parsed;
+  if (format !== FORMAT) {
+    throw new ReplicationError(
+      'STORE_TOO_NEW',
+      `the store has format ${String(format)}, and this version reads ${String(FORMAT)}: update @quorate/replication-adapters`,
+    );
+  }
+  if (![commit, compacted, reaped, completeAt].every(Number.isSafeInteger))
+    throw corrupt('its notes are incomplete');
+  return parsed;
 }
 
 /** The log of one node: its store, a cached copy of the store's head, and one write at a time. */
@@ -48,10 +73,14 @@ export class ReplicaLog {
   #known = false;
   #lastTurn: Promise<unknown> = Promise.resolve();
 
-  private constructor(private readonly store: ReplicaStore) {}
+  private constructor(
+    private readonly store: ReplicaStore,
+    private readonly group: string,
+  ) {}
 
-  static async open(store: ReplicaStore): Promise<ReplicaLog> {
-    const log = new ReplicaLog(store);
+  /** Refuses a store that is half restored, of another group or version, or corrupt. */
+  static async open(store: ReplicaStore, group: string): Promise<ReplicaLog> {
+    const log = new ReplicaLog(store, group);
     await log.#load();
     if (log.#notes.restoring !== undefined) {
       throw new ReplicationError(
@@ -59,6 +88,14 @@ export class ReplicaLog {
         'the store has only a part of a backup: call `restore` again, which continues, and then start the node',
       );
     }
+    const { group: owner = group } = log.#notes;
+    if (owner !== group) {
+      throw new ReplicationError(
+        'STORE_DIVERGED',
+        `the store belongs to the group ${JSON.stringify(owner)}, not to ${JSON.stringify(group)}: correct the mode and the name, or give this node a store of its own`,
+      );
+    }
+    await log.#checkChain();
     return log;
   }
 
@@ -128,7 +165,7 @@ export class ReplicaLog {
     return this.#inTurn(async () => {
       this.#expect(epoch, last);
       const changed = { ...this.#notes, ...notes };
-      await this.#attempt(() => this.store.truncate(headOf(epoch, changed), last.seq, keep));
+      await this.#attempt(() => this.store.truncate(this.#headOf(epoch, changed), last.seq, keep));
       this.#known = false;
       await this.#load();
     });
@@ -168,7 +205,7 @@ export class ReplicaLog {
   }
 
   async #append(epoch: number, entries: readonly Entry[], notes: LogNotes): Promise<void> {
-    await this.#attempt(() => this.store.append(headOf(epoch, notes), this.#last.seq, entries));
+    await this.#attempt(() => this.store.append(this.#headOf(epoch, notes), this.#last.seq, entries));
     this.#epoch = epoch;
     this.#notes = notes;
     this.#last = entries.at(-1) ?? this.#last;
@@ -194,6 +231,24 @@ export class ReplicaLog {
     this.#known = true;
   }
 
+  /** Checks the hashes of the last entries, except those whose predecessor was compacted. */
+  async #checkChain(): Promise<void> {
+    let previous = START;
+    for (let after = Math.max(0, this.#last.seq - CHECKED_ENTRIES); after < this.#last.seq;) {
+      const page = await this.read(after, PAGE_BYTES);
+      for (const entry of page) {
+        if (entry.seq === previous.seq + 1 && !follows(previous, entry))
+          throw corrupt(`entry ${String(entry.seq)} does not match its hash`);
+        previous = entry;
+      }
+      after = page.at(-1)?.seq ?? this.#last.seq;
+    }
+  }
+
+  #headOf(epoch: number, notes: LogNotes): StoredHead {
+    return { epoch, notes: JSON.stringify({ ...notes, format: FORMAT, group: this.group }) };
+  }
+
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     const turn = this.#lastTurn.then(async () => {
       if (!this.#known) await this.#load();
@@ -204,6 +259,9 @@ export class ReplicaLog {
   }
 }
 
-function headOf(epoch: number, notes: LogNotes): StoredHead {
-  return { epoch, notes: JSON.stringify(notes) };
+function corrupt(why: string): ReplicationError {
+  return new ReplicationError(
+    'STORE_CORRUPT',
+    `the store is damaged: ${why}. Empty it and start the node again, which copies from the others, or restore a backup`,
+  );
 }

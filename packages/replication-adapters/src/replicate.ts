@@ -1,4 +1,5 @@
 import {
+  booleanOption,
   choiceOption,
   functionOption,
   identifierOption,
@@ -26,9 +27,10 @@ import { type FailureReporter, failureReporter } from './failures.js';
 import { PrimaryNode } from './primary/node.js';
 import { PrimaryReplica } from './primary/replica.js';
 import { ReplicaLog } from './replica-log.js';
+import type { QuorumParts } from './quorum/group.js';
 import { KeyStore, type Owners } from './quorum/key-store.js';
 import { MultiPrimaryNode } from './quorum/multi-primary.js';
-import { QuorumNode, type QuorumParts } from './quorum/node.js';
+import { QuorumNode } from './quorum/node.js';
 import type { ReplicaStore } from './store.js';
 
 const json: Codec<unknown> = {
@@ -47,7 +49,13 @@ const GROUP = {
   onError: true,
   logger: true,
 } as const;
-const WITHOUT_PRIMARY = { ...GROUP, merge: true, antiEntropyMs: true, keepDeletionsMs: true } as const;
+const WITHOUT_PRIMARY = {
+  ...GROUP,
+  merge: true,
+  antiEntropyMs: true,
+  movePauseMs: true,
+  keepDeletionsMs: true,
+} as const;
 
 /**
  * Makes this process one node of a group that keeps the same data. Each node calls it with its own store and the same
@@ -102,6 +110,7 @@ function checkNames<T>(options: StoreOptions<T>): void {
       w: true,
       placement: true,
       sloppy: true,
+      staleReads: true,
     });
   } else {
     optionNames('options', options, {
@@ -157,7 +166,7 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
     lease: lease === undefined ? undefined : functionOption('lease', lease),
     onLostWrites: onLostWrites === undefined ? undefined : functionOption('onLostWrites', onLostWrites),
   };
-  const log = await ReplicaLog.open(options.store);
+  const log = await ReplicaLog.open(options.store, `primary/${name}`);
   return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, log }), parts.group, {
     codec,
     ack,
@@ -169,7 +178,7 @@ async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promis
   return CausalNode.open<T>({
     ...common,
     runtime: common.transport.runtime,
-    log: await ReplicaLog.open(options.store),
+    log: await ReplicaLog.open(options.store, `causal/${common.name}`),
     keepEntries: keepEntriesOption(options),
   });
 }
@@ -184,7 +193,8 @@ async function withoutPrimary<T>(
 ): Promise<QuorumReplicated<T>> {
   const { members, transport } = common;
   const { self, runtime } = transport;
-  const quorum: Partial<QuorumOptions<T>> = options.mode === 'quorum' ? options : { r: 1, w: 1 };
+  const quorum: Partial<QuorumOptions<T>> =
+    options.mode === 'quorum' ? options : { r: 1, w: 1, staleReads: true };
   const { placement, sloppy = false } = quorum;
   const n = integerOption('n', quorum.n ?? members.length, { min: 1, max: members.length });
   if (n < members.length && placement === undefined) {
@@ -195,19 +205,31 @@ async function withoutPrimary<T>(
     );
   }
   const majority = Math.floor(n / 2) + 1;
+  const r = integerOption('r', quorum.r ?? majority, { min: 1, max: n });
+  const w = integerOption('w', quorum.w ?? majority, { min: 1, max: n });
+  if (!booleanOption('staleReads', quorum.staleReads ?? false) && r + w <= n) {
+    throw new InvalidOptionError(
+      'r + w',
+      r + w,
+      `above n, which is ${String(n)}, so that reads meet writes; or say staleReads: true`,
+    );
+  }
   const order = (key: string, count: number): readonly string[] => placement?.pick(key, count) ?? members;
   const owners: Owners = (key) => order(key, n).slice(0, n);
-  const keys = await KeyStore.open(options.store, self, owners, runtime);
+  // Both modes keep the same data, so a group can change between them.
+  const log = await ReplicaLog.open(options.store, `quorum/${common.name}`);
+  const keys = await KeyStore.open(log, self, owners, runtime);
   const parts: QuorumParts<T> = {
     ...common,
     runtime,
     keys,
     owners,
     substitutes: (key) => (sloppy ? order(key, 2 * n).slice(n) : []),
-    r: integerOption('r', quorum.r ?? majority, { min: 1, max: n }),
-    w: integerOption('w', quorum.w ?? majority, { min: 1, max: n }),
+    r,
+    w,
     merge: options.merge,
     antiEntropyMs: numberOption('antiEntropyMs', options.antiEntropyMs ?? 10_000, { min: 1 }),
+    movePauseMs: numberOption('movePauseMs', options.movePauseMs ?? 0),
     keepDeletionsMs: numberOption('keepDeletionsMs', options.keepDeletionsMs ?? 3_600_000),
   };
   return options.mode === 'quorum' ? new QuorumNode(parts) : new MultiPrimaryNode(parts);

@@ -25,6 +25,11 @@ with written as (
 delete from quorate_entry as entry
 where entry.name = $1 and entry.value is null and entry.key <> '' and entry.seq > $5 and entry.seq <= $3
   and not exists (select from written where written.key = entry.key and written.seq > entry.seq)`,
+  'get.postgres': `-- Parameters: name, keys. The newest entry of each key that has one.
+select entry.*
+from unnest($2::text[]) as wanted (key), lateral (
+  select * from quorate_entry where name = $1 and key = wanted.key collate "C" order by seq desc limit 1
+) as entry`,
   'load.plain': `-- Parameters: name.
 select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.entry_key, entry.value
 from quorate_replica as head

@@ -1,4 +1,4 @@
-import { identifierOption, optionNames } from '@quorate/runtime';
+import { coalesce, identifierOption, optionNames } from '@quorate/runtime';
 import {
   type Entry,
   type ReplicaStore,
@@ -6,7 +6,14 @@ import {
   type StoredHead,
   type StoredLog,
 } from '@quorate/replication-adapters';
-import { databaseOption, type Dialect, migrate, type Migration, type SqlDatabase } from '@quorate/sql';
+import {
+  databaseOption,
+  type Dialect,
+  migrate,
+  type Migration,
+  type SqlDatabase,
+  sqlStateOf,
+} from '@quorate/sql';
 import { entryOf, type EntryRow, type HeadRow, storedLogOf } from './sql-store/entry-row.js';
 import { PlainSqlStore } from './sql-store/plain.js';
 import { sql } from './sql.gen.js';
@@ -59,8 +66,21 @@ const ADD = {
   sqlite: 'insert into quorate_replica (name) values (?) on conflict do nothing',
 };
 
+/** The class of errors in a value, such as a key that the encoding of the database cannot hold. */
+const DATA_EXCEPTION = '22';
+
 /** Every write is one statement. */
 class PostgresStore implements ReplicaStore {
+  /** Concurrent reads share a statement. */
+  readonly #get = coalesce(
+    async (keys: readonly string[]) => {
+      const { rows } = await this.db.query<EntryRow>(sql['get.postgres'], [this.name, keys]);
+      const found = new Map(rows.map(entryOf).map((entry) => [entry.key, entry]));
+      return keys.map((key) => found.get(key));
+    },
+    { maxItems: 128, oneToBlame: (error) => sqlStateOf(error)?.startsWith(DATA_EXCEPTION) === true },
+  );
+
   constructor(
     private readonly db: SqlDatabase,
     private readonly name: string,
@@ -87,10 +107,8 @@ class PostgresStore implements ReplicaStore {
     await this.#write(head, after, sql['truncate.postgres'], [keep]);
   }
 
-  async get(key: string): Promise<Entry | undefined> {
-    const text = 'select * from quorate_entry where name = $1 and key = $2 order by seq desc limit 1';
-    const { rows } = await this.db.query<EntryRow>(text, [this.name, key]);
-    return rows[0] && entryOf(rows[0]);
+  get(key: string): Promise<Entry | undefined> {
+    return this.#get(key);
   }
 
   async at(seq: number): Promise<Entry | undefined> {

@@ -34,9 +34,9 @@ describe('the hash tree of a node', () => {
   it('is the same whatever the order of the changes, and empty when all are taken out', () => {
     const tree = new HashTree();
     const hashes = [1n, 2n, 3n, 2n ** 64n - 1n];
-    for (const hash of [...hashes, ...hashes.toReversed()]) tree.toggle(70, hash);
+    for (const hash of [...hashes, ...hashes.toReversed()]) tree.toggle(FAN_OUT + 6, hash);
     expect(differences(tree.hashes(), encodeHashes(new HashTree().hashes()))).toEqual([]);
-    tree.toggle(70, 5n);
+    tree.toggle(FAN_OUT + 6, 5n);
     expect(differences(tree.hashes(), new Uint8Array(0))).toEqual([1]);
     expect(differences(tree.hashes(1), new Uint8Array(3))).toEqual([6]);
   });

@@ -11,15 +11,16 @@ import {
 } from '@quorate/replication-adapters';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { nameOf } from '../src/core/versions.js';
 import { KeyStore } from '../src/quorum/key-store.js';
+import { ReplicaLog } from '../src/replica-log.js';
 
 type Options =
   | Omit<QuorumOptions<number[]>, 'store' | 'transport' | 'members'>
   | Omit<MultiPrimaryOptions<number[]>, 'store' | 'transport' | 'members'>;
 
-async function group(options: Options, members = ['a', 'b', 'c']) {
+async function group(options: Options, members = ['a', 'b', 'c'], aheadMs: Record<string, number> = {}) {
   const runtime = createVirtualRuntime();
   const network = createMemoryNetwork({ runtime, latencyMs: 1 });
   const settled = async <T>(promise: Promise<T>): Promise<T> => {
@@ -36,7 +37,15 @@ async function group(options: Options, members = ['a', 'b', 'c']) {
   for (const id of members) {
     const store = memoryStore();
     stores.set(id, store);
-    const transport = createTransport(network.link(id), { runtime });
+    const transport = createTransport(network.link(id), {
+      runtime: {
+        now: () => runtime.now() + (aheadMs[id] ?? 0),
+        monotonic: () => runtime.monotonic(),
+        setTimer: (...call) => runtime.setTimer(...call),
+        random: () => runtime.random(),
+        randomBytes: (size) => runtime.randomBytes(size),
+      },
+    });
     nodes.set(id, await settled(replicate({ antiEntropyMs: 1_000, ...options, members, store, transport })));
   }
   const at = (id: string): QuorumReplicated<number[]> => {
@@ -97,7 +106,7 @@ describe('a quorum', () => {
   });
 
   it('refuses by name what it cannot promise', async () => {
-    const { at, close } = await group({ mode: 'quorum', r: 1, w: 1 });
+    const { at, close } = await group({ mode: 'quorum', r: 1, w: 1, staleReads: true });
     for (const work of [
       at('a').read('x', { level: 'newest' }),
       at('a').read('x', { level: { atLeast: '1.1' } }),
@@ -108,6 +117,7 @@ describe('a quorum', () => {
     }
     await close();
     await expect(group({ mode: 'quorum', n: 2 })).rejects.toThrow('placement');
+    await expect(group({ mode: 'quorum', r: 1, w: 2 })).rejects.toThrow('staleReads: true');
   });
 });
 
@@ -168,6 +178,23 @@ describe('counters, sets and maps', () => {
 });
 
 describe('conflicts', () => {
+  it('are won by hybrid time: a clock that is ahead does not beat a node that has heard of it', async () => {
+    const { at, isolate, runtime, settled, close } = await group(
+      { mode: 'multi-primary', antiEntropyMs: 60_000 },
+      ['a', 'b'],
+      { b: 3_600_000 },
+    );
+    isolate('b', 'sever');
+    await settled(at('b').write('x', [1]));
+    isolate('b', 'restore');
+    await settled(at('b').write('y', [0]));
+    await runtime.advance(100);
+    await settled(at('a').write('x', [2]));
+    await runtime.advance(100);
+    expect(await settled(at('b').read('x'))).toMatchObject({ value: [2], siblings: [[2], [1]] });
+    await close();
+  });
+
   it('are counted, and listed with both values until a write resolves them', async () => {
     const { at, isolate, runtime, settled, close } = await group({ mode: 'multi-primary' });
     isolate('c', 'sever');
@@ -181,7 +208,39 @@ describe('conflicts', () => {
       ['x', [[1], [2]]],
     ]);
     await settled(at('b').write('x', [3]));
-    expect(at('b').status()).toEqual({ conflicts: 1, unresolved: 0, deletions: 0 });
+    expect(at('b').status()).toEqual({ conflicts: 1, unresolved: 0, deletions: 0, moving: 0 });
+    await close();
+  });
+});
+
+describe('anti-entropy', () => {
+  it('repairs no faster than movePauseMs allows', async () => {
+    const { at, isolate, runtime, settled, stores, close } = await group(
+      { mode: 'multi-primary', movePauseMs: 1_000 },
+      ['a', 'b'],
+    );
+    isolate('b', 'sever');
+    for (let n = 0; n < 50; n++) await settled(at('a').write(`key ${String(n)}`, [n]));
+    isolate('b', 'restore');
+    const arrived = async () => (await stores.get('b')?.read(1, Infinity))?.length;
+    await runtime.advance(10_000);
+    expect(await arrived()).toBeLessThanOrEqual(20); // both nodes repair
+    await runtime.advance(60_000);
+    expect(await arrived()).toBe(50);
+    await close();
+  });
+
+  it('spreads a write that the store took although it reported a failure', async () => {
+    const { at, runtime, settled, stores, close } = await group({ mode: 'multi-primary' });
+    const store = stores.get('a') ?? expect.unreachable();
+    const append = store.append.bind(store);
+    vi.spyOn(store, 'append').mockImplementationOnce(async (...call) => {
+      await append(...call);
+      throw new Error('the answer was lost');
+    });
+    await expect(settled(at('a').write('x', [1]))).rejects.toMatchObject({ code: 'UNKNOWN_OUTCOME' });
+    await runtime.advance(10_000);
+    for (const id of ['a', 'b', 'c']) expect((await settled(at(id).read('x'))).value).toEqual([1]);
     await close();
   });
 });
@@ -213,10 +272,15 @@ describe('deletions', () => {
 
 describe('the keys that a node keeps for others', () => {
   it('are not forgotten with a write that came after they were handed on', async () => {
-    const keys = await KeyStore.open(memoryStore(), 'stand-in', () => ['owner'], createVirtualRuntime());
+    const keys = await KeyStore.open(
+      await ReplicaLog.open(memoryStore(), 'quorum/test'),
+      'stand-in',
+      () => ['owner'],
+      createVirtualRuntime(),
+    );
     const write = (value: number) =>
       keys.update('x', (current) =>
-        current.write(current.context, { atMs: value, value: Uint8Array.of(value) }, keys.writer),
+        current.write(current.context, { atMs: value, logical: 0, value: Uint8Array.of(value) }, keys.writer),
       );
     const handedOn = await write(1);
     const [newer] = await Promise.all([write(2), keys.drop('x', nameOf(handedOn))]);

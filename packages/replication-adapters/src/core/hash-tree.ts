@@ -5,8 +5,8 @@
  */
 import { createHash } from 'node:crypto';
 
-/** Branches of the tree, and leaves of each branch. */
-export const FAN_OUT = 64;
+/** Branches of the tree, and leaves of each branch: with a million keys, a leaf has about sixty. */
+export const FAN_OUT = 128;
 const HASH_BYTES = 8;
 
 export class HashTree {

@@ -8,15 +8,15 @@
  * - a counter has a field for each node, with the sum of what that node added
  */
 import { VersionVector } from '@quorate/logical-clocks';
+import { compareTimes, type WriteTime } from './versions.js';
 
 export type MergingType = 'counter' | 'set' | 'map';
 
 /** One write of a field. */
-interface FieldWrite {
+interface FieldWrite extends WriteTime {
   readonly by: string;
   /** Its number among the writes of that node to the key. */
   readonly number: number;
-  readonly atMs: number;
   readonly value: unknown;
 }
 
@@ -63,7 +63,7 @@ export function merge(a: MergingValue, b: MergingValue): MergingValue {
 export function latestFields({ fields }: MergingValue): Map<string, unknown> {
   return new Map(
     [...fields].map(([field, writes]) => {
-      const [last] = [...writes].sort((a, b) => b.atMs - a.atMs || (a.by < b.by ? 1 : -1));
+      const [last] = [...writes].sort((a, b) => compareTimes(b, a) || (a.by < b.by ? 1 : -1));
       return [field, last?.value];
     }),
   );

@@ -1,11 +1,22 @@
 /** The versions of a key when several nodes accept writes: those that no later write has replaced. */
-import { DottedVersionVectorSet, type Sibling } from '@quorate/logical-clocks';
+import { DottedVersionVectorSet, MAX_HLC_LOGICAL, MAX_HLC_WALL, type Sibling } from '@quorate/logical-clocks';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 
-/** One write. */
-export interface Version {
-  /** The wall clock of the node that took it, in milliseconds since the Unix epoch. */
+/** A time of a hybrid logical clock: above that of every write that its node had seen, whatever the wall clocks say. */
+export interface WriteTime {
+  /** Milliseconds since the Unix epoch. */
   readonly atMs: number;
+  /** Orders the writes of one millisecond. */
+  readonly logical: number;
+}
+
+/** A clock that has seen a time must have room to go on. */
+const MAX_AT_MS = MAX_HLC_WALL / 2;
+
+export const compareTimes = (a: WriteTime, b: WriteTime): number => a.atMs - b.atMs || a.logical - b.logical;
+
+/** One write. */
+export interface Version extends WriteTime {
   /** Undefined for a deletion, which is a write like any other, so that an older value does not come back. */
   readonly value: Uint8Array | undefined;
   /** Whether the value is a counter, a set or a map, which merges by itself; see merging.ts. */
@@ -16,19 +27,20 @@ export type Versions = DottedVersionVectorSet<Version>;
 
 export const NO_VERSIONS: Versions = DottedVersionVectorSet.empty<Version>();
 
-export function encodeVersion({ atMs, value, merging }: Version): Uint8Array {
-  const to = new ByteWriter((value?.length ?? 0) + 16).varint(atMs);
+export function encodeVersion({ atMs, logical, value, merging }: Version): Uint8Array {
+  const to = new ByteWriter((value?.length ?? 0) + 16).varint(atMs).varint(logical);
   return (value === undefined ? to.u8(0) : to.u8(merging === true ? 2 : 1).raw(value)).finish();
 }
 
 /** Reads what {@link encodeVersion} wrote. Throws `MalformedBytesError`. */
 export function decodeVersion(bytes: Uint8Array): Version {
   const from = new ByteReader(bytes);
-  const atMs = from.varint();
+  const [atMs, logical] = [from.varint(), from.varint()];
+  if (atMs > MAX_AT_MS || logical > MAX_HLC_LOGICAL) from.fail('an impossible time');
   const kind = from.u8();
   if (kind > 2 || (kind === 0 && from.remaining > 0)) from.fail('neither a value nor a deletion');
-  if (kind === 0) return { atMs, value: undefined };
-  return { atMs, value: from.raw(from.remaining), ...(kind === 2 && { merging: true }) };
+  if (kind === 0) return { atMs, logical, value: undefined };
+  return { atMs, logical, value: from.raw(from.remaining), ...(kind === 2 && { merging: true }) };
 }
 
 export const encodeVersions = (versions: Versions): Uint8Array => versions.encode(encodeVersion);
@@ -66,6 +78,6 @@ export function latest(versions: Versions): Version | undefined {
   let last: Sibling<Version> | undefined;
   // Siblings are sorted by node, so every node makes the same choice among equal times.
   for (const one of versions.siblings)
-    if (last === undefined || one.value.atMs >= last.value.atMs) last = one;
+    if (last === undefined || compareTimes(one.value, last.value) >= 0) last = one;
   return last?.value;
 }

@@ -4,8 +4,9 @@ if ARGV[1] == 'load' then
   return { found[1] or '0', found[2] or '', found[3] and redis.call('HGET', bodies, found[3]) }
 end
 if ARGV[1] == 'get' then
-  local seq = redis.call('HGET', newest, ARGV[2])
-  return { seq and redis.call('HGET', bodies, seq) }
+  local found = redis.call('HMGET', newest, unpack(ARGV, 2))
+  for at, seq in ipairs(found) do found[at] = seq and redis.call('HGET', bodies, seq) end
+  return found
 end
 if ARGV[1] == 'at' then
   local seq = redis.call('ZREVRANGEBYSCORE', order, ARGV[2], '-inf', 'LIMIT', 0, 1)[1]

@@ -1,4 +1,4 @@
-import { VersionVector } from '@quorate/logical-clocks';
+import { createHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import { hashOf, HashTree, leafOf } from '../core/hash-tree.js';
 import {
   decodeVersions,
@@ -10,11 +10,11 @@ import {
   NO_VERSIONS,
   type Version,
   type Versions,
+  type WriteTime,
 } from '../core/versions.js';
 import { EPOCH, nameDisk } from '../disk.js';
 import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
-import { ReplicaLog } from '../replica-log.js';
-import type { ReplicaStore } from '../store.js';
+import type { ReplicaLog } from '../replica-log.js';
 
 interface Update {
   readonly key: string;
@@ -49,6 +49,9 @@ export class KeyStore {
   conflictCount = 0;
   /** The highest number of a write of this disk to a key that was removed since. */
   #writesBefore: number;
+  /** Keys whose last write failed. The store may have it all the same, while the hash trees do not. */
+  readonly #inDoubt = new Set<string>();
+  readonly #clock: HlcClock;
 
   private constructor(
     private readonly log: ReplicaLog,
@@ -59,10 +62,11 @@ export class KeyStore {
     readonly writer: string,
   ) {
     this.#writesBefore = log.notes.writesBefore ?? 0;
+    // A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are.
+    this.#clock = createHlc({ node: self, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
   }
 
-  static async open(store: ReplicaStore, self: string, owners: Owners, runtime: Runtime): Promise<KeyStore> {
-    const log = await ReplicaLog.open(store);
+  static async open(log: ReplicaLog, self: string, owners: Owners, runtime: Runtime): Promise<KeyStore> {
     const keys = new KeyStore(
       log,
       self,
@@ -78,6 +82,17 @@ export class KeyStore {
       after = page.at(-1)?.seq ?? log.last.seq;
     }
     return keys;
+  }
+
+  /** The time for a new write. */
+  now(): WriteTime {
+    const { wall, logical } = this.#clock.now();
+    return { atMs: wall, logical };
+  }
+
+  /** Makes later writes of this node later than these. */
+  observe(times: readonly WriteTime[]): void {
+    for (const { atMs, logical } of times) this.#clock.observe({ wall: atMs, logical, node: this.self });
   }
 
   async get(key: string): Promise<Versions> {
@@ -102,6 +117,7 @@ export class KeyStore {
       const known = merged(current, seen);
       const { writer } = this;
       const number = Math.max(known.context.get(writer), this.#writesBefore);
+      this.observe(known.values);
       const version = make(known, number + 1);
       const replaced = known.discard(VersionVector.from([[writer, number]]));
       return replaced.write(replaced.context, version, writer);
@@ -112,6 +128,11 @@ export class KeyStore {
   async drop(key: string, name: string): Promise<void> {
     // Queued with the writes, so that a write that arrives meanwhile is not removed too.
     await this.update(key, (current) => (nameOf(current) === name ? NO_VERSIONS : current));
+  }
+
+  /** Writes the keys again whose last write failed, so that the hash trees match the store. */
+  async resolveDoubts(): Promise<void> {
+    await Promise.all([...this.#inDoubt].map((key) => this.update(key, (current) => current)));
   }
 
   tree(node: string): HashTree {
@@ -145,11 +166,14 @@ export class KeyStore {
   async #write(batch: readonly Update[]): Promise<void> {
     const changed = new Map<string, Versions>();
     const done: (() => void)[] = [];
-    for (const { key, change, stored } of batch) {
-      const current = changed.get(key) ?? (await this.get(key));
+    const found = await Promise.all(
+      batch.map(async (update) => ({ ...update, before: await this.get(update.key) })),
+    );
+    for (const { key, change, stored, before } of found) {
+      const current = changed.get(key) ?? before;
       try {
         const next = change(current);
-        if (next !== current) changed.set(key, next);
+        if (next !== current || this.#inDoubt.has(key)) changed.set(key, next);
         if (next === NO_VERSIONS)
           this.#writesBefore = Math.max(this.#writesBefore, current.context.get(this.writer));
         done.push(() => {
@@ -165,6 +189,7 @@ export class KeyStore {
       versions,
       value: versions === NO_VERSIONS ? undefined : encodeVersions(versions),
     }));
+    for (const { key } of changes) this.#inDoubt.add(key);
     if (changes.length > 0) await this.log.extend(EPOCH, changes, { writesBefore: this.#writesBefore });
     for (const { key, versions, value } of changes) this.#index(key, versions, value);
     for (const settle of done) settle();
@@ -173,6 +198,8 @@ export class KeyStore {
   }
 
   #index(key: string, versions: Versions, value: Uint8Array | undefined): void {
+    this.#inDoubt.delete(key);
+    this.observe(versions.values);
     if (!isDeleted(versions)) this.deletions.delete(key);
     else if (!this.deletions.has(key)) this.deletions.set(key, this.runtime.monotonic());
     if (!isConflict(versions)) this.conflicts.delete(key);

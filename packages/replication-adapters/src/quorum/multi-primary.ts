@@ -79,7 +79,7 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements MultiPrimaryRe
           'TOO_LARGE',
           `the ${type} ${JSON.stringify(key)} would have ${String(next.length)} bytes`,
         );
-      return { atMs: write.atMs, value: next, merging: true };
+      return { atMs: write.atMs, logical: write.logical, value: next, merging: true };
     });
   }
 

@@ -5,16 +5,13 @@ import {
   type Deadline,
   DeadlineError,
   identifierOption,
-  type Runtime,
-  sleep,
 } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { type Transport, TransportError, type Unsubscribe } from '@quorate/transport';
+import { TransportError, type Unsubscribe } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
 import { encodeValue, limited } from '../call.js';
 import type {
   CallOptions,
-  Codec,
   Conflict,
   QuorumReadResult,
   QuorumStatus,
@@ -23,7 +20,6 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
-import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
 import {
   decodeVersion,
   decodeVersions,
@@ -35,34 +31,11 @@ import {
   NO_VERSIONS,
   type Version,
   type Versions,
+  type WriteTime,
 } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
-import type { KeyStore, Owners } from './key-store.js';
-
-/** The parts of a node in a group without a centre. */
-export interface QuorumParts<T> {
-  readonly report: FailureReporter;
-  readonly transport: Transport;
-  readonly runtime: Runtime;
-  readonly keys: KeyStore;
-  readonly members: readonly string[];
-  readonly owners: Owners;
-  /** The nodes that stand in for owners that cannot be reached, in the order of the owners. */
-  readonly substitutes: Owners;
-  readonly r: number;
-  readonly w: number;
-  readonly codec: Codec<T>;
-  readonly merge: ((values: readonly T[]) => T) | undefined;
-  readonly maxValueBytes: number;
-  readonly antiEntropyMs: number;
-  readonly keepDeletionsMs: number;
-}
-
-/** How long one node may take to answer one question. */
-const ANSWER_MS = 2_000;
-/** How many deletions one message is about. */
-const FORGET_AT_ONCE = 100;
+import { AntiEntropy } from './anti-entropy.js';
+import { type QuorumParts, storeAt, versionsAt } from './group.js';
 
 /**
  * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
@@ -77,8 +50,9 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
 
   constructor(protected readonly parts: QuorumParts<T>) {
     setMaxListeners(0, this.#closing.signal);
-    this.#handlers = this.#listen();
-    this.#background = this.#converge();
+    const antiEntropy = new AntiEntropy(parts, this.#closing.signal);
+    this.#handlers = [...this.#listen(), ...antiEntropy.listen()];
+    this.#background = antiEntropy.run();
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -100,7 +74,8 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     const versions = await this.#within(options, (limit) =>
       level === 'newest' ? this.#readNewest(key, limit) : this.#readAny(key, limit),
     );
-    const { codec, merge } = this.parts;
+    const { codec, merge, keys } = this.parts;
+    keys.observe(versions.values);
     if (versions.values.some(({ merging }) => merging === true))
       throw unsupported(`reads ${JSON.stringify(key)} as what it is: a counter, a set or a map`);
     const siblings = versions.values.flatMap(({ value }) =>
@@ -127,8 +102,13 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   }
 
   status(): QuorumStatus {
-    const { conflictCount, conflicts, deletions } = this.parts.keys;
-    return { conflicts: conflictCount, unresolved: conflicts.size, deletions: deletions.size };
+    const { conflictCount, conflicts, deletions, strays } = this.parts.keys;
+    return {
+      conflicts: conflictCount,
+      unresolved: conflicts.size,
+      deletions: deletions.size,
+      moving: strays.size,
+    };
   }
 
   close(): Promise<void> {
@@ -148,7 +128,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     if (ifVersion !== undefined)
       throw unsupported('has no order of writes for `ifVersion`; use the mode primary');
     return this.#acknowledged(options, (limit) =>
-      this.#writeAtOwner(key, { atMs: this.parts.runtime.now(), value }, limit),
+      this.#writeAtOwner(key, { ...this.parts.keys.now(), value }, limit),
     );
   }
 
@@ -156,13 +136,13 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   protected writeWith(
     key: string,
     options: CallOptions = {},
-    make: (known: Versions, write: { by: string; number: number; atMs: number }) => Version,
+    make: (known: Versions, write: { by: string; number: number } & WriteTime) => Version,
   ): Promise<WriteResult> {
-    const { keys, runtime } = this.parts;
+    const { keys } = this.parts;
     return this.#acknowledged(options, (limit) =>
       this.#coordinate(
         identifierOption('key', key),
-        (known, number) => make(known, { by: keys.writer, number, atMs: runtime.now() }),
+        (known, number) => make(known, { by: keys.writer, number, ...keys.now() }),
         limit,
       ),
     );
@@ -184,9 +164,10 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
    * Only an owner can write, because the writer must remember its writes: this node, or the first owner that accepts.
    */
   async #writeAtOwner(key: string, change: Version, limit: Deadline): Promise<string> {
-    const { owners, transport } = this.parts;
+    const { owners, transport, keys } = this.parts;
     const nodes = owners(key);
-    if (nodes.includes(transport.self)) return this.#coordinate(key, () => change, limit);
+    if (nodes.includes(transport.self))
+      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
     const question = new ByteWriter().string(key).bytes(encodeVersion(change)).finish();
     for (const owner of nodes) {
       try {
@@ -210,18 +191,25 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   ): Promise<string> {
     const { keys, r } = this.parts;
     const seen = r > 1 ? await this.#ask(key, r, limit) : [];
-    const written = await keys.write(key, join(seen.map(({ versions }) => versions)), make);
-    await this.#spread(key, written, limit);
+    const written = await keys
+      .write(key, join(seen.map(({ versions }) => versions)), make)
+      .catch((error: unknown) => {
+        // `make` refuses before anything is stored; a store that fails may have the write.
+        throw error instanceof ReplicationError ? error : unknownOutcome(key, error);
+      });
+    await this.#spread(key, written, limit, this.parts.transport.self);
     return nameOf(written);
   }
 
   /**
    * Sends versions to the other owners, and resolves once `w` have them. The remaining ones get them too, if they can
-   * be reached.
+   * be reached. The node `storedAt` has them already.
    */
-  async #spread(key: string, versions: Versions, limit: Deadline): Promise<void> {
+  async #spread(key: string, versions: Versions, limit: Deadline, storedAt?: string): Promise<void> {
     const { w } = this.parts;
-    const stored = this.#atOwners(key, (owner) => this.#hand(owner, key, versions));
+    const stored = this.#atOwners(key, async (owner) => {
+      if (owner !== storedAt) await storeAt(this.parts, owner, key, versions);
+    });
     try {
       await abortable(atLeast(w, stored), limit.signal);
     } catch (error) {
@@ -254,7 +242,9 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     count: number,
     limit: Deadline,
   ): Promise<readonly { readonly versions: Versions }[]> {
-    const answers = this.#atOwners(key, async (owner) => ({ versions: await this.#get(owner, key) }));
+    const answers = this.#atOwners(key, async (owner) => ({
+      versions: await versionsAt(this.parts, owner, key),
+    }));
     try {
       return await abortable(atLeast(count, answers), limit.signal);
     } catch (error) {
@@ -281,22 +271,6 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     });
   }
 
-  async #get(owner: string, key: string): Promise<Versions> {
-    const { keys, transport } = this.parts;
-    if (owner === transport.self) return keys.get(key);
-    return decodeVersions(await transport.request(owner, 'get', Buffer.from(key), { timeoutMs: ANSWER_MS }));
-  }
-
-  async #hand(owner: string, key: string, versions: Versions): Promise<void> {
-    const { keys, transport } = this.parts;
-    if (owner === transport.self) {
-      await keys.update(key, (current) => merged(current, versions));
-      return;
-    }
-    const question = new ByteWriter().string(key).bytes(encodeVersions(versions)).finish();
-    await transport.request(owner, 'merge', question, { timeoutMs: ANSWER_MS });
-  }
-
   #listen(): readonly Unsubscribe[] {
     const { transport, keys, runtime } = this.parts;
     return [
@@ -313,127 +287,10 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
         const from = new ByteReader(request.body);
         const [key, change] = [identifierOption('key', from.string()), decodeVersion(from.bytes())];
         using limit = deadline(runtime, request.remainingMs(), { signal: request.signal });
-        return Buffer.from(await this.#coordinate(key, () => change, limit));
-      }),
-      transport.respond('forgettable', async ({ body }) => {
-        const answers: number[] = [];
-        for (const [key, name] of readNames(body)) answers.push((await this.#canForget(key, name)) ? 1 : 0);
-        return Uint8Array.from(answers);
-      }),
-      transport.respond('forget', async ({ body }) => {
-        await Promise.all(readNames(body).map(([key, name]) => keys.drop(key, name)));
-        return new Uint8Array(0);
-      }),
-      // Anti-entropy: the hashes of all branches, or of the leaves of one; then the keys of one leaf with their hashes.
-      transport.respond('tree', ({ from, body }) => encodeHashes(keys.tree(from).hashes(body[0]))),
-      transport.respond('leaf', ({ from, body }) => {
-        const to = new ByteWriter();
-        for (const [key, hash] of keys.keysIn(Buffer.from(body).readUInt16BE(0), from)) {
-          to.string(key).string(hash.toString(36));
-          if (to.length > transport.capabilities.maxPayload / 2) break;
-        }
-        return to.finish();
+        keys.observe([change]);
+        return Buffer.from(await this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit));
       }),
     ];
-  }
-
-  /** Regularly compares data with every other node, and delivers keys that are kept for others. */
-  async #converge(): Promise<void> {
-    const { runtime, antiEntropyMs, transport, keys, members } = this.parts;
-    const { signal } = this.#closing;
-    for (;;) {
-      await sleep(runtime, antiEntropyMs * (0.5 + runtime.random()), { signal, keepAlive: false }).catch(
-        () => undefined,
-      );
-      if (signal.aborted) return;
-      for (const { id, up } of transport.peers()) {
-        if (up && members.includes(id))
-          await this.#compareWith(id).catch((error: unknown) => {
-            this.#failed(error);
-          });
-      }
-      for (const key of [...keys.strays]) {
-        await this.#carryHome(key).catch((error: unknown) => {
-          this.#failed(error);
-        });
-      }
-      await this.#forgetDeletions().catch((error: unknown) => {
-        this.#failed(error);
-      });
-    }
-  }
-
-  /**
-   * Removes deletions that are old enough. Every member must confirm that it has the deletion, so that none is left with
-   * an older value. Only the first owner of a key asks.
-   */
-  async #forgetDeletions(): Promise<void> {
-    const { keys, owners, members, transport, runtime, keepDeletionsMs } = this.parts;
-    const others = members.filter((id) => id !== transport.self);
-    const dueMs = runtime.monotonic() - keepDeletionsMs;
-    const due = [...keys.deletions].filter(
-      ([key, sinceMs]) => sinceMs <= dueMs && owners(key)[0] === transport.self,
-    );
-    while (due.length > 0) {
-      const page = await Promise.all(
-        due.splice(0, FORGET_AT_ONCE).map(async ([key]) => [key, nameOf(await keys.get(key))] as const),
-      );
-      const ask = (channel: string, names: typeof page): Promise<Uint8Array[]> =>
-        Promise.all(
-          others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })),
-        );
-      const answers = await ask('forgettable', page);
-      const agreed = page.filter((_, at) => answers.every((answer) => answer[at] === 1));
-      await Promise.all(agreed.map(([key, name]) => keys.drop(key, name)));
-      await ask('forget', agreed);
-    }
-  }
-
-  /** Whether this node has exactly this deletion, or has nothing and needs nothing of the key. */
-  async #canForget(key: string, name: string): Promise<boolean> {
-    const { keys, owners, transport } = this.parts;
-    const versions = await keys.get(key);
-    return nameOf(versions) === name || (versions === NO_VERSIONS && !owners(key).includes(transport.self));
-  }
-
-  /** Finds the keys whose versions differ between this node and another, and brings both to the same state. */
-  async #compareWith(node: string): Promise<void> {
-    const { transport, keys } = this.parts;
-    const ask = (channel: string, body: Uint8Array): Promise<Uint8Array> =>
-      transport.request(node, channel, body, { timeoutMs: ANSWER_MS, signal: this.#closing.signal });
-    const tree = keys.tree(node);
-    for (const branch of differences(tree.hashes(), await ask('tree', new Uint8Array(0)))) {
-      for (const at of differences(tree.hashes(branch), await ask('tree', Uint8Array.of(branch)))) {
-        const leaf = branch * FAN_OUT + at;
-        const question = Buffer.alloc(2);
-        question.writeUInt16BE(leaf);
-        const theirs = new ByteReader(await ask('leaf', question));
-        const different = new Map(keys.keysIn(leaf, node).map(([key, hash]) => [key, hash.toString(36)]));
-        while (theirs.remaining > 0) {
-          const [key, hash] = [theirs.string(), theirs.string()];
-          if (different.get(key) === hash) different.delete(key);
-          else different.set(key, hash);
-        }
-        for (const key of different.keys()) await this.#exchange(node, identifierOption('key', key));
-      }
-    }
-  }
-
-  async #exchange(node: string, key: string): Promise<void> {
-    const theirs = await this.#get(node, key);
-    const both = await this.parts.keys.update(key, (current) => merged(current, theirs));
-    if (nameOf(both) !== nameOf(theirs)) await this.#hand(node, key, both);
-  }
-
-  /** Sends a key that this node does not own to its owners, and removes it once all of them have it. */
-  async #carryHome(key: string): Promise<void> {
-    const versions = await this.parts.keys.get(key);
-    await Promise.all(this.parts.owners(key).map((owner) => this.#hand(owner, key, versions)));
-    await this.parts.keys.drop(key, nameOf(versions));
-  }
-
-  #failed(error: unknown): void {
-    if (!this.#closing.signal.aborted) this.parts.report(error);
   }
 
   #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
@@ -458,21 +315,6 @@ function atLeast<R>(count: number, work: readonly Promise<R>[]): Promise<readonl
       );
     }
   });
-}
-
-type Names = readonly (readonly [key: string, name: string])[];
-
-function writeNames(names: Names): Uint8Array {
-  const to = new ByteWriter();
-  for (const [key, name] of names) to.string(key).string(name);
-  return to.finish();
-}
-
-function readNames(bytes: Uint8Array): Names {
-  const from = new ByteReader(bytes);
-  const names: [string, string][] = [];
-  while (from.remaining > 0) names.push([from.string(), from.string()]);
-  return names;
 }
 
 const join = (all: readonly Versions[]): Versions =>

@@ -38,6 +38,8 @@ export interface QuorumPlan {
   readonly nodes: number;
   readonly options:
     Pick<MultiPrimaryOptions<string>, 'mode'> | Pick<QuorumOptions<string>, 'mode' | 'n' | 'sloppy'>;
+  /** Whether reads and writes of the stores fail now and then. */
+  readonly failingDisks?: boolean;
   readonly plant?: (store: ReplicaStore) => ReplicaStore;
   /** @defaultValue 1_000 */
   readonly keepDeletionsMs?: number;
@@ -97,22 +99,29 @@ class QuorumWorld {
     }
   }
 
-  #boot(
+  async #boot(
     { id, link, runtime }: SimProcess,
     placement: ReturnType<typeof createRing>,
   ): Promise<QuorumReplicated<string>> {
     const disk = this.#disks.get(id) ?? memoryStore();
     const transport = createTransport(link, { runtime });
-    return replicate<string>({
+    let started = false;
+    const node = await replicate<string>({
       ...this.plan.options,
       ...(this.plan.options.mode === 'quorum' && { placement }),
       members: this.#ids,
-      store: simStore(this.plan.plant?.(disk) ?? disk, runtime, () => false),
+      store: simStore(
+        this.plan.plant?.(disk) ?? disk,
+        runtime,
+        () => this.plan.failingDisks === true && started && !this.#calm,
+      ),
       transport: this.plan.plantTransport?.(transport) ?? transport,
       antiEntropyMs: 100,
       onError: () => undefined,
       keepDeletionsMs: this.plan.keepDeletionsMs ?? 1_000,
     });
+    started = true;
+    return node;
   }
 
   async #count(node: QuorumReplicated<string>): Promise<void> {
