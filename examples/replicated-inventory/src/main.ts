@@ -3,7 +3,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { isDeepStrictEqual, parseArgs } from 'node:util';
 import {
   choiceOption,
   describeError,
@@ -12,13 +12,14 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { backup, folderStorage, verifyBackup } from '@quorate/replication-adapters/backup';
+import { backup, folderStorage, restore, verifyBackup } from '@quorate/replication-adapters/backup';
 import { sqlStore } from '@quorate/replication-adapters/sql';
+import type { SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { startPostgres } from '@quorate/testing';
 import { Pool } from 'pg';
 import { audit } from './audit.js';
-import { MODES } from './protocol.js';
+import { MODES, type Stock } from './protocol.js';
 import { Shop } from './shop.js';
 
 const USAGE = `Three services sell from one stock while they are killed and cut off.
@@ -34,6 +35,7 @@ const SERVICES = ['stock-1', 'stock-2', 'stock-3'];
 const server = await startPostgres({ databases: SERVICES.map((name) => name.replace('-', '_')) });
 const databases = Object.fromEntries(SERVICES.map((name) => [name, server.database(name.replace('-', '_'))]));
 const folder = await mkdtemp(join(tmpdir(), 'inventory-'));
+const storage = folderStorage(join(folder, 'backup'));
 const shop = new Shop(databases, mode, folder);
 try {
   await Promise.all(SERVICES.map((self) => shop.start(self)));
@@ -47,8 +49,8 @@ try {
     await harm();
     await sleep(systemRuntime, 500 + random() * 1_000);
   }
-  // Taken while customers buy.
-  const saved = mode === 'consensus' ? undefined : await backUp();
+  // Taken while customers buy. The mode consensus has no store to back up: its data is in the replicated log.
+  if (mode !== 'consensus') await backUp();
   await chart;
   const copies = await shop.settle(60_000);
 
@@ -58,7 +60,14 @@ try {
   const takenBack = [...shop.takenBack].filter((order) => shop.sold.has(order)).length;
   console.log(`\n${String(shop.sold.size)} orders confirmed, ${String(degraded)} of them as degraded`);
   console.log(`${String(takenBack)} confirmed orders taken back by fail-overs and handed to their service`);
-  if (saved !== undefined) console.log(saved);
+  if (mode !== 'consensus') {
+    await backUp();
+    if (isDeepStrictEqual(await destroyAndRestore(), copies))
+      console.log(
+        'all three copies were destroyed; a backup under load and its increment restored the same stock',
+      );
+    else faults.push('the restored stock differs');
+  }
   for (const fault of faults) console.log(`  ${fault}`);
   console.log(faults.length === 0 ? 'audit passed' : 'audit FAILED');
   process.exitCode = faults.length === 0 ? 0 : 1;
@@ -88,18 +97,33 @@ function readFlags() {
   }
 }
 
-/** Backs up the first service's copy, restores it, and compares. */
-async function backUp(): Promise<string> {
-  const pool = new Pool({ connectionString: databases['stock-1'] });
+/** Runs `work` on the database of a service. */
+async function withDatabase<T>(service: string, work: (db: SqlDatabase) => Promise<T>): Promise<T> {
+  const pool = new Pool({ connectionString: databases[service] });
   try {
-    const store = await sqlStore(pgDatabase(pool));
-    const storage = folderStorage(join(folder, 'backup'));
-    await backup(store, storage);
-    const { keys } = await verifyBackup(storage, store);
-    return `a backup under load has ${String(keys)} keys, and was restored and verified`;
+    return await work(pgDatabase(pool));
   } finally {
     await pool.end();
   }
+}
+
+/** Backs up the first service's copy and verifies the backup. The second call only adds what is new. */
+function backUp(): Promise<void> {
+  return withDatabase('stock-1', async (db) => {
+    const store = await sqlStore(db);
+    await backup(store, storage);
+    await verifyBackup(storage, store);
+  });
+}
+
+/** Kills all services and empties their databases, restores one, and returns the stock with which all come back. */
+async function destroyAndRestore(): Promise<readonly Stock[]> {
+  for (const self of SERVICES) await shop.kill(self);
+  for (const self of SERVICES)
+    await withDatabase(self, (db) => db.query('truncate quorate_replica, quorate_entry'));
+  await withDatabase('stock-1', async (db) => restore(storage, await sqlStore(db)));
+  await Promise.all(SERVICES.map((self) => shop.start(self)));
+  return shop.settle(60_000);
 }
 
 /** Kills a service or cuts it off for a moment: usually the primary, which does the most harm. */
@@ -115,7 +139,7 @@ async function harm(): Promise<void> {
   else shop.reconnect(victim);
 }
 
-/** Prints a line every half second: how far each service is, and how many entries it lacks. */
+/** Prints a line every half second: how far each service is, and how many entries or orders it lacks. */
 async function showLag(endMs: number): Promise<void> {
   const beganMs = systemRuntime.monotonic();
   while (systemRuntime.monotonic() < endMs) {
@@ -125,7 +149,7 @@ async function showLag(endMs: number): Promise<void> {
       if (typeof status !== 'object') return status ?? 'starting';
       const behind = furthest - status.seq;
       const bar = '▇'.repeat(Math.min(8, Math.ceil(Math.log2(behind + 1))));
-      if (status.role === 'peer') return `${String(status.seq)} sold`;
+      if (status.role === 'peer') return `${String(status.seq)} ${bar}`;
       return status.role === 'primary' ? `primary at ${String(status.seq)}` : `${String(-behind)} ${bar}`;
     });
     const elapsed = ((systemRuntime.monotonic() - beganMs) / 1_000).toFixed(1).padStart(6);

@@ -34,12 +34,14 @@ export interface Settings {
   /** The folder for the log of the mode consensus. */
   readonly folder: string;
   readonly mode: Mode;
+  /** Whether customers come. */
+  readonly selling: boolean;
 }
 
 export interface Status {
   /** A peer takes orders like every other service. */
   readonly role: 'primary' | 'replica' | 'peer';
-  /** The last entry of its log; of a peer the number of orders that it confirmed. */
+  /** The last entry of its log; of a peer the number of orders that it has. */
   readonly seq: number;
 }
 

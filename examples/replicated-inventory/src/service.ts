@@ -4,7 +4,7 @@ import { ReplicationError } from '@quorate/replication-adapters';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { ARTICLES, type Command, CUSTOMERS, type Report, type Settings } from './protocol.js';
+import { ARTICLES, type Command, CUSTOMERS, type Report, type Settings, type Stock } from './protocol.js';
 import { openShelves } from './shelves.js';
 
 const [settings] = (await once(process, 'message')) as [Settings];
@@ -19,8 +19,8 @@ const shelves = await openShelves(settings, createTransport(link), (orders) => {
   report({ type: 'taken back', orders });
 });
 
-let selling = true;
-let [orders, sold] = [0, 0];
+let { selling } = settings;
+let orders = 0;
 
 async function serve(customer: number): Promise<void> {
   while (selling) {
@@ -30,7 +30,6 @@ async function serve(customer: number): Promise<void> {
     try {
       const confirmed = await shelves.sell(article, order, customer);
       if (confirmed !== undefined) report({ type: 'sold', order, degraded: confirmed.degraded });
-      sold++;
     } catch (error) {
       // Another service was quicker, or too few can be reached at the moment: the customer is told to try again.
       if (!(error instanceof ReplicationError)) throw error;
@@ -39,23 +38,26 @@ async function serve(customer: number): Promise<void> {
   }
 }
 
-async function count(): Promise<void> {
-  // A service that is cut off may not know.
-  const stock = await shelves.count().catch(() => ({}));
-  report({ type: 'counted', stock });
-}
+/** A service that is cut off may not know. */
+const count = (): Promise<Stock> => shelves.count().catch(() => ({}));
 
 process.on('message', (command: Command) => {
   if (command.type === 'peers') link.setPeers(command.peers);
   else if (command.type === 'stop selling') selling = false;
-  else void count();
+  else
+    void count().then((stock) => {
+      report({ type: 'counted', stock });
+    });
 });
 process.on('disconnect', () => process.exit(0));
 const address = link.address();
 report({ type: 'listening', address: `${address?.host ?? ''}:${String(address?.port)}` });
 const tellStatus = async (): Promise<void> => {
   for (;;) {
-    const { role, seq } = shelves.status?.() ?? { role: 'peer', seq: sold };
+    const { role, seq } = shelves.status?.() ?? {
+      role: 'peer',
+      seq: Object.values(await count()).flatMap((article) => article.orders).length,
+    };
     report({ type: 'status', status: { role, seq } });
     await sleep(systemRuntime, 100);
   }

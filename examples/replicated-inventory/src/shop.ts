@@ -19,6 +19,7 @@ export class Shop implements AsyncDisposable {
   readonly takenBack = new Set<string>();
   readonly #services = new Map<string, Service>();
   readonly #cutOff = new Set<string>();
+  #selling = true;
   #failure: Error | undefined;
   readonly #group = { clusterId: randomId(systemRuntime), secret: randomId(systemRuntime) };
 
@@ -73,7 +74,15 @@ export class Shop implements AsyncDisposable {
       else service.counting?.resolve(report.stock);
     });
     const { members, mode, folder } = this;
-    send(child, { self, members, mode, folder, databaseUrl: this.databases[self] ?? '', ...this.#group });
+    send(child, {
+      self,
+      members,
+      mode,
+      folder,
+      selling: this.#selling,
+      databaseUrl: this.databases[self] ?? '',
+      ...this.#group,
+    });
     service.address = await listening.promise;
     this.#services.set(self, service);
     this.#connect();
@@ -112,6 +121,7 @@ export class Shop implements AsyncDisposable {
 
   /** Lets the services finish, and returns their stock when it is the same everywhere, or after `withinMs`. */
   async settle(withinMs: number): Promise<readonly Stock[]> {
+    this.#selling = false;
     for (const { process } of this.#services.values()) send(process, { type: 'stop selling' });
     const dueMs = systemRuntime.monotonic() + withinMs;
     // Sales that are under way may still take effect.
@@ -119,7 +129,11 @@ export class Shop implements AsyncDisposable {
       await sleep(systemRuntime, 500);
       if (this.#failure !== undefined) throw this.#failure;
       const copies = await this.#count();
-      if (new Set(copies.map((copy) => JSON.stringify(copy))).size > 1) same = 0;
+      if (
+        new Set(copies.map((copy) => JSON.stringify(copy))).size > 1 ||
+        Object.keys(copies[0] ?? {}).length === 0
+      )
+        same = 0;
       if (same === 5 || systemRuntime.monotonic() > dueMs) return copies;
     }
   }

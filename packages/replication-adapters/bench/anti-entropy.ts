@@ -3,15 +3,29 @@ import { memoryStore, replicate } from '@quorate/replication-adapters';
 import { ByteReader } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
+import { encodeVersions, NO_VERSIONS } from '../src/core/versions.js';
+import { EPOCH, nameDisk } from '../src/disk.js';
+import { ReplicaLog } from '../src/replica-log.js';
 
 const KEYS = 1_000_000;
-const AT_ONCE = 500;
 const runtime = createVirtualRuntime();
 const network = createMemoryNetwork({ runtime });
 const count = { requests: 0, bytes: 0, 'keys compared': 0, 'keys read': 0 };
 let counting = false;
 
-function start(self: string) {
+const value = encodeVersions(
+  NO_VERSIONS.write(NO_VERSIONS.context, { atMs: 0, logical: 0, value: Buffer.from('0') }, 'earlier'),
+);
+
+async function start(self: string) {
+  const store = memoryStore();
+  const log = await ReplicaLog.open(store, 'quorum/default');
+  await nameDisk(log, self, () => runtime.randomBytes(9));
+  await log.extend(
+    EPOCH,
+    Array.from({ length: KEYS }, (_, n) => ({ atMs: 0, key: `key ${String(n)}`, value })),
+    { compacted: KEYS },
+  );
   const transport = createTransport(network.link(self), { runtime });
   const request = transport.request.bind(transport);
   transport.request = async (to, channel, body, options) => {
@@ -27,15 +41,11 @@ function start(self: string) {
     }
     return answer;
   };
-  return replicate<number>({ mode: 'multi-primary', members: ['a', 'b'], store: memoryStore(), transport });
+  return replicate<number>({ mode: 'multi-primary', members: ['a', 'b'], store, transport });
 }
 
 const [a, b] = await Promise.all([start('a'), start('b')]);
 await runtime.advance(1);
-for (let n = 0; n < KEYS; n += AT_ONCE) {
-  await Promise.all(Array.from({ length: AT_ONCE }, (_, at) => a.write(`key ${String(n + at)}`, 0)));
-  await runtime.advance(1);
-}
 const changed = Array.from({ length: 10 }, (_, n) => `key ${String((n * KEYS) / 10)}`);
 network.sever('a', 'b');
 for (const key of changed) await a.write(key, 1);

@@ -56,6 +56,7 @@ const bareRedis = new Redis((await isolated('redis')).url);
 
 type Start = (common: GroupOptions<string>) => Promise<Replicated<string>>;
 let groups = 0;
+const running: Replicated<string>[] = [];
 
 /** Starts three nodes, and returns one that takes writes itself. */
 async function group(
@@ -73,6 +74,7 @@ async function group(
       }),
     ),
   );
+  running.push(...nodes);
   await nodes[0]?.write('first', VALUE, { timeoutMs: 60_000 });
   const writer = nodes.find(
     (node) => !('stepDown' in node) || (node as PrimaryReplicated<string>).status().role === 'primary',
@@ -183,6 +185,8 @@ await compare('Redis', [
   ...redisModes,
 ]);
 
+await Promise.all(running.map((node) => node.close()));
+
 // A new node copies what the others have.
 const ENTRIES = 100_000;
 const full = memoryStore();
@@ -232,6 +236,7 @@ const timed = async (work: () => Promise<unknown>): Promise<number> => {
   return median(times);
 };
 await pool.query(`create table dumped as select * from quorate_entry where name = 'backup'`);
+await pool.query('analyze');
 const dumpMs = await timed(() =>
   promisify(execFile)('pg_dump', ['-t', 'dumped', '-f', join(folder, 'dump.sql'), server.url]),
 );

@@ -12,8 +12,9 @@ export async function limited<R>(
   work: (limit: Deadline) => Promise<R>,
 ): Promise<R> {
   stopped.throwIfAborted();
-  using linked = linkSignals(signal, stopped);
-  using limit = deadline(runtime, timeoutMs, { signal: linked.signal });
+  // Signals are the largest single cost of a write, so a second one is made only for a caller who has one.
+  using linked = signal === undefined ? undefined : linkSignals(signal, stopped);
+  using limit = deadline(runtime, timeoutMs, { signal: linked?.signal ?? stopped });
   return await work(limit);
 }
 

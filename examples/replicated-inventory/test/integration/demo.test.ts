@@ -18,6 +18,7 @@ it.each(['async', 'semi-sync', 'sync', 'quorum', 'multi-primary', 'causal', 'con
   async (mode) => {
     const { stdout } = await run('--mode', mode, '--seconds', '6');
     expect(stdout).toMatch(/audit passed\n$/);
+    expect(stdout.includes('restored the same stock')).toBe(mode !== 'consensus');
     expect(Number(/(\d+) orders confirmed/.exec(stdout)?.[1])).toBeGreaterThanOrEqual(30);
   },
 );

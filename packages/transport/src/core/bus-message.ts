@@ -25,8 +25,10 @@ export type BusMessage =
 const KINDS: readonly BusMessage['kind'][] = ['here', 'bye', 'packets', 'taken'];
 
 export function encodeBusMessage(from: string, message: BusMessage): Uint8Array {
-  const to = new ByteWriter().u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
-  if (message.kind === 'packets') for (const packet of message.packets) to.bytes(packet);
+  const packets = message.kind === 'packets' ? message.packets : [];
+  const most = packets.reduce((sum, { length }) => sum + LENGTH_BYTES + length, BUS_MESSAGE_OVERHEAD);
+  const to = new ByteWriter(most).u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
+  for (const packet of packets) to.bytes(packet);
   if (message.kind === 'taken') to.u64(message.epoch).varint(message.bytes);
   return to.finish();
 }
