@@ -1,5 +1,6 @@
 import type { Entry } from '@quorate/durable-log';
 import { createPaxos } from '@quorate/paxos-core';
+import { encodeConfiguration, fromMembership } from '@quorate/replicated-log/core';
 import { describe, expect, it } from 'vitest';
 import { Net } from './net.js';
 
@@ -160,5 +161,37 @@ describe('Sequence Paxos (Omni-Paxos, section 4)', () => {
     net.tick(2);
     expect(net.results.get('b')).toEqual([{ id: 'r', ok: true, index: net.node('b').status().commit }]);
     expect(net.commands('b')).toEqual(['x', 'y']);
+  });
+});
+
+describe('entries that do not come from a leader', () => {
+  const [former, later] = [65_536, 131_074];
+  const membership = { voters: abc, learners: [] };
+  const start = { prevIndex: 0, prevBallot: 0, commit: 0 };
+  const meta = { index: 1, term: later, membership: encodeConfiguration(fromMembership(membership)) };
+
+  it.each([
+    { type: 'fetched', ballot: later, ...start, commit: 1, entries: [command(1, later)] },
+    { type: 'snapshot', ballot: later, meta },
+  ] as const)(
+    'end all lower ballots, so that a former leader gets no vote for their places: $type',
+    (decided) => {
+      const node = createPaxos({ id: 'b', seed: 1, membership });
+      node.step('a', { type: 'prepare', ballot: former, transfer: false });
+      node.step('c', decided);
+      node.takeEffects();
+      node.step('a', { type: 'accept', ballot: former, base: 0, ...start, entries: [command(1, former)] });
+      expect(node.takeEffects().sendAfterPersist).toMatchObject([
+        { to: 'a', message: { type: 'refused', ballot: later } },
+      ]);
+    },
+  );
+
+  it('replace accepted ones only if they are decided', () => {
+    const node = createPaxos({ id: 'b', seed: 1, membership });
+    node.step('c', { type: 'accept', ballot: later, base: 0, ...start, entries: [command(1, later)] });
+    node.step('c', { type: 'resign', ballot: later });
+    node.step('a', { type: 'fetched', ballot: former, ...start, entries: [command(1, former)] });
+    expect(node.takeEffects().persist?.entries).toEqual([command(1, later)]);
   });
 });

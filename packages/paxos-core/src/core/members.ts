@@ -40,6 +40,7 @@ export function onSnapshot(state: PaxosState, from: NodeId, { meta }: Snapshot):
     effects.installSnapshot(meta);
     state.stopSign = undefined;
     for (const id of state.inDoubt.clear()) state.refuse(id, 'unknown-outcome');
+    state.promiseLearnedBallot();
     enter(state, decodeConfiguration(meta.membership));
   }
   if (state.candidacy !== undefined) state.silence = 0;

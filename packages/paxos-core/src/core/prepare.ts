@@ -160,7 +160,9 @@ export function onFetch(state: PaxosState, from: NodeId, message: Fetch): void {
 /** Entries that this node asked for. */
 export function onFetched(state: PaxosState, from: NodeId, message: Fetched): void {
   const { log, candidacy } = state;
-  const { prevIndex, prevBallot, entries, commit } = message;
+  const { prevIndex, prevBallot, commit } = message;
+  // A late answer to a former candidacy has undecided entries, which must not replace those accepted since.
+  const entries = message.entries.filter(({ index }) => candidacy !== undefined || index <= commit);
   const end = prevIndex + entries.length;
   const isWanted =
     candidacy === undefined
@@ -175,8 +177,9 @@ export function onFetched(state: PaxosState, from: NodeId, message: Fetched): vo
     candidacy.copied = end;
     candidacy.fetching = false;
     catchUp(state, candidacy);
-  } else if (end < commit) {
-    fetchFrom(state, from);
+  } else {
+    state.promiseLearnedBallot();
+    if (end < commit) fetchFrom(state, from);
   }
 }
 

@@ -86,7 +86,7 @@ export class PaxosState {
   // The acceptor, durable
   /** The node accepts nothing with a lower ballot. */
   promised: Ballot = 0;
-  /** The node that the promise was made to; unknown after a snapshot without later entries. */
+  /** The node that the promise was made to; unknown if the ballot was learned from decided entries. */
   promisedTo: NodeId | undefined;
   /** The newest ballot whose leader's log this node holds, at least from the beginning to the leader's `base`. */
   accepted: Ballot = 0;
@@ -126,7 +126,7 @@ export class PaxosState {
   forwards = 0;
 
   /** The beginning of the last hard state that was written. */
-  #encoded: { readonly promised: Ballot; readonly accepted: Ballot; readonly bytes: Uint8Array } | undefined;
+  #encoded: { readonly accepted: Ballot; readonly bytes: Uint8Array } | undefined;
 
   constructor(readonly options: CheckedOptions) {
     const { recovered, membership, maxApplyingBytes } = options;
@@ -183,11 +183,22 @@ export class PaxosState {
   /**
    * Promises a node to accept nothing of a lower ballot. Messages that depend on the promise go out once it is durable.
    */
-  promise(ballot: Ballot, to: NodeId): void {
+  promise(ballot: Ballot, to: NodeId | undefined): void {
     if (ballot === this.promised && to === this.promisedTo) return;
     this.promised = ballot;
     this.promisedTo = to;
+    this.#encoded = undefined;
     this.effects.saveState();
+  }
+
+  /**
+   * Raises the promise to the ballot of entries that came from a neighbour or a snapshot. Otherwise a former leader could
+   * continue this log, and take the answers as votes for its own entries in those places.
+   */
+  promiseLearnedBallot(): void {
+    if (this.log.lastTerm <= this.promised) return;
+    this.stepDown();
+    this.promise(this.log.lastTerm, undefined);
   }
 
   /**
@@ -256,7 +267,7 @@ export class PaxosState {
   #encode(): Uint8Array {
     const { promised, accepted, log } = this;
     // Everything but the commit index stays the same while a leader leads.
-    if (this.#encoded?.promised !== promised || this.#encoded.accepted !== accepted) {
+    if (this.#encoded?.accepted !== accepted) {
       const bytes = new ByteWriter(32)
         .u8(PROTOCOL)
         .u8(VERSION)
@@ -265,7 +276,7 @@ export class PaxosState {
         .varint(accepted)
         .string(this.quorumName ?? '')
         .finish();
-      this.#encoded = { promised, accepted, bytes };
+      this.#encoded = { accepted, bytes };
     }
     const { bytes } = this.#encoded;
     return new ByteWriter(bytes.length + 8).raw(bytes).varint(log.commit).finish();

@@ -9,7 +9,8 @@ const PINNED: Readonly<Record<string, readonly number[]>> = {
   // A snapshot had brought a learner past the place where its leader began, so it took that leader for a former one.
   // A voter of former members had made the ballot of the leader too, and those that promised it to that node never
   // answered the leader (705).
-  'paxos-5-membership': [705, 5_015],
+  // A node learned decisions from a neighbour, and then let a former leader continue its log (7760).
+  'paxos-5-membership': [705, 5_015, 7_760],
 };
 
 /** Runs the same seeds every time; `npm run simulate -- --scenario paxos-3 --seeds 10000` runs more. */
