@@ -118,6 +118,14 @@ export class ByteWriter {
     return this.bytes(encoder.encode(text));
   }
 
+  /**
+   * The bytes written so far, without a copy. Only for bytes that are sent and then dropped: they share their `ArrayBuffer`
+   * with other small buffers of the process, and keep all of it alive.
+   */
+  view(): Uint8Array {
+    return new Uint8Array(this.#buffer.buffer, this.#buffer.byteOffset, this.#length);
+  }
+
   /** A copy of what was written. */
   finish(): Uint8Array {
     return new Uint8Array(this.#buffer.subarray(0, this.#length));

@@ -30,7 +30,7 @@ export function encodeBusMessage(from: string, message: BusMessage): Uint8Array 
   const to = new ByteWriter(most).u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
   for (const packet of packets) to.bytes(packet);
   if (message.kind === 'taken') to.u64(message.epoch).varint(message.bytes);
-  return to.finish();
+  return to.view();
 }
 
 /** Throws `MalformedBytesError` for anything but a message. The packets are views of the bytes. */

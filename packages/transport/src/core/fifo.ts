@@ -174,6 +174,6 @@ export class FifoSession {
       .u64(this.#remoteEpoch)
       .u64(number)
       .raw(frame)
-      .finish();
+      .view();
   }
 }
