@@ -271,6 +271,32 @@ describe('deletions', () => {
 });
 
 describe('the keys that a node keeps for others', () => {
+  it('are not lost while two nodes take each other for the owner', async () => {
+    const runtime = createVirtualRuntime();
+    const network = createMemoryNetwork({ runtime, latencyMs: 50 });
+    const start = (self: string, owner: string) =>
+      replicate({
+        mode: 'quorum',
+        n: 1,
+        members: ['a', 'b'],
+        placement: { pick: () => [owner] },
+        store: memoryStore(),
+        transport: createTransport(network.link(self), { runtime }),
+        antiEntropyMs: 10,
+      });
+    const [a, b] = [await start('a', 'b'), await start('b', 'a')];
+    const writes = Array.from({ length: 20 }, (_, n) => a.write(`key ${String(n)}`, n));
+    await runtime.advance(10_000);
+    const reads = writes.map(async (_, n) => {
+      const answers = await Promise.all([a, b].map((node) => node.read(`key ${String(n)}`)));
+      return answers.some(({ value }) => value === n);
+    });
+    await runtime.advance(1_000);
+    await Promise.all(writes);
+    expect(await Promise.all(reads)).not.toContain(false);
+    await Promise.all([a.close(), b.close(), runtime.advance(5_000)]);
+  });
+
   it('are not forgotten with a write that came after they were handed on', async () => {
     const keys = await KeyStore.open(
       await ReplicaLog.open(memoryStore(), 'quorum/test'),
