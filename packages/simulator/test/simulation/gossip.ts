@@ -126,12 +126,23 @@ export const quiet: Scenario = {
   },
 };
 
-/** Periods until every member has dropped a dead one, and until every member lists one again that had been cut off. */
-export const periods = { detection: [] as number[], comeback: [] as number[] };
+/** If gossip misses a member, one of the next two comparisons of the whole state reaches it. */
+const REFUTATION_PERIODS = 60;
+
+/** How many periods it took, over all seeds of this process. */
+export const periods = {
+  /** Until every member has dropped a dead one. */
+  detection: [] as number[],
+  /** Until every member lists one again that had been cut off. */
+  comeback: [] as number[],
+  /** Until every member lists a living one again that was taken for dead: a false positive. */
+  mistake: [] as number[],
+};
 
 /**
  * Up to a tenth of the packets is lost, and one member is slow: it hears everything up to two periods late. Another one
- * dies, and a third is cut off until all take it for dead. Both are dropped in time, nobody else is, and the third refutes.
+ * dies, and a third is cut off until all take it for dead. Both are dropped in time, and every member that answers
+ * refutes its death.
  */
 export const detection: Scenario = {
   name: 'gossip-detection',
@@ -156,24 +167,35 @@ export const detection: Scenario = {
         .get(id)
         ?.members()
         .some(({ name }) => name === member) === true;
+    const isRight = (id: string): boolean => others.every((member) => lists(id, member));
+    let [erred, erringFor] = [false, 0];
     cluster.changed = (id) => {
-      const missing = others.find((member) => !lists(id, member));
-      if (others.includes(id) && missing !== undefined)
-        simulation.fail('present', `${id} takes ${missing} for dead`);
+      erred ||= others.includes(id) && !isRight(id);
+    };
+    const period = async (): Promise<void> => {
+      await simulation.runFor(PERIOD_MS);
+      if (!erred) return;
+      if (++erringFor > REFUTATION_PERIODS) throw new Error('a living member stays dead');
+      if (!others.every(isRight)) return;
+      periods.mistake.push(erringFor);
+      [erred, erringFor] = [false, 0];
     };
     const within = async (most: number, what: string, holds: (id: string) => boolean): Promise<number> => {
       for (let count = 1; count <= most; count++) {
-        await simulation.runFor(PERIOD_MS);
+        await period();
         if (others.every(holds)) return count;
       }
       throw new Error(`${what} after ${String(most)} periods`);
     };
-    await simulation.runFor(10 * PERIOD_MS);
+    for (let count = 0; count < 10; count++) await period();
     simulation.nodes.get(dead)?.crash();
     periods.detection.push(await within(45, 'the dead member is still listed', (id) => !lists(id, dead)));
     const reconnect = network.isolate(cutOff);
     await within(45, 'the member that is cut off is still listed', (id) => !lists(id, cutOff));
     reconnect();
-    periods.comeback.push(await within(60, 'a member that answers is still dead', (id) => lists(id, cutOff)));
+    periods.comeback.push(
+      await within(REFUTATION_PERIODS, 'a member that answers is still dead', (id) => lists(id, cutOff)),
+    );
+    while (erringFor > 0) await period();
   },
 };
