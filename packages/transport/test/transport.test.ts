@@ -156,8 +156,7 @@ describe('createTransport', () => {
     for (const answer of release) answer();
     await Promise.all(held);
     const last = ask();
-    await Promise.resolve();
-    await Promise.resolve();
+    await expect.poll(() => release.length).toBe(3);
     release[2]?.();
     await last;
   });

@@ -8,7 +8,7 @@ import { expect, it } from 'vitest';
 
 it('keeps Redis equal to PostgreSQL while each is killed, and after the server deleted log that was needed', async () => {
   await using server = await isolated('postgres', {
-    settings: { max_slot_wal_keep_size: '16MB', max_wal_size: '32MB' },
+    settings: { max_slot_wal_keep_size: '16MB', max_wal_size: '32MB', wal_keep_size: '0' },
   });
   await using cache = await isolated('redis');
   const pool = new pg.Pool({ connectionString: server.url, max: 3 });
@@ -81,16 +81,14 @@ it('keeps Redis equal to PostgreSQL while each is killed, and after the server d
 
   stop.abort();
   await following;
-  // More log than the slot may hold back.
-  await pool.query('create table other (text text)');
-  for (let n = 0; n < 8; n++) {
-    await pool.query(`insert into other select repeat(md5(i::text), 60) from generate_series(1, 5000) i`);
-    await pool.query('select pg_switch_wal()');
-  }
   await pool.query('delete from product where id < 40');
-  await pool.query('checkpoint');
-  const { rows } = await pool.query<{ wal_status: string }>('select wal_status from pg_replication_slots');
-  expect(rows).toEqual([{ wal_status: 'lost' }]);
+  // More log than the slot may hold back.
+  const slotAfterMoreLog = async (): Promise<unknown> => {
+    await pool.query('select pg_switch_wal(), txid_current()');
+    await pool.query('checkpoint');
+    return (await pool.query('select wal_status from pg_replication_slots')).rows;
+  };
+  await expect.poll(slotAfterMoreLog).toEqual([{ wal_status: 'lost' }]);
   stop = new AbortController();
   following = follow();
   await agree('after the slot was lost');

@@ -255,7 +255,9 @@ describe('says what to do', () => {
   });
 
   test('when the server has deleted log that the slot needs', async () => {
-    await using small = await isolated('postgres', { settings: { max_slot_wal_keep_size: '1MB' } });
+    await using small = await isolated('postgres', {
+      settings: { max_slot_wal_keep_size: '1MB', wal_keep_size: '0' },
+    });
     const client = new pg.Client({ connectionString: small.url });
     await client.connect();
     await client.query('create publication search for all tables');
