@@ -17,27 +17,27 @@ await relay.start();
 const outbox = createOutbox<ProductEvents>();
 const random = (below: number): number => Math.floor(systemRuntime.random() * below);
 
-/** Changes a product, unless all changes are made. */
-async function change(): Promise<boolean> {
-  return db.transaction(async (tx) => {
-    const { rows: counted } = await tx.query<{ left: boolean }>(
-      'select sum(version) < $1 as left from product',
-      [changes],
-    );
-    if (counted[0]?.left !== true) return false;
+async function change(): Promise<void> {
+  await db.transaction(async (tx) => {
     const { rows } = await tx.query<ProductEvents['product.changed']>(
       'update product set cents = $2, version = version + 1 where id = $1 returning id, name, cents, version',
       [1 + random(PRODUCTS), 100 + random(10_000)],
     );
     for (const payload of rows)
       await outbox.publish(tx, { topic: 'product.changed', key: String(payload.id), payload });
-    return true;
   });
 }
+
+// The row locks wait for the last commits of a catalogue that was killed, so that the count is exact.
+const { rows: products } = await db.query<{ version: number }>('select version from product for share');
+let left = products.reduce((rest, { version }) => rest - version, changes);
 
 // Four clients at a time.
 await Promise.all(
   Array.from({ length: 4 }, async () => {
-    while (await change()) relay.wake();
+    while (left-- > 0) {
+      await change();
+      relay.wake();
+    }
   }),
 );

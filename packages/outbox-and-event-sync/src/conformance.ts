@@ -343,17 +343,40 @@ const checks: readonly Check[] = [
       await broker.subscribe([topic], group, inbox.add);
       const outcomes = await broker.publish(
         [
+          context.message('a', 'earlier'),
           context.message('a', 'x'.repeat(maxBytes)),
           context.message('a', 'later'),
           context.message('b', 'other'),
         ],
         new AbortController().signal,
       );
-      const [large] = outcomes;
+      const [earlier, large, ...rest] = outcomes;
       assert.ok(typeof large === 'object' && large.retryAfterMs === Number.POSITIVE_INFINITY);
-      assert.deepEqual(outcomes.slice(1), ['skipped', 'published']);
-      await inbox.count(context, 1);
-      assert.deepEqual(inbox.payloads(), ['other']);
+      assert.deepEqual([earlier, ...rest], ['published', 'skipped', 'published']);
+      await inbox.count(context, 2);
+      assert.deepEqual(inbox.payloads().sort(), ['earlier', 'other']);
+    },
+  },
+  {
+    name: 'serves all topics of a subscription that is often full',
+    async run(context) {
+      const { group } = context;
+      const topics = ['a', 'b', 'c'].map((name) => `${context.topic}-${name}`);
+      const broker = await context.open();
+      await broker.declare(topics, group);
+      for (const topic of topics)
+        await context.publish(broker, ...[1, 2, 3, 4].map((n) => context.message('a', n, { topic })));
+      const inbox = new Inbox();
+      const failOnce = (message: ReceivedMessage): void => {
+        if (message.attempts === 0) throw new Error('not yet');
+        inbox.add(message);
+      };
+      await broker.subscribe(topics, group, failOnce, {
+        maxInFlight: 1,
+        retry: QUICK,
+        onError: () => undefined,
+      });
+      await inbox.count(context, 12);
     },
   },
   {

@@ -11,7 +11,7 @@ it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'postgres'])(
       process.execPath,
       [...flags, '--broker', broker, '--changes', '1000', '--kill-every', '200'],
       { cwd: join(import.meta.dirname, '../..') },
-    );
+    ).catch((error: unknown) => expect.fail(`${String(error)}${(error as { stdout: string }).stdout}`));
     expect(stdout).toMatch(
       /audit passed: both databases are equal, each event took effect once, in order\n$/,
     );

@@ -131,8 +131,11 @@ async function publishRecords(
   const tooLarge = new Set(records.filter((record) => sizeOf(record) > maxBytes));
   if (tooLarge.size === 0) return driver.publish(records, signal);
   // Later messages of its key have to wait for what the relay decides about a refused one.
-  const blocked = new Set([...tooLarge].map(orderOf));
-  const sent = records.filter((record) => !blocked.has(orderOf(record)));
+  const blocked = new Set<string>();
+  const sent = records.filter((record) => {
+    if (tooLarge.has(record)) blocked.add(orderOf(record));
+    return !blocked.has(orderOf(record));
+  });
   const outcomes = sent.length === 0 ? [] : await driver.publish(sent, signal);
   const bySent = new Map(sent.map((record, index) => [record, outcomes[index]]));
   return records.map(

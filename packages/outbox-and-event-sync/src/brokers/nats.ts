@@ -89,6 +89,10 @@ const NANOSECONDS = 1e6;
 const PUBLISH_MS = 2_000;
 /** The shortest time for which the client fetches. */
 const FETCH_MS = 1_000;
+/** Small, because a fetch that comes before the redeliveries brings new messages, which then wait in memory. */
+const COLLECT_BATCH = 32;
+
+type Consumer = Awaited<ReturnType<JetStream['consumers']['get']>>;
 
 /**
  * NATS JetStream as a broker: `natsBroker(jetstream(connection))`. It needs NATS 2.9 or newer.
@@ -168,6 +172,30 @@ export function natsBroker<T extends object = Topics>(
   };
   return createBroker<T>(driver, common);
 
+  /**
+   * Fetches until `own` has every message that was delivered and never acknowledged, and returns the number of the last
+   * delivery. JetStream redelivers each when its own time is over, in any order and between newer ones, so none can be handled
+   * before all are here.
+   */
+  async function collectPending(
+    consumer: Consumer,
+    own: Map<number, JetStreamMessage>,
+    signal: AbortSignal,
+  ): Promise<number> {
+    for (let fewest = Number.POSITIVE_INFINITY, waits = 0; ;) {
+      signal.throwIfAborted();
+      const { num_ack_pending: pending, delivered } = await consumer.info();
+      const missing = pending - own.size;
+      waits = missing < fewest ? 0 : waits + 1;
+      fewest = Math.min(fewest, missing);
+      // A message that stays away for three leases was deleted from the stream.
+      if (missing <= 0 || waits > 6) return delivered.consumer_seq;
+      if (waits > 0) await sleep(runtime, leaseMs / 2, { signal });
+      const batch = { max_messages: Math.min(missing, COLLECT_BATCH), expires: FETCH_MS };
+      for await (const message of await consumer.fetch(batch)) own.set(message.seq, message);
+    }
+  }
+
   function memberPort(request: ConsumeRequest, admin: () => Promise<JetStreamAdmin>): MemberPort {
     const { topics, group, ordered, room, deliver } = request;
     /** Messages that are not acknowledged, by topic and number. */
@@ -175,18 +203,24 @@ export function natsBroker<T extends object = Topics>(
     const leaseSubject = subjectOf(leases, group);
     /** The sequence number of our lease. */
     let lease: number | undefined;
-    /** Whether the last member has given everything back, so that it comes first. */
-    let isClean = false;
+    let heldUnder: AbortSignal | undefined;
+    /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
+    const delivered = new WeakSet<JetStreamMessage>();
 
     const receiveTopic = async (topic: string, open: AbortSignal, signal: AbortSignal): Promise<void> => {
       const own = held.get(topic) ?? new Map<number, JetStreamMessage>();
       const consumer = await client.consumers.get(stream, consumerName(group, topic));
-      // Messages that were delivered and never answered come again when their time is over. Newer ones have to wait.
-      if (ordered && !isClean && (await consumer.info()).num_ack_pending > 0)
-        await sleep(runtime, leaseMs + FETCH_MS, { signal: open });
-      const isOpen = (): boolean => !open.aborted;
-      let { consumer_seq: last } = (await consumer.info()).delivered;
-      while (isOpen()) {
+      const handOver = (message: JetStreamMessage): void => {
+        if (open.aborted || delivered.has(message)) return;
+        delivered.add(message);
+        deliver(deliveryOf(message, topic, own, signal));
+      };
+      let last = ordered ? await collectPending(consumer, own, open) : 0;
+      for (const message of inOrder(own)) {
+        await room();
+        handOver(message);
+      }
+      while (!open.aborted) {
         const count = Math.ceil((await room()) / topics.length);
         open.throwIfAborted();
         const before = last;
@@ -195,8 +229,7 @@ export function natsBroker<T extends object = Topics>(
           if (ordered && deliverySequence !== last + 1) throw new Error('deliveries were lost on their way');
           last = deliverySequence;
           own.set(message.seq, message);
-          // Those that arrive after the end are given back in their place.
-          if (isOpen()) deliver(deliveryOf(message, topic, own, signal));
+          handOver(message);
         }
         // Fails if somebody has deleted the consumer, which a fetch does not tell.
         if (last === before) await consumer.info();
@@ -211,10 +244,6 @@ export function natsBroker<T extends object = Topics>(
         const isOurs = holder === token && last?.seq === lease;
         if (!isOurs && holder !== undefined && holder !== '') return false;
         if (!isOurs && forMs === 0) return false;
-        if (!isOurs) {
-          isClean = holder === '';
-          for (const own of held.values()) own.clear();
-        }
         try {
           const answer = await client.publish(leaseSubject, forMs === 0 ? '' : token, {
             expect: { lastSubjectSequence: last?.seq ?? 0 },
@@ -227,6 +256,9 @@ export function natsBroker<T extends object = Topics>(
         }
       },
       async receive(open, signal) {
+        // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
+        if (heldUnder !== signal) for (const own of held.values()) own.clear();
+        heldUnder = signal;
         const ended = new AbortController();
         const any = AbortSignal.any([open, ended.signal]);
         const results = await Promise.allSettled(
@@ -238,7 +270,6 @@ export function natsBroker<T extends object = Topics>(
             }
           }),
         );
-        isClean = false;
         for (const result of results) if (result.status === 'rejected') throw result.reason;
       },
       keep() {
@@ -247,7 +278,7 @@ export function natsBroker<T extends object = Topics>(
       },
       release() {
         for (const own of held.values()) {
-          for (const message of [...own.values()].sort((a, b) => a.seq - b.seq)) message.nak();
+          for (const message of inOrder(own)) message.nak();
           own.clear();
         }
         return Promise.resolve();
@@ -255,6 +286,10 @@ export function natsBroker<T extends object = Topics>(
       declare: () => declare(topics, group, ordered),
     };
   }
+}
+
+function inOrder(messages: ReadonlyMap<number, JetStreamMessage>): JetStreamMessage[] {
+  return [...messages.values()].sort((a, b) => a.seq - b.seq);
 }
 
 function deliveryOf(

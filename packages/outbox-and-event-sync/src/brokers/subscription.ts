@@ -3,6 +3,7 @@ import {
   type BackoffOptions,
   backoffOptions,
   choiceOption,
+  type Deferred,
   deferred,
   describeError,
   describeValue,
@@ -163,7 +164,8 @@ export class GroupSubscription implements Subscription {
   readonly #closing = new AbortController();
   /** Aborts when handlers have to end. */
   readonly #ending = new AbortController();
-  #roomChanged = deferred();
+  /** Shared by all who wait for room: a driver may ask once for each topic. */
+  #roomChanged: Deferred<void> | undefined;
   #consumer: DriverConsumer | undefined;
   #closed: Promise<void> | undefined;
 
@@ -224,7 +226,7 @@ export class GroupSubscription implements Subscription {
 
   async #close(drainMs: number): Promise<void> {
     this.#closing.abort(new BrokerError('BROKER_CLOSED', 'the subscription closes'));
-    this.#roomChanged.resolve();
+    this.#roomChanged?.resolve();
     // They see that it is too late to begin, and give their messages back.
     for (const go of this.#waiting.splice(0)) go();
     const impatience = this.#runtime.setTimer(drainMs, () => {
@@ -250,7 +252,7 @@ export class GroupSubscription implements Subscription {
 
   async #room(): Promise<number> {
     while (this.#underWay.size >= this.#settings.maxInFlight && !this.#closing.signal.aborted) {
-      this.#roomChanged = deferred();
+      this.#roomChanged ??= deferred();
       await this.#roomChanged.promise;
     }
     return Math.max(1, this.#settings.maxInFlight - this.#underWay.size);
@@ -263,7 +265,8 @@ export class GroupSubscription implements Subscription {
     const end = this.#take(delivery, predecessor).finally(() => {
       if (this.#tails.get(key) === end) this.#tails.delete(key);
       this.#underWay.delete(end);
-      this.#roomChanged.resolve();
+      this.#roomChanged?.resolve();
+      this.#roomChanged = undefined;
     });
     this.#underWay.add(end);
     if (this.#settings.ordered) this.#tails.set(key, end);
