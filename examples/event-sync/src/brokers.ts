@@ -1,7 +1,9 @@
 // Everything that differs between the brokers: the client, as a service would configure it.
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
-import type { Broker } from '@quorate/outbox-and-event-sync';
+import type { PublishBatch } from '@quorate/outbox-and-event-sync';
+import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
+import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
@@ -11,16 +13,30 @@ import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import type { ServiceName } from '@quorate/testing';
 import { connect } from 'amqplib';
+import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
+import { Kafka, logLevel } from 'kafkajs';
 import { connect as connectMqtt } from 'mqtt';
 import pg from 'pg';
 import type { ProductEvents } from './product.js';
+
+type Change = ProductEvents['product.changed'];
+
+/** The part of a `Broker` that the services use. */
+interface Connection {
+  readonly publish: PublishBatch<ProductEvents>;
+  readonly subscribe: (
+    topics: readonly 'product.changed'[],
+    group: string,
+    handler: (message: { readonly id: string; readonly payload: Change }) => Promise<void>,
+  ) => Promise<unknown>;
+}
 
 interface Choice {
   /** The server to start, with the settings that it needs to keep its messages when it is killed. */
   readonly server: ServiceName;
   readonly settings?: Readonly<Record<string, string>>;
-  readonly open: (url: string) => Broker<ProductEvents> | Promise<Broker<ProductEvents>>;
+  readonly open: (url: string) => Connection | Promise<Connection>;
 }
 
 export const brokers: Readonly<Record<string, Choice>> = {
@@ -30,25 +46,53 @@ export const brokers: Readonly<Record<string, Choice>> = {
       const pool = new pg.Pool({ connectionString: url });
       const db = pgDatabase(pool);
       await migrate(db, queueSchema);
-      return postgresBroker(db, { listener: pgListener(pool), leaseMs: 2_000 });
+      return postgresBroker<ProductEvents>(db, { listener: pgListener(pool), leaseMs: 2_000 });
     },
   },
   nats: {
     server: 'nats',
     async open(url) {
       const connection = await connectNats({ servers: url, maxReconnectAttempts: -1 });
-      return natsBroker(jetstream(connection), { leaseMs: 2_000 });
+      return natsBroker<ProductEvents>(jetstream(connection), { leaseMs: 2_000 });
     },
   },
   mqtt: {
     server: 'mqtt',
     settings: { max_queued_messages: '0' },
-    open: (url) => mqttBroker((options) => connectMqtt(url, options), { leaseMs: 2_000 }),
+    open: (url) => mqttBroker<ProductEvents>((options) => connectMqtt(url, options), { leaseMs: 2_000 }),
   },
-  rabbitmq: { server: 'rabbitmq', open: (url) => rabbitmqBroker(() => connect(url)) },
+  kafka: {
+    server: 'kafka',
+    open(address) {
+      const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING });
+      return kafkaBroker<ProductEvents>(kafkajsClient(kafka), { sessionTimeoutMs: 6_000 });
+    },
+  },
+  bullmq: {
+    server: 'redis',
+    settings: { appendonly: 'yes' },
+    open(url) {
+      const connection = { url };
+      const queue = new Queue('products', { connection });
+      return {
+        publish: bullmqPublisher(queue),
+        async subscribe(_topics, _group, handler) {
+          // BullMQ knows no keys. Jobs keep their order if one runs at a time, that of a dead worker included.
+          await queue.setGlobalConcurrency(1);
+          const recovery = { lockDuration: 2_000, stalledInterval: 1_000, maxStalledCount: 1_000 };
+          return new Worker<Change>('products', ({ id = '', data }) => handler({ id, payload: data }), {
+            connection,
+            ...recovery,
+          });
+        },
+      };
+    },
+  },
+  rabbitmq: { server: 'rabbitmq', open: (url) => rabbitmqBroker<ProductEvents>(() => connect(url)) },
   redis: {
     server: 'redis',
     settings: { appendonly: 'yes' },
-    open: (url) => redisBroker(new Redis(url, { maxRetriesPerRequest: null }), { leaseMs: 2_000 }),
+    open: (url) =>
+      redisBroker<ProductEvents>(new Redis(url, { maxRetriesPerRequest: null }), { leaseMs: 2_000 }),
   },
 };

@@ -4,7 +4,7 @@ import type { Command } from './supervised.js';
 
 /** The servers that tests can ask for. `mysql` is MariaDB unless the environment names MySQL. */
 export type ServiceName =
-  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'etcd' | 'pgbouncer';
+  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'pgbouncer';
 
 /** The place of a private instance. */
 interface Place {

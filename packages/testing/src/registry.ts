@@ -2,6 +2,7 @@ import { choiceOption, systemRuntime } from '@quorate/runtime';
 import type { ServiceDescriptor, ServiceName } from './descriptor.js';
 import { type Instance, startInstance } from './instance.js';
 import { etcd } from './services/etcd.js';
+import { kafka } from './services/kafka.js';
 import { mqtt } from './services/mqtt.js';
 import { mysql } from './services/mysql.js';
 import { nats } from './services/nats.js';
@@ -19,6 +20,7 @@ export const DESCRIPTORS: Readonly<Record<ServiceName, ServiceDescriptor>> = {
   rabbitmq,
   nats,
   mqtt,
+  kafka,
   etcd,
   pgbouncer,
 };

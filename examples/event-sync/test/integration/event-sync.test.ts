@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 
-it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'postgres'])(
+it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'kafka', 'bullmq', 'postgres'])(
   'keeps two databases in step over %s, with services killed',
   async (broker) => {
     const flags = ['--conditions=@quorate/source', '--import', 'tsx', 'src/main.ts'];

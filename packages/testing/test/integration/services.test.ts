@@ -59,11 +59,14 @@ test('Redis starts empty', async () => {
   await client.quit();
 });
 
-test.each<ServiceName>(['etcd', 'nats', 'mqtt', 'rabbitmq'])('%s starts and answers', async (name) => {
-  await using server = await isolated(name);
-  expect(server.version).toMatch(/\d+\.\d+/);
-  expect(await readyUrl(name, server.url)).toBe(server.version);
-});
+test.each<ServiceName>(['etcd', 'nats', 'mqtt', 'kafka', 'rabbitmq'])(
+  '%s starts and answers',
+  async (name) => {
+    await using server = await isolated(name);
+    expect(server.version).toMatch(/\d+\.\d+/);
+    expect(await readyUrl(name, server.url)).toBe(server.version);
+  },
+);
 
 test('a killed PostgreSQL keeps its data and starts again on its port', async () => {
   await using server = await isolated('postgres', { settings: { max_connections: '7' } });

@@ -1,0 +1,157 @@
+/**
+ * Kafka as a broker, over KafkaJS, Confluent's client or `@platformatic/kafka`.
+ *
+ * @packageDocumentation
+ */
+import {
+  describeError,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  systemRuntime,
+} from '@quorate/runtime';
+import {
+  type Broker,
+  type BrokerDriver,
+  BrokerError,
+  type BrokerOptions,
+  type BrokerRecord,
+  createBroker,
+  type PublishOutcome,
+  type Topics,
+} from '@quorate/outbox-and-event-sync';
+import type { KafkaClient, KafkaRecord } from './kafka/client.js';
+import { KafkaConsumer } from './kafka/consumer.js';
+import { bytesOf, toKafka } from './kafka/records.js';
+
+export type {
+  FetchedRecord,
+  KafkaClient,
+  KafkaJoin,
+  KafkaMember,
+  KafkaOffset,
+  KafkaPartition,
+  KafkaRecord,
+} from './kafka/client.js';
+export { confluentClient, type KafkaFactory, kafkajsClient } from './kafka/kafkajs.js';
+export {
+  type PlatformaticClasses,
+  platformaticClient,
+  type PlatformaticOptions,
+} from './kafka/platformatic.js';
+
+/** Options of {@link kafkaBroker}. */
+export interface KafkaBrokerOptions extends BrokerOptions {
+  /**
+   * How long a member that is silent keeps its partitions, in milliseconds. By default a server refuses less than 6_000.
+   * @defaultValue 10_000
+   */
+  readonly sessionTimeoutMs?: number;
+}
+
+/** Below the default limits of the server and of librdkafka. They hold for a whole batch, not for each record. */
+const BATCH_BYTES = 990_000;
+
+/**
+ * Kafka as a broker: `kafkaBroker(kafkajsClient(new Kafka({ brokers })))`. Topics and groups are Kafka's own, under the same
+ * names. Create the topics, that of the dead letters too, unless your server does it.
+ *
+ * A message counts as published once all in-sync replicas have it, and stays for the topic's retention; a new group begins
+ * at the oldest. A key goes to the partition that Java's client would choose, so adding partitions moves keys and breaks
+ * their order once. All members of a group work, each on its partitions. After a crash or a rebalance, a partition's
+ * messages come again from its oldest unfinished one.
+ *
+ * @throws `InvalidOptionError` for a client without its adapter.
+ */
+export function kafkaBroker<T extends object = Topics>(
+  client: KafkaClient,
+  options: KafkaBrokerOptions = {},
+): Broker<T> {
+  optionNames('options', options, { sessionTimeoutMs: true, runtime: true, onError: true, logger: true });
+  const { sessionTimeoutMs = 10_000, runtime = systemRuntime } = options;
+  integerOption('sessionTimeoutMs', sessionTimeoutMs, { min: 1_000, max: 300_000 });
+  if (typeof (client as Partial<KafkaClient> | undefined)?.member !== 'function')
+    throw new InvalidOptionError(
+      'client',
+      client,
+      'the result of kafkajsClient, confluentClient or platformaticClient',
+    );
+
+  const driver: BrokerDriver = {
+    name: 'Kafka',
+    capabilities: { order: 'group', maxBytes: BATCH_BYTES - 4_096 },
+    async publish(records) {
+      const outcomes = records.map((): PublishOutcome => 'skipped');
+      const topics = [...new Set(records.map(({ topic }) => topic))];
+      const publishTopic = async (topic: string): Promise<void> => {
+        // One call at a time: the clients do not keep the order of calls that overlap.
+        for (const batch of batchesOf(records, topic)) {
+          const outcome = await send(client, topic, [...batch.values()]);
+          for (const index of batch.keys()) outcomes[index] = outcome;
+          if (outcome !== 'published') return;
+        }
+      };
+      await Promise.all(topics.map(publishTopic));
+      return outcomes;
+    },
+    // Kafka keeps messages whether a group waits for them or not.
+    declare(topics) {
+      const refusal = topics.map(topicRefusal).find((error) => error !== undefined);
+      return refusal === undefined ? Promise.resolve() : Promise.reject(refusal);
+    },
+    async consume(request) {
+      const consumer = new KafkaConsumer(client, request, sessionTimeoutMs, runtime);
+      await consumer.start();
+      return consumer;
+    },
+    close: () => client.close(),
+  };
+  return createBroker<T>(driver, options);
+}
+
+async function send(
+  client: KafkaClient,
+  topic: string,
+  batch: readonly KafkaRecord[],
+): Promise<PublishOutcome> {
+  const refusal = topicRefusal(topic);
+  if (refusal !== undefined) return { failed: refusal, retryAfterMs: Number.POSITIVE_INFINITY };
+  try {
+    await client.send(topic, batch);
+    return 'published';
+  } catch (cause) {
+    return {
+      failed: new BrokerError('BROKER_UNAVAILABLE', `publishing to Kafka failed: ${describeError(cause)}`, {
+        cause,
+      }),
+    };
+  }
+}
+
+/** The records of a topic by their index, in batches that the server takes. */
+function* batchesOf(records: readonly BrokerRecord[], topic: string): Generator<Map<number, KafkaRecord>> {
+  let batch = new Map<number, KafkaRecord>();
+  let room = BATCH_BYTES;
+  for (const [index, record] of records.entries()) {
+    if (record.topic !== topic) continue;
+    const converted = toKafka(record);
+    const bytes = bytesOf(converted);
+    if (bytes > room && batch.size > 0) {
+      yield batch;
+      batch = new Map();
+      room = BATCH_BYTES;
+    }
+    batch.set(index, converted);
+    room -= bytes;
+  }
+  yield batch;
+}
+
+function topicRefusal(topic: string): InvalidOptionError | undefined {
+  if (/^(?!\.\.?$)[\w.-]{1,249}$/.test(topic)) return undefined;
+  return new InvalidOptionError(
+    'topic',
+    topic,
+    'a name that Kafka takes: up to 249 ASCII letters, digits, ".", "_" and "-"',
+  );
+}

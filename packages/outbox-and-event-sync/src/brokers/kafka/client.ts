@@ -1,0 +1,79 @@
+/** A record as it is sent to Kafka. */
+export interface KafkaRecord {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/** One partition of a topic. */
+export interface KafkaPartition {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+/** A position in a partition. A committed offset is that of the next record to read. */
+export interface KafkaOffset extends KafkaPartition {
+  readonly offset: bigint;
+}
+
+/** A record that was fetched. Other producers may leave out its key and its value. */
+export interface FetchedRecord extends KafkaOffset {
+  readonly key: Buffer | null | undefined;
+  readonly value: Buffer | null | undefined;
+  readonly headers: Iterable<readonly [name: unknown, value: unknown]>;
+}
+
+/** A request to join a consumer group, and the callbacks of the member. */
+export interface KafkaJoin {
+  readonly group: string;
+  readonly topics: readonly string[];
+  readonly sessionTimeoutMs: number;
+  readonly heartbeatMs: number;
+  /** Receives all partitions of the member after each rebalance. Records of a new one begin at its committed offset. */
+  readonly assigned: (partitions: readonly KafkaPartition[]) => void;
+  /**
+   * Takes a record, and resolves when there is room for the next. If that takes long and `pause` is given, it pauses the
+   * partition and resolves; `pause` returns the function that resumes it.
+   */
+  readonly receive: (record: FetchedRecord, pause?: () => () => void) => Promise<void>;
+  /** Receives the error after which the client gave up. The member then leaves, and a new one joins. */
+  readonly ended: (error: unknown) => void;
+}
+
+/** A member of a consumer group. It commits nothing by itself. */
+export interface KafkaMember {
+  readonly join: () => Promise<void>;
+  readonly commit: (offsets: readonly KafkaOffset[]) => Promise<unknown>;
+  /** Leaves the group and closes the connections, also after a join that failed. */
+  readonly leave: () => Promise<void>;
+}
+
+/** The part that differs between Kafka clients. `kafkajsClient`, `confluentClient` and `platformaticClient` make one. */
+export interface KafkaClient {
+  /** Resolves when all in-sync replicas have the records, each in the partition of its key, in their order. */
+  readonly send: (topic: string, records: readonly KafkaRecord[]) => Promise<unknown>;
+  readonly member: (request: KafkaJoin) => KafkaMember;
+  readonly close: () => Promise<void>;
+}
+
+/** The longest time for which the server holds an empty fetch, as in Java's client. A close waits for it. */
+export const FETCH_WAIT_MS = 500;
+/** The value of `acks` that asks for all in-sync replicas. The clients' defaults differ. */
+export const ALL_REPLICAS = -1;
+
+/**
+ * The hash whose remainder is the partition of a key in Java's client: MurmurHash2 (Appleby) with Kafka's seed, without its
+ * sign. The clients for Node each have another default, so that a change of client would move keys and break their order.
+ */
+export function keyHash(key: Buffer): number {
+  const mix = (value: number): number => Math.imul(value, 0x5bd1e995);
+  const tail = key.length % 4;
+  let hash = 0x9747b28c ^ key.length;
+  for (let at = 0; at < key.length - tail; at += 4) {
+    const word = mix(key.readInt32LE(at));
+    hash = mix(hash) ^ mix(word ^ (word >>> 24));
+  }
+  if (tail > 0) hash = mix(hash ^ key.readUIntLE(key.length - tail, tail));
+  hash = mix(hash ^ (hash >>> 13));
+  return (hash ^ (hash >>> 15)) & 0x7fffffff;
+}

@@ -1,0 +1,171 @@
+// Kafka acknowledges a partition up to an offset, and a subscription finishes its messages in any order. So each partition
+// is committed up to its oldest unfinished message: after a crash later ones come again, and none is passed over.
+import { coalesce, deferred, describeError, retry, type Runtime } from '@quorate/runtime';
+import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
+import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
+import { fromKafka } from './records.js';
+
+/** The progress in a partition, for as long as it is assigned to this member. */
+interface Progress extends KafkaPartition {
+  readonly unfinished: Set<bigint>;
+  readonly revoked: AbortController;
+  /** The offset after the last record that arrived. */
+  next?: bigint;
+  committed?: bigint;
+}
+
+/** A subscription's place in a consumer group, over rebalances and failures of the client. */
+export class KafkaConsumer implements DriverConsumer {
+  readonly #partitions = new Map<string, Progress>();
+  readonly #stopping = new AbortController();
+  readonly #closed = deferred();
+  readonly #heartbeatMs: number;
+  #member: KafkaMember | undefined;
+  #running: Promise<void> | undefined;
+
+  constructor(
+    readonly client: KafkaClient,
+    readonly request: ConsumeRequest,
+    readonly sessionTimeoutMs: number,
+    readonly runtime: Runtime,
+  ) {
+    this.#heartbeatMs = Math.floor(sessionTimeoutMs / 10);
+  }
+
+  /** Resolves with the first assignment, and rejects if the first member fails before it. */
+  start(): Promise<void> {
+    const started = deferred();
+    let hasJoined = false;
+    const joined = (): void => {
+      hasJoined = true;
+      started.resolve();
+    };
+    this.#running = retry(this.runtime, () => this.#beMember(joined), {
+      attempts: Number.POSITIVE_INFINITY,
+      signal: this.#stopping.signal,
+      retryable: () => hasJoined,
+      onRetry: this.request.failed,
+    }).catch(started.reject);
+    return started.promise;
+  }
+
+  /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
+  async #beMember(joined: () => void): Promise<void> {
+    const ended = deferred<never>();
+    const left = deferred();
+    const member: KafkaMember = this.client.member({
+      group: this.request.group,
+      topics: this.request.topics,
+      sessionTimeoutMs: this.sessionTimeoutMs,
+      heartbeatMs: this.#heartbeatMs,
+      assigned: (partitions) => {
+        if (this.#member === member) this.#assign(partitions);
+        joined();
+      },
+      receive: async (record, pause) => {
+        const isOpen = (): boolean => this.#member === member && !this.#stopping.signal.aborted;
+        if (isOpen()) this.#deliver(record);
+        const room = isOpen() ? this.request.room() : left.promise;
+        if (pause === undefined) await room;
+        else if (!(await this.#comesSoon(room))) {
+          // A client whose callback waits takes no part in rebalances, and KafkaJS sends no heartbeats either.
+          const resume = pause();
+          room
+            .then(() => {
+              if (isOpen()) resume();
+            })
+            .catch(ended.reject);
+        }
+      },
+      ended: ended.reject,
+    });
+    this.#member = member;
+    try {
+      await Promise.race([member.join().then(() => this.#closed.promise), ended.promise]);
+      await this.#commit(undefined);
+    } catch (cause) {
+      throw new BrokerError('BROKER_UNAVAILABLE', `receiving from Kafka failed: ${describeError(cause)}`, {
+        cause,
+      });
+    } finally {
+      this.#member = undefined;
+      this.#assign([]);
+      left.resolve();
+      await member.leave().catch(this.request.failed);
+    }
+  }
+
+  #assign(partitions: readonly KafkaPartition[]): void {
+    const assigned = new Map(partitions.map((one) => [nameOf(one), one]));
+    for (const [name, { revoked }] of this.#partitions) {
+      if (assigned.delete(name)) continue;
+      revoked.abort();
+      this.#partitions.delete(name);
+    }
+    for (const [name, { topic, partition }] of assigned)
+      this.#partitions.set(name, { topic, partition, unfinished: new Set(), revoked: new AbortController() });
+  }
+
+  #deliver(record: FetchedRecord): void {
+    const { offset } = record;
+    const progress = this.#partitions.get(nameOf(record));
+    if (progress === undefined) return;
+    progress.next = offset + 1n;
+    // After a rebalance the client begins again at the committed offset, also in partitions that stayed.
+    if (progress.unfinished.has(offset)) return;
+    progress.unfinished.add(offset);
+    this.request.deliver({
+      record: fromKafka(record),
+      signal: progress.revoked.signal,
+      acknowledge: () => {
+        progress.unfinished.delete(offset);
+        // The next message of the key does not wait for it. The next commit makes up for one that failed.
+        void this.#commit(undefined);
+      },
+    });
+  }
+
+  /** Never rejects. */
+  readonly #commit = coalesce<undefined, undefined>(async () => {
+    const due = new Map<Progress, KafkaOffset>();
+    for (const progress of this.#partitions.values()) {
+      const { topic, partition, unfinished, next, committed } = progress;
+      if (next === undefined) continue;
+      const offset = [...unfinished].reduce((lowest, one) => (one < lowest ? one : lowest), next);
+      if (offset !== committed) due.set(progress, { topic, partition, offset });
+    }
+    try {
+      if (due.size > 0) await this.#member?.commit([...due.values()]);
+      for (const [progress, { offset }] of due) progress.committed = offset;
+    } catch (error) {
+      this.request.failed(error);
+    }
+    return [];
+  });
+
+  /** A pause drops what was fetched, so a short wait is cheaper. */
+  async #comesSoon(room: Promise<unknown>): Promise<boolean> {
+    const late = deferred<boolean>();
+    const timer = this.runtime.setTimer(this.#heartbeatMs, () => {
+      late.resolve(false);
+    });
+    return Promise.race([room.then(() => true), late.promise]).finally(() => {
+      timer.cancel();
+    });
+  }
+
+  readonly stop = (): Promise<void> => {
+    this.#stopping.abort();
+    return Promise.resolve();
+  };
+
+  readonly close = async (): Promise<void> => {
+    await this.stop();
+    this.#closed.resolve();
+    await this.#running;
+  };
+}
+
+function nameOf({ topic, partition }: KafkaPartition): string {
+  return `${topic}:${partition}`;
+}

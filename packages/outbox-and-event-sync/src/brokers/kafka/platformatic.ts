@@ -1,0 +1,94 @@
+// The client `@platformatic/kafka`. Each of its defaults that could lose a message is set here.
+import type { EventEmitter } from 'node:events';
+import type { Readable } from 'node:stream';
+import {
+  ALL_REPLICAS,
+  FETCH_WAIT_MS,
+  type FetchedRecord,
+  type KafkaClient,
+  type KafkaJoin,
+  type KafkaMember,
+  type KafkaRecord,
+  keyHash,
+} from './client.js';
+
+/** The two classes of `@platformatic/kafka` (2) that the broker needs. */
+export interface PlatformaticClasses {
+  readonly Producer: new (options: never) => object;
+  readonly Consumer: new (options: never) => object;
+}
+
+/** The options that all clients of `@platformatic/kafka` share, such as `tls` and `sasl`. */
+export interface PlatformaticOptions extends Readonly<Record<string, unknown>> {
+  readonly clientId: string;
+  readonly bootstrapBrokers: readonly unknown[];
+}
+
+interface Producer {
+  send(options: object): Promise<unknown>;
+  close(): Promise<void>;
+}
+
+interface Consumer extends EventEmitter {
+  readonly assignments: readonly { topic: string; partitions: number[] }[] | null;
+  consume(options: object): Promise<Readable>;
+  commit(options: object): Promise<void>;
+  close(force: boolean): Promise<void>;
+}
+
+/**
+ * `@platformatic/kafka` as the client of `kafkaBroker`:
+ * `platformaticClient({ Producer, Consumer }, { clientId, bootstrapBrokers })`.
+ */
+export function platformaticClient(classes: PlatformaticClasses, options: PlatformaticOptions): KafkaClient {
+  const text = (value: string): Buffer => Buffer.from(value);
+  const producer = new classes.Producer({
+    ...options,
+    serializers: { headerKey: text, headerValue: text },
+    // The client takes the remainder.
+    partitioner: ({ key }: KafkaRecord) => keyHash(key),
+  } as never) as Producer;
+  return {
+    send: (topic, records) =>
+      producer.send({ acks: ALL_REPLICAS, messages: records.map((record) => ({ topic, ...record })) }),
+    member(request) {
+      const consumer = new classes.Consumer({
+        ...options,
+        groupId: request.group,
+        sessionTimeout: request.sessionTimeoutMs,
+        rebalanceTimeout: 2 * request.sessionTimeoutMs,
+        heartbeatInterval: request.heartbeatMs,
+        maxWaitTime: FETCH_WAIT_MS,
+      } as never) as Consumer;
+      return memberOf(consumer, request);
+    },
+    close: () => producer.close(),
+  };
+}
+
+function memberOf(consumer: Consumer, { topics, assigned, receive, ended }: KafkaJoin): KafkaMember {
+  let stream: Readable | undefined;
+  const receiveAll = async (records: AsyncIterable<FetchedRecord>): Promise<void> => {
+    for await (const record of records) await receive(record);
+    throw new Error('the stream of records ended');
+  };
+  consumer.on('error', ended).on('consumer:group:join', () => {
+    // Records that wait in the stream belong to the former assignment.
+    for (let record: unknown; (record = stream?.read());) receive(record as FetchedRecord).catch(ended);
+    const all = consumer.assignments ?? [];
+    assigned(all.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition }))));
+  });
+  return {
+    async join() {
+      stream = await consumer.consume({
+        topics,
+        mode: 'committed',
+        fallbackMode: 'earliest',
+        autocommit: false,
+      });
+      receiveAll(stream).catch(ended);
+    },
+    commit: (offsets) => consumer.commit({ offsets: offsets.map((one) => ({ ...one, leaderEpoch: -1 })) }),
+    leave: () => consumer.close(true),
+  };
+}
