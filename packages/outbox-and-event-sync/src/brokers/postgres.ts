@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import { deferred, numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
+import { Alarm, numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
 import {
   type Broker,
   type BrokerDriver,
@@ -74,12 +74,11 @@ export function postgresBroker<T extends object = Topics>(
   numberOption('pollMs', pollMs, { min: 1, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
 
-  /** Resolves and is replaced at each notification. */
-  let published = deferred();
+  /** One for each member. It also remembers a notification that comes while its member looks for messages. */
+  const alarms = new Set<Alarm>();
   let listening: Promise<() => Promise<void>> | undefined;
   const wake = (): void => {
-    published.resolve();
-    published = deferred();
+    for (const alarm of alarms) alarm.ring();
   };
 
   const declare: BrokerDriver['declare'] = async (topics, group) => {
@@ -125,16 +124,7 @@ export function postgresBroker<T extends object = Topics>(
     const held = new Set<string>();
     // A group in order must not skip a message that is locked for a moment.
     const take = ordered ? sql['queue-take'].replace('skip locked', '') : sql['queue-take'];
-
-    /** Resolves at the next notification, or when it is time to look. */
-    const idle = async (open: AbortSignal): Promise<void> => {
-      const over = deferred();
-      const timer = runtime.setTimer(pollMs, over.resolve);
-      const detach = onAbort(open, over.resolve);
-      await Promise.race([over.promise, published.promise]);
-      timer.cancel();
-      detach();
-    };
+    const alarm = new Alarm(runtime);
 
     return {
       async lease(token, forMs) {
@@ -145,12 +135,18 @@ export function postgresBroker<T extends object = Topics>(
         onAbort(signal, () => {
           held.clear();
         });
+        alarms.add(alarm);
+        onAbort(open, () => {
+          alarms.delete(alarm);
+          alarm.ring();
+        });
         // Those of former members, and those whose answer was lost on its way to this one.
         await db.query(sql['queue-free'], [group, topics, [...held], ordered ? null : holder]);
         while (!open.aborted) {
           const most = await room();
           open.throwIfAborted();
           const { rows } = await db.query<Row>(take, [group, topics, holder, leaseMs, most]);
+          if (rows.length === 0) await alarm.wait(pollMs);
           for (const row of [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
             const { seq, id, topic, key, payload, created_at: createdAt } = row;
             if (signal.aborted) return;
@@ -167,7 +163,6 @@ export function postgresBroker<T extends object = Topics>(
               },
             });
           }
-          if (rows.length === 0) await idle(open);
         }
       },
       async keep() {

@@ -44,6 +44,7 @@ export interface AmqpBrokerChannel {
   assertExchange(name: string, type: string, options: object): Promise<unknown>;
   assertQueue(name: string, options: object): Promise<unknown>;
   bindQueue(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
+  bindExchange(destination: string, source: string, key: string): Promise<unknown>;
   prefetch(count: number): Promise<unknown>;
   consume(
     queue: string,
@@ -81,7 +82,8 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    */
   readonly exchange?: string;
   /**
-   * Its type. The topic is the routing key; for `headers` it is also the header `topic`.
+   * Its type. The topic is the routing key; for `headers` it is also the header `topic`. A `fanout` gives everything to the
+   * queues that you bind to it; groups get their own topics, through a second exchange `<exchange>.topics`.
    * @defaultValue 'topic'
    */
   readonly exchangeType?: 'topic' | 'direct' | 'fanout' | 'headers';
@@ -90,7 +92,7 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    * @defaultValue 'quorum'
    */
   readonly queueType?: 'quorum' | 'classic';
-  /** More arguments of the groups' queues, such as `x-message-ttl`. */
+  /** More arguments of the groups' queues, such as `x-message-ttl` and `x-dead-letter-exchange`. */
   readonly queueArguments?: Readonly<Record<string, unknown>>;
   /**
    * Whether publishing fails when no queue is bound to the topic. `drop` is for events that nobody may want.
@@ -258,9 +260,15 @@ class RabbitmqDriver implements BrokerDriver {
         { cause },
       );
     }
+    // A fanout would bring every topic to every group, also a dead letter back to the group that gave it up.
+    const source = exchangeType === 'fanout' ? `${exchange}.topics` : exchange;
+    if (source !== exchange) {
+      await channel.assertExchange(source, 'direct', { durable: true, internal: true });
+      await channel.bindExchange(source, exchange, '');
+    }
     for (const topic of topics) {
       const matching = exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
-      await channel.bindQueue(group, exchange, topic, matching);
+      await channel.bindQueue(group, source, topic, matching);
     }
   }
 

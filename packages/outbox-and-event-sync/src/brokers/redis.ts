@@ -188,6 +188,8 @@ class RedisConsumer implements DriverConsumer {
   readonly #held = new Map<string, Place>();
   /** Aborts when another member may have the entries of this one. */
   #lost = new AbortController();
+  /** The value of `#lost` when the reading began. */
+  #reading = this.#lost.signal;
   /** The end of the lease on the monotonic clock. */
   #leaseEnd = 0;
   #readerId: unknown = 0;
@@ -239,9 +241,10 @@ class RedisConsumer implements DriverConsumer {
   /** Reads until the lease is lost: first what a former member has left behind, then what is new. */
   async #receive(signal: AbortSignal): Promise<void> {
     const { ordered, leaseMs } = this.request;
+    this.#reading = this.#lost.signal;
     this.#readerId = await this.#reader.call('CLIENT', 'ID');
     let lookedAt = Number.NEGATIVE_INFINITY;
-    while (!signal.aborted && !this.#leaseIsOver()) {
+    while (!signal.aborted && this.#mayDeliver()) {
       const now = this.runtime.monotonic();
       if (now - lookedAt >= (ordered ? Number.POSITIVE_INFINITY : LOOK_MS)) {
         lookedAt = now;
@@ -270,7 +273,7 @@ class RedisConsumer implements DriverConsumer {
   async #readNew(): Promise<void> {
     const { group, streams, room } = this.request;
     const count = Math.ceil((await room()) / streams.size);
-    if (this.#stopping.signal.aborted || this.#leaseIsOver()) return;
+    if (this.#stopping.signal.aborted || !this.#mayDeliver()) return;
     const answer = (await this.#reader.call(
       ...['XREADGROUP', 'GROUP', group, this.#name, 'COUNT', count, 'BLOCK', BLOCK_MS],
       ...['STREAMS', ...streams.keys(), ...Array.from(streams, () => '>')],
@@ -280,7 +283,7 @@ class RedisConsumer implements DriverConsumer {
 
   #deliver(stream: string, entries: readonly Entry[]): void {
     // Another member has them if the lease ended while Redis answered.
-    if (this.#leaseIsOver()) return;
+    if (!this.#mayDeliver()) return;
     const topic = this.request.streams.get(stream) ?? '';
     for (const [id, fields] of entries) {
       const place = { stream, id };
@@ -342,6 +345,11 @@ class RedisConsumer implements DriverConsumer {
     if (extended !== 1) return false;
     this.#leaseEnd = begun + leaseMs;
     return true;
+  }
+
+  /** A late renewal can bring the lease back after entries were given up. The reading then has to begin again, with those. */
+  #mayDeliver(): boolean {
+    return !this.#leaseIsOver() && !this.#reading.aborted;
   }
 
   #leaseIsOver(): boolean {

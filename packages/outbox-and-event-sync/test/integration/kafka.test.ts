@@ -2,7 +2,7 @@
 import type { EventEmitter } from 'node:events';
 import { createRequire } from 'node:module';
 import { connect, type Socket } from 'node:net';
-import type { Message, ReceivedMessage } from '@quorate/outbox-and-event-sync';
+import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { conformance } from '@quorate/outbox-and-event-sync/conformance';
 import {
   confluentClient,
@@ -12,7 +12,7 @@ import {
   kafkajsClient,
   platformaticClient,
 } from '@quorate/outbox-and-event-sync/kafka';
-import { abortable, deferred, randomId, systemRuntime } from '@quorate/runtime';
+import { abortable, deferred, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
 import {
   type ConsumerConfig,
@@ -25,26 +25,14 @@ import {
 } from 'kafkajs';
 import { describe, expect, it, vi } from 'vitest';
 import { keyHash } from '../../src/brokers/kafka/client.js';
+import { message, NEVER, newName } from './broker-messages.js';
 
 // Groups wait seconds for their members, so the checks run side by side.
 vi.setConfig({ maxConcurrency: 16 });
 
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
-const NEVER = new AbortController().signal;
 const newKafka = (): Kafka => new Kafka({ brokers, logLevel: logLevel.NOTHING });
-const newName = (): string => `orders-${randomId(systemRuntime).slice(0, 8)}`;
-const message = (topic: string, key: string, payload: unknown): Message => ({
-  id: randomId(systemRuntime),
-  topic,
-  key,
-  payload,
-  headers: {},
-  createdAt: 0,
-  attempts: 0,
-  partition: 0,
-  seq: 0,
-});
 
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
 
@@ -60,16 +48,23 @@ const leaderLast: PartitionAssigner = (config) => {
   };
 };
 
-/** `@platformatic/kafka` cannot read the mock cluster's answer to a newer ListOffsets (librdkafka 2.0.2), and has no option for it. */
-function useOldListOffsets(client: object): void {
-  const field = Object.getOwnPropertySymbols(client).find(({ description }) =>
-    description?.endsWith('.apis'),
-  );
+/** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
+function fitToMockCluster(client: object): void {
+  const { kApis, kMetadata } = load('./node_modules/@platformatic/kafka/dist/clients/base/base.js') as Record<
+    'kApis' | 'kMetadata',
+    symbol
+  >;
+  // It cannot read the answer to a newer ListOffsets.
   let apis: { name: string }[] = [];
-  Object.defineProperty(client, field ?? '', {
+  Object.defineProperty(client, kApis, {
     get: () => apis.map((api) => (api.name === 'ListOffsets' ? { ...api, maxVersion: 3 } : api)),
     set: (offered: typeof apis) => (apis = offered),
   });
+  // Only the leader of a group looks at the metadata before it assigns: see `leaderLast`.
+  const metadata = Reflect.get(client, kMetadata) as (...given: unknown[]) => void;
+  Reflect.set(client, kMetadata, (...given: unknown[]) =>
+    systemRuntime.setTimer(100, () => metadata.apply(client, given)),
+  );
 }
 
 /** Each client adds its sockets to the list. A proxy could not cut them: clients go to the address that the server names. */
@@ -93,7 +88,7 @@ const clients = {
       class extends Base {
         constructor(options: object) {
           super(options);
-          useOldListOffsets(this);
+          fitToMockCluster(this);
           this.on('client:broker:connect', (event: { connection: { socket: Socket } }) =>
             sockets.push(event.connection.socket),
           );
@@ -101,8 +96,7 @@ const clients = {
       };
     return platformaticClient(
       { Producer: watched(Producer), Consumer: watched(Consumer) },
-      // Without cached metadata the leader is a round trip behind: see `leaderLast`.
-      { clientId: 'tests', bootstrapBrokers: brokers, autocreateTopics: true, metadataMaxAge: 0 },
+      { clientId: 'tests', bootstrapBrokers: brokers, autocreateTopics: true },
     );
   },
   /** Its sockets are in native code, so none is cut. */

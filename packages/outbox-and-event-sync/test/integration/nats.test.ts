@@ -1,29 +1,46 @@
 import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
-import { randomId, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
-import { expect, it, onTestFinished } from 'vitest';
+import { afterAll, expect, it } from 'vitest';
+import { message, NEVER, newName } from './broker-messages.js';
+
+const connection = await connect({ servers: await service('nats') });
+afterAll(() => connection.close());
+const client = jetstream(connection);
+const { consumers } = await client.jetstreamManager();
 
 // JetStream redelivers in the order in which the times ran out: findings/jetstream-redelivery-order.sh.
 it('keeps the order of a key when the messages of a dead member come back in another order', async () => {
-  const connection = await connect({ servers: await service('nats') });
-  onTestFinished(() => connection.close());
-  const client = jetstream(connection);
-  const stream = `order-${randomId(systemRuntime).slice(0, 8)}`;
+  const stream = newName();
   await using broker = natsBroker(client, { stream, leaseMs: 2_000 });
   await broker.declare(['placed'], 'mailer');
-  const common = { topic: 'placed', key: 'a', headers: {}, createdAt: 0, attempts: 0, partition: 0 };
-  const messages = [1, 2, 3, 4].map((seq) => ({ ...common, id: String(seq), payload: seq, seq }));
-  await broker.publish(messages, new AbortController().signal);
+  await broker.publish(
+    [1, 2, 3, 4].map((n) => message('placed', 'a', n)),
+    NEVER,
+  );
 
   // The former member has three. The third comes back at once, the others when their time is over.
-  const [declared] = await (await client.jetstreamManager()).consumers.list(stream).next();
+  const [declared] = await consumers.list(stream).next();
   const former = await client.consumers.get(stream, declared?.name);
-  for await (const message of await former.fetch({ max_messages: 3 })) if (message.seq === 3) message.nak();
+  for await (const one of await former.fetch({ max_messages: 3 })) if (one.seq === 3) one.nak();
 
   const seen = new Set<unknown>();
   await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.add(payload));
   await expect.poll(() => seen.size).toBe(4);
   expect([...seen]).toEqual([1, 2, 3, 4]);
+});
+
+it('says that somebody deleted its consumer, and creates it again', async () => {
+  const stream = newName();
+  const errors: unknown[] = [];
+  await using broker = natsBroker(client, { stream, onError: (error) => errors.push(error) });
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+  const all = await consumers.list(stream).next();
+  await consumers.delete(stream, all.find(({ name }) => name.startsWith('mailer-placed'))?.name ?? '');
+  await expect.poll(() => consumers.list(stream).next()).toHaveLength(all.length);
+  await broker.publish([message('placed', 'a', 1)], NEVER);
+  await expect.poll(() => seen).toEqual([1]);
+  expect(errors).not.toEqual([]);
 });
