@@ -132,6 +132,8 @@ export class LockStack {
     const transport = createTransport(link, { runtime });
     try {
       const log = await startNode({
+        // Failures are what a simulation is for.
+        onError: () => undefined,
         core: (recovered, seed) =>
           createRaft({
             id,
@@ -161,6 +163,7 @@ export class LockStack {
       log.stopped.addEventListener('abort', exit);
       const backend = options.spoil?.(space.backend()) ?? space.backend();
       const locks = createLocks(this.history.backend(backend), {
+        onError: () => undefined,
         runtime,
         client,
         leaseMs: options.leaseMs,

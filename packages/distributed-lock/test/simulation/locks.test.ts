@@ -93,7 +93,7 @@ async function run(seed: number): Promise<Outcome> {
       cut: false,
     };
     const backend = history.backend(lossy(space.backend(), runtime, clock, faults));
-    const locks = createLocks(backend, { runtime: clock, leaseMs: LEASE_MS });
+    const locks = createLocks(backend, { runtime: clock, leaseMs: LEASE_MS, onError: () => undefined });
     return { clock, faults, locks, inside: new Map<Lease, () => void>() };
   });
   const nemesis = (): void => {
