@@ -45,6 +45,15 @@ describe('a clock that is a year ahead', () => {
     expect(await expires('short')).toEqual([true, false]);
   });
 
+  it('is not reported by the node whose time the others take', async () => {
+    const { cluster, leader, kv } = await start();
+    cluster.clocksAheadMs.set(leader, YEAR_MS);
+    cluster.clocksAheadMs.set(cluster.others(leader)[0] ?? '', 2 * YEAR_MS);
+    await cluster.settled(kv(leader).put('k', 'x'));
+    await cluster.runtime.advance(1_000);
+    expect(cluster.log(leader).status().troubles).toEqual([]);
+  });
+
   it('of the leader does not end keys, and later ones end in time', async () => {
     const { cluster, leader, kv, expires } = await start();
     await cluster.settled(kv(leader).put('long', 'x', { ttlMs: 60_000 }));

@@ -104,7 +104,9 @@ export class ClusterClock {
     } else if (Number.isFinite(reachedMs)) {
       this.#offsetMs = reachedMs;
       this.#askAgainAtMs = runtime.monotonic() + CLOCK_TOLERANCE_MS;
-      troubles.report('clock', new Error(`the clock of ${self} is ${differenceOf(ownMs - reachedMs)}`));
+      // The others may disagree among themselves, with this clock between them.
+      if (Math.abs(ownMs - reachedMs) <= CLOCK_TOLERANCE_MS) troubles.over('clock');
+      else troubles.report('clock', new Error(`the clock of ${self} is ${differenceOf(ownMs - reachedMs)}`));
     } else {
       this.#askAgainAtMs = runtime.monotonic() + (hadLeader ? PAUSE_MS : 0);
     }
