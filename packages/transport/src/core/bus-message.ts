@@ -7,8 +7,10 @@ import { FIFO_OVERHEAD } from './fifo.js';
 const VERSION = 1;
 /** The most bytes of a message besides its packets. */
 export const BUS_MESSAGE_OVERHEAD = MAX_IDENTIFIER_BYTES + 4;
+/** The most bytes of the length before a packet. */
+export const LENGTH_BYTES = 5;
 /** The most bytes that a packet adds to its frame. */
-export const PACKET_OVERHEAD = FIFO_OVERHEAD + 5;
+export const PACKET_OVERHEAD = FIFO_OVERHEAD + LENGTH_BYTES;
 
 export type BusMessage =
   /** The sender is there. */
@@ -23,8 +25,10 @@ export type BusMessage =
 const KINDS: readonly BusMessage['kind'][] = ['here', 'bye', 'packets', 'taken'];
 
 export function encodeBusMessage(from: string, message: BusMessage): Uint8Array {
-  const to = new ByteWriter().u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
-  if (message.kind === 'packets') for (const packet of message.packets) to.bytes(packet);
+  const packets = message.kind === 'packets' ? message.packets : [];
+  const most = packets.reduce((sum, { length }) => sum + LENGTH_BYTES + length, BUS_MESSAGE_OVERHEAD);
+  const to = new ByteWriter(most).u8(VERSION).string(from).u8(KINDS.indexOf(message.kind));
+  for (const packet of packets) to.bytes(packet);
   if (message.kind === 'taken') to.u64(message.epoch).varint(message.bytes);
   return to.finish();
 }
