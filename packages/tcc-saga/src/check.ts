@@ -58,10 +58,13 @@ function problemOf(definition: AnyDefinition, instance: CheckedInstance): string
     try {
       const needed = step.when?.(scope) !== false;
       // The input of a nested saga may not be made from the results of this one any more.
-      step.scopeOf(scope);
-      const over = known.state !== 'running' && known.state !== 'refused';
-      if (over && needed === (known.state === 'skipped'))
-        return `${what}: the step ${step.name} was ${needed ? 'skipped, and would now run' : 'done, and would now be skipped'}`;
+      if (needed) step.scopeOf(scope);
+      // A step that a person skipped has no time of its end, and says nothing about its condition.
+      if (needed && known.state === 'skipped' && known.endedMs !== undefined)
+        return `${what}: the step ${step.name} was skipped, and would now run`;
+      const attempted = known.state === 'running' && known.dueMs !== undefined;
+      if (!needed && (attempted || known.state === 'done' || known.state === 'stuck'))
+        return `${what}: the step ${step.name} was ${attempted ? 'begun' : 'done'}, and would now be skipped`;
     } catch (error) {
       return `${what}: the step ${step.name} cannot begin with the results that are stored: ${describeError(error)}`;
     }

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { choiceOption, InvalidOptionError } from '@quorate/runtime';
+import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 import { migrate } from '@quorate/sql';
 import {
@@ -15,6 +15,7 @@ import {
   drawInstance,
   type Instance,
   type ListFilter,
+  SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
@@ -26,6 +27,7 @@ const database: CliOption = {
   help: 'postgres://…, mysql://… or sqlite:FILE with the table saga_instance',
 };
 const id: CliOption = { value: 'ID', help: 'one saga' };
+const step: CliOption = { value: 'STEP', required: true, help: 'the name of the step' };
 const by: CliOption = {
   value: 'NAME',
   help: 'who asks, for the audit trail; by default the user of this process',
@@ -82,15 +84,20 @@ const compensate: CliCommand = {
 
 const skip: CliCommand = {
   summary: 'Takes a step that keeps failing, or its compensation, for done: you saw to it by hand.',
-  options: {
-    database,
-    id,
-    ...filters,
-    step: { value: 'STEP', required: true, help: 'the name of the step' },
-    by,
-  },
+  options: { database, id, ...filters, step, by },
   run: (values) =>
     order(values, (coordinator, saga, options) => coordinator.skip(saga, values['step'] ?? '', options)),
+};
+
+const rerun: CliCommand = {
+  summary:
+    'Runs sagas that have ended again from a step on, each once, as new sagas. Filters need --status or --key.',
+  options: { database, id, ...filters, step, by },
+  run: (values) =>
+    order(values, async (coordinator, saga, options) => {
+      const begun = await coordinator.rerun(saga, values['step'] ?? '', options);
+      return `${begun.created ? 'runs again' : 'was rerun before'} as ${begun.id}`;
+    }),
 };
 
 const check: CliCommand = {
@@ -157,6 +164,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
     retry,
     compensate,
     skip,
+    rerun,
     check,
     export: exportHistories,
     migrate: migrateTables,
@@ -182,7 +190,7 @@ async function withCoordinator<T>(
 /** Sends an order to one saga, or to all that fit. */
 function order(
   values: Values,
-  send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<void>,
+  send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<unknown>,
 ): Promise<Record<string, string>> {
   const isFiltered = Object.keys(filters).some((name) => values[name] !== undefined);
   if ((values['id'] !== undefined) === isFiltered)
@@ -195,10 +203,10 @@ function order(
     for (const one of found) {
       // One that has ended meanwhile does not stop the others.
       told[one.id] = await send(coordinator, one.id, options).then(
-        () => 'told',
+        (answer) => (typeof answer === 'string' ? answer : 'told'),
         (error: unknown) => {
           if (found.length === 1) throw error;
-          return 'has ended';
+          return error instanceof SagaNotFoundError ? 'has ended' : `failed: ${describeError(error)}`;
         },
       );
     }

@@ -1,6 +1,9 @@
+/** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
+import { createHash } from 'node:crypto';
 import {
+  choiceOption,
+  describeValue,
   errorReporter,
-  type ErrorReportOptions,
   identifierOption,
   integerOption,
   InvalidOptionError,
@@ -19,10 +22,20 @@ import {
   type SqlTransaction,
   transactionOption,
 } from '@quorate/sql';
-import { initialSaga, type SagaOrder } from './core/saga.js';
+import type {
+  BeginOptions,
+  BeginResult,
+  Coordinator,
+  CoordinatorOptions,
+  ListFilter,
+  MessageOptions,
+  WaitOptions,
+} from './contract.js';
+import { graphOf, rerunRecord } from './core/rerun.js';
+import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from './core/saga.js';
 import { initialRecord } from './core/tcc.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from './definition.js';
-import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError } from './errors.js';
+import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from './errors.js';
 import { tccSagaEvents } from './events.js';
 import { Failures } from './failures.js';
 import { endOf, type Instance, instanceOf } from './instance.js';
@@ -31,181 +44,12 @@ import type { SagaMessage } from './mail.js';
 import { MemoryStore } from './memory-store.js';
 import { PortableStore } from './portable-store.js';
 import { PostgresStore } from './postgres-store.js';
-import type { BeginRow, ClaimedInstance, Store } from './store.js';
+import { type BeginRow, type ClaimedInstance, MAX_MS, type Store } from './store.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
-/** Options of {@link createCoordinator}. */
-export interface CoordinatorOptions extends ErrorReportOptions {
-  /**
-   * The database with the table `saga_instance`: PostgreSQL, MySQL 8 or MariaDB 10.6 and newer, or SQLite for processes on
-   * one machine; or `memoryStore()` for tests.
-   */
-  readonly db: SqlDatabase<Dialect> | MemoryStore;
-  /**
-   * The definitions that this process can run. It claims no instance of another one.
-   * @defaultValue none yet; see {@link Coordinator.register}
-   */
-  readonly definitions?: readonly AnyDefinition[];
-  /** @defaultValue systemRuntime */
-  readonly runtime?: Runtime;
-  /**
-   * Names this coordinator in the table and in events. Two coordinators may have the same name: the fence, not the
-   * name, tells them apart.
-   * @defaultValue a random name
-   */
-  readonly owner?: string;
-  /**
-   * The time after which others take over the instances of a silent process, in milliseconds. Renewed at a third.
-   * @defaultValue 15_000
-   */
-  readonly leaseMs?: number;
-  /**
-   * How often it looks for instances that others began or gave up, in milliseconds; sooner after a hint.
-   * @defaultValue 1000
-   */
-  readonly pollMs?: number;
-  /**
-   * The number of instances in work at a time; the others wait in the database.
-   * @defaultValue 64
-   */
-  readonly concurrency?: number;
-  /**
-   * The attempt from which on an instance is reported as stuck.
-   * @defaultValue 10
-   */
-  readonly stuckAfter?: number;
-}
-
-/** Options for beginning an instance. */
-export interface BeginOptions<Input> {
-  /** Travels as JSON, of at most 1 MiB. */
-  readonly input: Input;
-  /**
-   * The global transaction id, at most 255 bytes. Beginning with an id that exists begins nothing.
-   * @defaultValue 128 random bits
-   */
-  readonly id?: string;
-  /** The same key with the same definition begins one instance only, however often it is called. At most 255 bytes. */
-  readonly dedupeKey?: string;
-  /**
-   * A transaction of the caller's on the coordinator's database: the instance begins when it commits, or never.
-   * After the commit call {@link Coordinator.wake} or {@link Coordinator.wait}, which spares the wait for the poll.
-   */
-  readonly tx?: SqlTransaction<Dialect>;
-}
-
-/** The result of {@link Coordinator.begin}. */
-export interface BeginResult {
-  /** The instance's id: that of the earlier one when `created` is false. */
-  readonly id: string;
-  /** Whether this call began it. */
-  readonly created: boolean;
-}
-
-/** Options for waiting for an end. */
-export interface WaitOptions {
-  /** @defaultValue no limit */
-  readonly timeoutMs?: number;
-  /** Ends the wait, but not the instance. */
-  readonly signal?: AbortSignal;
-}
-
-/** Selects instances for {@link Coordinator.list}. All conditions must hold. */
-export interface ListFilter {
-  /** The name of the definition. */
-  readonly definition?: string;
-  readonly statuses?: readonly Instance['status'][];
-  readonly dedupeKey?: string;
-  /** Only those that began at least this many milliseconds ago. */
-  readonly olderThanMs?: number;
-  /** Only those that have not ended. */
-  readonly unfinished?: boolean;
-  /** Only those whose input, results or errors contain this text, as it is in JSON. It reads all rows that fit otherwise. */
-  readonly text?: string;
-  /** @defaultValue 100 */
-  readonly limit?: number;
-}
-
-/** Options of a message to a saga. */
-export interface MessageOptions {
-  /** The sender's name, for the audit trail. At most 255 bytes. */
-  readonly by?: string;
-  /** A transaction of the caller's on the coordinator's database. */
-  readonly tx?: SqlTransaction<Dialect>;
-}
-
-/** Runs TCCs and sagas to their end. Made by {@link createCoordinator}. */
-export interface Coordinator extends AsyncDisposable {
-  /** Its name in the table and in events. */
-  readonly owner: string;
-  /**
-   * Begins to work on instances, also on those that others began, until {@link Coordinator.close}. Keeps the process alive.
-   * A coordinator that was not started can still begin instances, look and wait.
-   */
-  start(): void;
-  /**
-   * Adds a definition, and returns it: for participants that are made after the coordinator, as by a container.
-   * @throws InvalidOptionError if the coordinator has one of that name and version
-   */
-  register<Definition extends AnyDefinition>(definition: Definition): Definition;
-  /**
-   * Begins an instance. Once this resolves, and `options.tx` if there is one has committed, a TCC will end confirmed or
-   * cancelled, and a saga completed or compensated, whatever crashes in between, as long as some coordinator that holds its definition runs now and then.
-   * When it rejects with a lost connection the instance may have begun: begin again with the same `id` or `dedupeKey`.
-   * @throws SagaConflictError if `id` belongs to an instance of another definition
-   */
-  begin<Definition extends AnyDefinition>(
-    definition: Definition,
-    options: BeginOptions<InputOf<Definition>>,
-  ): Promise<BeginResult>;
-  /** The current state of an instance; undefined if there is none. One query. */
-  status(id: string): Promise<Instance | undefined>;
-  /** Finds instances, the oldest first. */
-  list(filter?: ListFilter): Promise<Instance[]>;
-  /**
-   * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`.
-   * @throws SagaNotFoundError if there is no such instance
-   * @throws DeadlineError after `timeoutMs`; the instance goes on
-   */
-  wait<Definition extends AnyDefinition = AnyDefinition>(
-    id: string,
-    options?: WaitOptions,
-  ): Promise<OutcomeOf<Definition>>;
-  /**
-   * Sends a signal to a saga, for the step of this name that waits for it, now or later. The first signal counts. With `tx`, it is
-   * sent when that transaction commits.
-   * @throws SagaNotFoundError if there is no such saga, it has ended, or it has 1000 messages
-   */
-  signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void>;
-  /**
-   * Asks a saga to turn back: its steps are compensated, unless its pivot is done or it ends first. `wait` tells which.
-   * @throws SagaNotFoundError as {@link Coordinator.signal}
-   */
-  cancel(id: string, options?: MessageOptions): Promise<void>;
-  /**
-   * Tries the steps of a saga again at once that wait for another attempt, or whose compensation is stuck.
-   * @throws SagaNotFoundError as {@link Coordinator.signal}
-   */
-  retry(id: string, options?: MessageOptions): Promise<void>;
-  /**
-   * Takes a step that fails for done, or its compensation while the saga goes back: somebody saw to it by hand.
-   * @throws SagaNotFoundError as {@link Coordinator.signal}
-   */
-  skip(id: string, step: string, options?: MessageOptions): Promise<void>;
-  /** A hint that something may be due: looks now rather than at the next poll. */
-  wake(): void;
-  /** Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. */
-  prune(options: PruneOptions): Promise<number>;
-  /**
-   * Claims nothing more, lets running instances go on for up to `drainMs` (10_000 by default), then aborts them and
-   * gives them back, so that others take them up at once. Idempotent.
-   */
-  close(options?: { readonly drainMs?: number }): Promise<void>;
-}
-
 /**
- * Makes a coordinator of TCC transactions over an SQL database. Several on several machines share the work.
+ * Makes a coordinator of sagas and TCC transactions over an SQL database. Several on several machines share the work.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
 export function createCoordinator(options: CoordinatorOptions): Coordinator {
@@ -233,6 +77,7 @@ class TccCoordinator implements Coordinator {
       pollMs: true,
       concurrency: true,
       stuckAfter: true,
+      hooksPerCommit: true,
       onError: true,
       logger: true,
     });
@@ -242,7 +87,10 @@ class TccCoordinator implements Coordinator {
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
     this.#failures = new Failures(this.owner, errorReporter(this.#runtime, options));
-    this.#store = storeOf(options.db);
+    this.#store = storeOf(
+      options.db,
+      integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
+    );
     this.#waiters = new Waiters(this.#runtime, pollMs, (ids) => this.#findEnded(ids));
     this.#worker = new Worker({
       store: this.#store,
@@ -285,7 +133,8 @@ class TccCoordinator implements Coordinator {
     if (this.#definitions.get(keyOf(definition)) !== definition) {
       throw new InvalidOptionError('definition', keyOf(definition), 'registered at this coordinator');
     }
-    optionNames('options', options, { input: true, id: true, dedupeKey: true, tx: true });
+    optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
+    const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     const row: Omit<BeginRow, 'lease'> = {
@@ -298,7 +147,8 @@ class TccCoordinator implements Coordinator {
         : { record: initialRecord(definition.branchNames), shape: '' }),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       deadlineMs: definition.deadlineMs,
-      enlisted: tx !== undefined,
+      delayMs,
+      deferred: tx !== undefined || delayMs > 0,
     };
     for (;;) {
       const created = tx === undefined ? await this.#insert(row) : await this.#enlist(row, tx);
@@ -364,6 +214,37 @@ class TccCoordinator implements Coordinator {
     return this.#order(id, { type: 'skip', step: identifierOption('step', step) }, options);
   }
 
+  async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
+    this.#refuseWhenClosed('rerun');
+    const { by } = optionNames('options', options, { by: true });
+    const [ended] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
+    if (ended === undefined) throw new SagaNotFoundError(id);
+    const { definition, version, shape, record, createdMs, deadlineMs = Infinity } = ended;
+    if (!isSagaOver(record.status))
+      throw new TccSagaError(
+        'SAGA_NOT_ENDED',
+        `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
+      );
+    const rerun = {
+      of: id,
+      from: choiceOption('step', step, [...graphOf(shape).keys()]),
+      ...(by !== undefined && { by: identifierOption('by', by) }),
+    };
+    const row = {
+      id: createHash('sha256').update(`rerun ${id}`).digest('hex').slice(0, 32),
+      definition,
+      version,
+      shape,
+      input: JSON.stringify(ended.input),
+      record: rerunRecord(shape, record as SagaRecord, rerun),
+      dedupeKey: undefined,
+      deadlineMs: Math.min(deadlineMs - createdMs, MAX_MS),
+      delayMs: 0,
+      deferred: false,
+    };
+    return { id: row.id, created: await this.#insert(row) };
+  }
+
   wake(): void {
     this.#worker.wake();
   }
@@ -405,7 +286,10 @@ class TccCoordinator implements Coordinator {
 
   async #insert(row: Omit<BeginRow, 'lease'>): Promise<boolean> {
     const sentAt = this.#runtime.monotonic();
-    const lease = this.#worker.reserve() ? { owner: this.owner, leaseMs: this.#leaseMs } : undefined;
+    const startsHere =
+      row.delayMs === 0 && this.#definitions.has(keyOf({ name: row.definition, version: row.version }));
+    const lease =
+      startsHere && this.#worker.reserve() ? { owner: this.owner, leaseMs: this.#leaseMs } : undefined;
     let nowMs: number | undefined;
     try {
       nowMs = await this.#store.begin({ ...row, lease });
@@ -414,7 +298,7 @@ class TccCoordinator implements Coordinator {
     } finally {
       const claimed = nowMs === undefined ? undefined : claimedBy(row, nowMs);
       if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
-      else if (claimed !== undefined) this.wake();
+      else if (claimed !== undefined && startsHere) this.wake();
     }
   }
 
@@ -456,12 +340,12 @@ class TccCoordinator implements Coordinator {
   }
 }
 
-function storeOf(db: SqlDatabase<Dialect> | MemoryStore): Store {
+function storeOf(db: SqlDatabase<Dialect> | MemoryStore, hooksPerCommit: number): Store {
   if (db instanceof MemoryStore) return db;
   const { dialect } = databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   return dialect === 'postgres'
-    ? new PostgresStore(databaseOption('db', db, 'postgres'))
-    : new PortableStore(db);
+    ? new PostgresStore(databaseOption('db', db, 'postgres'), hooksPerCommit)
+    : new PortableStore(db, hooksPerCommit);
 }
 
 function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {

@@ -5,17 +5,17 @@ export {
   type CancelBarrierResult,
   pruneBarrier,
 } from './barrier.js';
-export {
-  type BeginOptions,
-  type BeginResult,
-  type Coordinator,
-  type CoordinatorOptions,
-  createCoordinator,
-  type ListFilter,
-  type MessageOptions,
-  type WaitOptions,
-} from './coordinator.js';
-export type { SagaOp, SagaOrder, SagaReason, SagaStatus, StepRecord } from './core/saga.js';
+export type {
+  BeginOptions,
+  BeginResult,
+  Coordinator,
+  CoordinatorOptions,
+  ListFilter,
+  MessageOptions,
+  WaitOptions,
+} from './contract.js';
+export { createCoordinator } from './coordinator.js';
+export type { SagaOp, SagaOrder, SagaReason, SagaRerun, SagaStatus, StepRecord } from './core/saga.js';
 export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js';
 export { checkDefinitions, type CheckedInstance, type DefinitionProblem } from './check.js';
 export {

@@ -2,6 +2,7 @@ import {
   isSagaOver,
   type SagaReason,
   type SagaRecord,
+  type SagaRerun,
   type SagaStatus,
   type StepRecord,
 } from './core/saga.js';
@@ -28,6 +29,8 @@ export interface Instance {
   readonly steps: Readonly<Record<string, StepRecord>>;
   /** The business key with which it was begun. */
   readonly dedupeKey: string | undefined;
+  /** Set if `rerun` began it. */
+  readonly rerun: SagaRerun | undefined;
   /** Signals and orders that it got from outside, the oldest first. */
   readonly messages: readonly SagaMessage[];
   /** The last error of the instance as a whole, such as that of a hook. */
@@ -58,9 +61,11 @@ export function instanceOf(found: StoredInstance): Instance {
   const {
     status,
     reason,
+    rerun,
     branches = {},
     steps = {},
-  } = found.record as Pick<Instance, 'status' | 'reason'> & Partial<Pick<Instance, 'branches' | 'steps'>>;
+  } = found.record as Pick<Instance, 'status' | 'reason' | 'rerun'> &
+    Partial<Pick<Instance, 'branches' | 'steps'>>;
   return {
     id,
     definition,
@@ -72,6 +77,7 @@ export function instanceOf(found: StoredInstance): Instance {
     branches,
     steps,
     dedupeKey,
+    rerun,
     messages: readMail(found.mail),
     error,
     attempts,

@@ -23,8 +23,9 @@ interface Row {
   readonly shape: string;
   readonly input: string;
   readonly dedupeKey: string | undefined;
-  readonly deadlineMs: number;
+  readonly limitMs: number;
   readonly createdMs: number;
+  deadlineMs: number | undefined;
   status: string;
   reason: string | null;
   state: string;
@@ -87,7 +88,8 @@ export class MemoryStore implements Store {
       shape,
       input,
       dedupeKey,
-      deadlineMs: nowMs + row.deadlineMs,
+      limitMs: row.deadlineMs,
+      deadlineMs: row.deferred ? undefined : nowMs + row.deadlineMs,
       createdMs: nowMs,
       status: record.status,
       reason: record.reason ?? null,
@@ -96,7 +98,7 @@ export class MemoryStore implements Store {
       attempts: lease === undefined ? 0 : 1,
       fence: lease === undefined ? 0 : 1,
       owner: lease?.owner,
-      nextRunMs: nowMs + (lease?.leaseMs ?? 0),
+      nextRunMs: nowMs + (lease?.leaseMs ?? row.delayMs),
       endedMs: undefined,
       mail: '',
       mailCount: 0,
@@ -158,18 +160,14 @@ export class MemoryStore implements Store {
       .filter((row) => definitions.some((one) => one.name === row.definition && one.version === row.version))
       .sort((a, b) => a.nextRunMs - b.nextRunMs)
       .slice(0, limit);
-    for (const row of due) {
+    return due.map((row) => {
       row.owner = owner;
       row.fence++;
       row.attempts++;
       row.nextRunMs = nowMs + leaseMs;
-    }
-    return due.map((row) => ({
-      ...read(row),
-      fence: row.fence,
-      nowMs,
-      remainingMs: row.deadlineMs - nowMs,
-    }));
+      row.deadlineMs ??= nowMs + row.limitMs;
+      return { ...read(row), fence: row.fence, nowMs, remainingMs: row.deadlineMs - nowMs };
+    });
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
@@ -210,7 +208,7 @@ export class MemoryStore implements Store {
 
   find(filter: InstanceFilter): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
-    const before = this.#runtime.now() - (olderThanMs ?? 0);
+    const before = this.#runtime.now() - (olderThanMs ?? -Infinity);
     const found = [...this.#rows.values()]
       .filter((row) => ids?.includes(row.id) ?? true)
       .filter((row) => definition === undefined || row.definition === definition)

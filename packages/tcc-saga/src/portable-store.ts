@@ -1,9 +1,16 @@
 import { coalesce } from '@quorate/runtime';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
+import {
+  type Dialect,
+  isDataError,
+  type SqlConnection,
+  type SqlDatabase,
+  type SqlTransaction,
+  withSchema,
+} from '@quorate/sql';
+import { storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,
   type ClaimedInstance,
-  type EndHook,
   type HeldInstance,
   type InstanceFilter,
   MAX_MESSAGES,
@@ -27,12 +34,15 @@ const DIALECTS = {
     append: 'concat(mail, ?)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
+    // A locking read sees what is committed now; the snapshot of the caller's transaction may be older.
+    latest: 'lock in share mode',
   },
   sqlite: {
     now: "cast(round(unixepoch('subsec') * 1000) as integer)",
     insert: 'insert or ignore',
     append: 'mail || ?',
     lock: '',
+    latest: '',
   },
 } as const;
 
@@ -61,10 +71,11 @@ export class PortableStore implements Store {
   readonly dialects: readonly Dialect[];
   readonly begin: Store['begin'];
   readonly store: Store['store'];
+  readonly storeWith: Store['storeWith'];
   readonly #db: SqlDatabase<Dialect>;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
 
-  constructor(db: SqlDatabase<Dialect>) {
+  constructor(db: SqlDatabase<Dialect>, hooksPerCommit: number) {
     this.#db = db;
     this.dialects = [db.dialect];
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
@@ -75,30 +86,30 @@ export class PortableStore implements Store {
     // A dedupe key may have to wait for somebody else's commit, and no other call should wait with it.
     this.begin = (row) => (row.dedupeKey === undefined ? begin(row) : this.#insert(db, row));
     this.store = coalesce((rows) => this.#each(rows, (tx, row) => this.#write(tx, row)), BATCHES);
+    this.storeWith = storeWithHooks(
+      hooksPerCommit,
+      (work) => this.#transaction((tx) => work(tx as SqlTransaction)),
+      (tx, rows) => inOrder(rows, (row) => this.#write(tx, row)),
+    );
   }
 
   beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     return this.#insert(connection, row);
   }
 
-  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
-    return this.#transaction(async (tx) => {
-      const stored = await this.#write(tx, row);
-      if (stored !== undefined) await hook(tx as Parameters<EndHook>[0]);
-      return stored;
-    });
-  }
-
   async findBegun(
     connection: SqlConnection<Dialect> | undefined,
     { id, definition, dedupeKey }: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
-    const { rows } = await (connection ?? this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(
-      `select id, definition from saga_instance
-       where id = ? or (definition = ? and dedupe_key = ?) order by id = ? desc limit 1`,
-      [id, definition, dedupeKey ?? null, id],
-    );
-    const [row] = rows;
+    const find = async (condition: string, ...values: unknown[]) => {
+      const text = `select id, definition from saga_instance where ${condition} ${this.#sql.latest}`;
+      return (await (connection ?? this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(text, values))
+        .rows[0];
+    };
+    // One index at a time: with `or` the server may read, and lock, every row.
+    const row =
+      (await find('id = ?', id)) ??
+      (await find('definition = ? and dedupe_key = ?', definition, dedupeKey ?? null));
     return row === undefined ? undefined : { id: textOf(row.id), definition: textOf(row.definition) };
   }
 
@@ -263,12 +274,12 @@ export class PortableStore implements Store {
         `${insert} into saga_instance
          (id, definition, version, shape, status, input, state, dedupe_key, limit_ms, deadline_ms, next_run_ms, lease_owner,
           fence, attempts, mail, created_ms)
-         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.enlisted ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now})`,
+         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now})`,
         [
           ...[id, definition, version, shape, record.status, input, stateOf(record), row.dedupeKey ?? null],
-          ...(row.enlisted ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),
+          ...(row.deferred ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),
           ...[
-            lease?.leaseMs ?? 0,
+            lease?.leaseMs ?? row.delayMs,
             lease?.owner ?? null,
             lease === undefined ? 0 : 1,
             lease === undefined ? 0 : 1,
@@ -304,13 +315,7 @@ export class PortableStore implements Store {
     rows: readonly Row[],
     work: (tx: SqlConnection<Dialect>, row: Row) => Promise<Result>,
   ): Promise<Result[]> {
-    // In one order everywhere, so that transactions that meet wait for each other instead of deadlocking.
-    const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
-    return this.#transaction(async (tx) => {
-      const results: Result[] = [];
-      for (const { row, at } of order) results[at] = await work(tx, row);
-      return results;
-    });
+    return this.#transaction((tx) => inOrder(rows, (row) => work(tx, row)));
   }
 
   #transaction<T>(work: (tx: SqlConnection<Dialect>) => Promise<T>): Promise<T> {
@@ -321,8 +326,19 @@ export class PortableStore implements Store {
 
 const COLUMNS = 'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count';
 
+/** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
+async function inOrder<Row extends { readonly id: string }, Result>(
+  rows: readonly Row[],
+  work: (row: Row) => Promise<Result>,
+): Promise<Result[]> {
+  const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
+  const results: Result[] = [];
+  for (const { row, at } of order) results[at] = await work(row);
+  return results;
+}
+
 function marks(values: readonly unknown[]): string {
-  return values.map(() => '?').join(', ');
+  return values.map(() => '?').join(', ') || 'null';
 }
 
 /** Columns that compare byte by byte come as bytes. */

@@ -1,10 +1,10 @@
 import { coalesce } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
+import { storeWithHooks } from './end-hooks.js';
 import { sql } from './sql.gen.js';
 import {
   type BeginRow,
   type ClaimedInstance,
-  type EndHook,
   type HeldInstance,
   type InstanceFilter,
   MAX_MESSAGES,
@@ -39,27 +39,21 @@ export class PostgresStore implements Store {
   readonly dialects = ['postgres'] as const;
   readonly begin: Store['begin'];
   readonly store: Store['store'];
+  readonly storeWith: Store['storeWith'];
   readonly #db: SqlDatabase;
 
-  constructor(db: SqlDatabase) {
+  constructor(db: SqlDatabase, hooksPerCommit: number) {
     this.#db = db;
     const begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
     // A dedupe key may have to wait for somebody else's commit, and no other call should wait with it.
     this.begin = (row) => (row.dedupeKey === undefined ? begin(row) : this.beginIn(db, row));
     this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
+    this.storeWith = storeWithHooks(hooksPerCommit, (work) => db.transaction(work), storeRows);
   }
 
   async beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     const [inserted] = await insertRows(connection, [row]);
     return inserted;
-  }
-
-  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
-    return this.#db.transaction(async (tx) => {
-      const [stored] = await storeRows(tx, [row]);
-      if (stored !== undefined) await hook(tx);
-      return stored;
-    });
   }
 
   async findBegun(
@@ -182,9 +176,9 @@ async function insertRows(
     rows.map((row) => stateOf(row.record)),
     rows.map((row) => row.dedupeKey ?? null),
     rows.map((row) => row.deadlineMs),
-    rows.map((row) => row.lease?.leaseMs ?? 0),
+    rows.map((row) => row.lease?.leaseMs ?? row.delayMs),
     rows.map((row) => row.lease?.owner ?? null),
-    rows.map((row) => row.enlisted),
+    rows.map((row) => row.deferred),
   ];
   const result = await withSchema('tccSagaSchema', () =>
     connection.query<{ id: string; now_ms: number }>(sql.begin, values),
@@ -202,7 +196,7 @@ async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly StoreRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ id: string; mail: string | null }>(sql.store, [
+  const result = await connection.query<{ at: number; mail: string | null }>(sql.store, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
@@ -214,6 +208,6 @@ async function storeRows(
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
   ]);
-  const stored = new Map(result.rows.map((row) => [row.id, { mail: row.mail ?? undefined }]));
-  return rows.map((row) => stored.get(row.id));
+  const stored = new Map(result.rows.map((row) => [row.at, { mail: row.mail ?? undefined }]));
+  return rows.map((_, at) => stored.get(at + 1));
 }

@@ -33,7 +33,7 @@ import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow } from './sto
 export class SagaRun extends Run {
   readonly #definition: AnySaga;
   readonly #steps: ReadonlyMap<string, SagaStep>;
-  #mail: SagaMessage[];
+  readonly #mail: SagaMessage[];
   #machine: SagaMachine | undefined;
   /** Aborts the steps in flight, but not the wait for them. */
   #round: LinkedSignal | undefined;
@@ -86,16 +86,15 @@ export class SagaRun extends Run {
   }
 
   override receive(mail: string): void {
-    const news = this.#open(mail);
-    if (news !== undefined) this.#tell(news);
-  }
-
-  /** Keeps the mail, and returns the event that tells of it; `undefined` when there is nothing new. */
-  #open(mail: string): SagaEvent | undefined {
-    const known = this.#mail.length;
-    this.#mail = readMail(mail);
-    const orders = this.#mail.slice(known).flatMap((message) => message.order ?? []);
-    return this.#mail.length > known ? { type: 'mail', orders, read: this.#mail.length } : undefined;
+    // The answer to a renewal may be older than what a write has told since.
+    const news = readMail(mail).slice(this.#mail.length);
+    if (news.length === 0) return;
+    this.#mail.push(...news);
+    this.#tell({
+      type: 'mail',
+      orders: news.flatMap((message) => message.order ?? []),
+      read: this.#mail.length,
+    });
   }
 
   protected override end(end: RunEnd): void {
@@ -181,6 +180,9 @@ export class SagaRun extends Run {
       input: this.instance.input,
       outputs: scopeOutputs(stepValues(record, (known) => known.output)),
     };
+    if (op === 'run' && step.when?.(saga) === false) return { outcome: 'skipped' };
+    if (op === 'compensate' && record.steps[step.name]?.state !== 'done' && isNotNeeded(step, saga))
+      return { outcome: 'succeeded' };
     const scope = step.scopeOf(saga);
     const context = { gid: this.id, branch: step.name, ...scope, attempt, signal };
     if (op === 'compensate') {
@@ -188,7 +190,6 @@ export class SagaRun extends Run {
       if (typeof step.compensate === 'function') await step.compensate({ ...context, op, output });
       return { outcome: 'succeeded' };
     }
-    if (step.when?.(saga) === false) return { outcome: 'skipped' };
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
     const answer = await step.run({ ...context, op });
     if (answer === undefined) return { outcome: 'succeeded' };
@@ -241,10 +242,9 @@ export class SagaRun extends Run {
       case 'decision': {
         this.watchLease();
         this.point('decided');
-        // Opened first: a step that waits for a signal may begin now, and looks at the mail only once.
-        const news = result.mail === undefined ? undefined : this.#open(result.mail);
+        // The mail comes first: the saga may pause next, and its row then says that all mail is known.
+        if (result.mail !== undefined) this.receive(result.mail);
         this.#tell({ type: 'stored' });
-        if (news !== undefined) this.#tell(news);
         return;
       }
       case 'retry':
@@ -272,8 +272,11 @@ export class SagaRun extends Run {
     // Sagas that wait are as good as new; those that failed let others go first while places are scarce.
     const failures = Math.max(0, ...Object.values(record.steps).map((step) => step.attempts ?? 0));
     const claims = this.instanceError === undefined ? failures : (record.claims ?? attempts);
+    // A deadline that had passed at the claim was dealt with: after the pivot the saga goes on.
     const dueMs =
-      record.status === 'running' ? Math.min(untilMs, this.nowMs() + this.untilDeadlineMs()) : untilMs;
+      record.status === 'running' && this.instance.remainingMs > 0
+        ? Math.min(untilMs, this.nowMs() + this.untilDeadlineMs())
+        : untilMs;
     const paused: SagaRecord = { ...record, claims };
     return {
       ...common,
@@ -300,5 +303,15 @@ export class SagaRun extends Run {
     if (this.instanceError !== undefined) errors[''] = this.instanceError;
     const { name: definition } = this.#definition;
     this.host.failures.stuck({ id: this.id, definition, status: record.status, attempts, errors });
+  }
+}
+
+/** Whether its condition kept a step from running, although its outcome counts as unknown because a process died at it. */
+function isNotNeeded(step: SagaStep, saga: Parameters<SagaStep['scopeOf']>[0]): boolean {
+  try {
+    return step.when?.(saga) === false;
+  } catch {
+    // Compensating is safe in any case, and a broken condition must not wedge the saga.
+    return false;
   }
 }

@@ -187,7 +187,7 @@ lock in share mode`,
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
    fence, attempts)
 select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state::json, b.dedupe_key, b.deadline_ms,
-  case when not b.enlisted then clock_timestamp() + b.deadline_ms * interval '1 millisecond' end,
+  case when not b.deferred then clock_timestamp() + b.deadline_ms * interval '1 millisecond' end,
   clock_timestamp() + b.lease_ms * interval '1 millisecond',
   b.owner,
   -- An instance that begins with a lease has its first claim and its first attempt.
@@ -196,7 +196,7 @@ select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state:
 from unnest(
   $1::text[], $2::text[], $3::integer[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::float8[],
   $10::float8[], $11::text[], $12::boolean[]
-) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, enlisted)
+) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred)
 on conflict do nothing
 returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
@@ -305,7 +305,8 @@ set status = u.status,
 from unnest(
   $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
   $10::integer[]
-) as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count)
+) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
 where s.id = u.id and s.fence = u.fence and s.ended_at is null
-returning s.id, case when s.mail_count > u.mail_count then s.mail end as mail`,
+-- The position and not the id: a batch may also hold the write of a former run of the same instance.
+returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail`,
 } as const;

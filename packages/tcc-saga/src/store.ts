@@ -21,8 +21,10 @@ export interface BeginRow {
   readonly record: InstanceRecord;
   readonly dedupeKey: string | undefined;
   readonly deadlineMs: number;
-  /** Whether the caller's transaction has yet to commit; the deadline then runs from the first claim on. */
-  readonly enlisted: boolean;
+  /** The time until anybody may claim an instance that has no lease. */
+  readonly delayMs: number;
+  /** Whether it starts later, after a delay or the caller's commit; the deadline then runs from the first claim on. */
+  readonly deferred: boolean;
   /** With an owner, the instance begins with its first claim made. */
   readonly lease: { readonly owner: string; readonly leaseMs: number } | undefined;
 }
@@ -125,7 +127,7 @@ export interface Store {
   /** Writes an instance's state; undefined when the fence has moved on. */
   readonly store: (row: StoreRow) => Promise<Stored | undefined>;
   /** Like `store`, in one transaction with `hook`, which runs after the write. Rejects if the hook does. */
-  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined>;
+  readonly storeWith: (row: StoreRow, hook: EndHook) => Promise<Stored | undefined>;
   /** The instance that has this id or dedupe key. */
   findBegun(
     connection: SqlConnection<Dialect> | undefined,

@@ -21,6 +21,7 @@ import type { TccBranch, TccDefinition } from './definition.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
 import type { CoordinatorErrorEvent } from './events.js';
 import { encodeJson } from './json.js';
+import { readMail } from './mail.js';
 import { byBranch, outcomeOf, outputsOf } from './outcome.js';
 import { Run, type RunEnd, type RunHost } from './run.js';
 import type { ClaimedInstance, EndHook, StoreRow } from './store.js';
@@ -56,11 +57,14 @@ export class TccRun extends Run {
         if (this.#machine !== undefined) this.#apply(advance(this.#machine, { type: 'deadline' }));
       });
     }
-    this.#apply(resume(this.#stored, remainingMs <= 0));
+    this.#apply(resume(this.#stored, remainingMs <= 0 || asksToCancel(this.instance.mail)));
   }
 
-  /** Nobody sends messages to a TCC. */
-  override receive(): void {}
+  /** An order to cancel brings the deadline forward. Other messages only end a pause. */
+  override receive(mail: string): void {
+    if (this.#machine !== undefined && asksToCancel(mail))
+      this.#apply(advance(this.#machine, { type: 'deadline' }));
+  }
 
   #apply(step: TccStep): void {
     if (this.isStopped()) return;
@@ -179,7 +183,7 @@ export class TccRun extends Run {
 
   #row(why: StoreRow['why'], record: TccRecord): StoreRow {
     const { leaseMs } = this.host;
-    const common = { id: this.id, fence: this.fence, why, record, mailCount: 0 };
+    const common = { id: this.id, fence: this.fence, why, record, mailCount: this.mailCount };
     if (why === 'decision') return { ...common, error: undefined, attempts: 1, delayMs: leaseMs };
     if (why === 'end') return { ...common, error: undefined, attempts: this.#attempt, delayMs: 0 };
     const delayMs = this.retryMs(this.#attempt, this.#definition.retry);
@@ -226,4 +230,8 @@ export class TccRun extends Run {
       errors,
     });
   }
+}
+
+function asksToCancel(mail: string): boolean {
+  return readMail(mail).some(({ order }) => order?.type === 'cancel');
 }

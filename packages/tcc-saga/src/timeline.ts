@@ -10,11 +10,19 @@ interface Moment {
 
 /** The life of a saga or TCC, one line for each moment that is known, with the seconds since its beginning. */
 export function describeInstance(instance: Instance): string {
-  const { id, definition, version, status, reason, error, createdAt, endedAt, nextRunAt, dedupeKey } =
+  const { id, definition, version, status, reason, error, createdAt, endedAt, nextRunAt, dedupeKey, rerun } =
     instance;
   const startMs = createdAt.getTime();
   const moments: Moment[] = [
     { atMs: startMs, what: `begun${dedupeKey === undefined ? '' : ` with the key ${dedupeKey}`}` },
+    ...(rerun === undefined
+      ? []
+      : [
+          {
+            atMs: startMs,
+            what: `rerun of ${rerun.of} from ${rerun.from}${rerun.by === undefined ? '' : ` by ${rerun.by}`}`,
+          },
+        ]),
     ...Object.entries(instance.steps).flatMap(([name, step]) => momentsOf(name, step, startMs)),
     ...instance.messages.map(({ atMs, by, signal, order }) => ({
       atMs,
@@ -45,6 +53,7 @@ export function describeInstance(instance: Instance): string {
 
 function momentsOf(name: string, step: StepRecord, startMs: number): Moment[] {
   const { state, begunMs, endedMs, compensatedMs, untilMs, error, compensationError } = step;
+  if (step.inherited === true) return [{ atMs: startMs, what: `${name} kept from the earlier run` }];
   // The first intents are part of the beginning.
   const begun = begunMs === 0 ? startMs : begunMs;
   const why = error === undefined ? '' : `: ${error}`;
@@ -83,8 +92,9 @@ export function drawInstance(instance: Instance, format: DiagramFormat = 'mermai
     events.push({ from: to, to: definition, text: said, answer: true });
   };
   const because = reason === undefined ? '' : ` (${reason})`;
-  for (const [name, { state, error }] of Object.entries(steps)) {
+  for (const [name, { state, error, inherited }] of Object.entries(steps)) {
     if (state === 'skipped') events.push({ over: name, text: 'not needed' });
+    else if (inherited === true) events.push({ over: name, text: 'kept from the earlier run' });
     else call(name, 'run', error ?? (state === 'running' ? undefined : 'done'));
   }
   for (const [name, { try: tried, tryError }] of Object.entries(branches))

@@ -55,6 +55,8 @@ export interface StepRecord {
   readonly state: 'running' | 'done' | 'skipped' | 'refused' | 'compensated' | 'stuck';
   /** Whether some attempt had an unknown outcome. */
   readonly unsure?: true;
+  /** Whether a rerun took it over from the saga that it repeats. It is never compensated. */
+  readonly inherited?: true;
   /** Failed attempts at the present operation. */
   readonly attempts?: number;
   /** The time of the next attempt, in the database's clock. */
@@ -72,6 +74,13 @@ export interface StepRecord {
   readonly compensatedMs?: number;
 }
 
+/** The origin of a rerun: the id of the saga that it repeats, the step that was named, and who asked. */
+export interface SagaRerun {
+  readonly of: string;
+  readonly from: string;
+  readonly by?: string;
+}
+
 /** The durable state of a saga. */
 export interface SagaRecord {
   readonly status: SagaStatus;
@@ -82,6 +91,7 @@ export interface SagaRecord {
   readonly claims?: number;
   /** The number of messages from outside that were dealt with. */
   readonly read?: number;
+  readonly rerun?: SagaRerun;
 }
 
 /** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits. */
@@ -437,7 +447,7 @@ function turned(record: SagaRecord): SagaRecord {
 }
 
 /** Whether later steps may begin. */
-function isPast(step: StepRecord | undefined): boolean {
+export function isPast(step: StepRecord | undefined): boolean {
   return step?.state === 'done' || step?.state === 'skipped';
 }
 
@@ -454,7 +464,7 @@ function isPivotInDoubt({ plan, record, inFlight }: SagaMachine): boolean {
 }
 
 function needsCompensation({ compensable }: StepPlan, step: StepRecord | undefined): boolean {
-  if (!compensable || step === undefined) return false;
+  if (!compensable || step === undefined || step.inherited === true) return false;
   if (step.state === 'done') return true;
   return step.unsure === true && step.state !== 'compensated' && step.state !== 'stuck';
 }

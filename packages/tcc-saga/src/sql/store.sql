@@ -13,6 +13,7 @@ set status = u.status,
 from unnest(
   $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
   $10::integer[]
-) as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count)
+) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
 where s.id = u.id and s.fence = u.fence and s.ended_at is null
-returning s.id, case when s.mail_count > u.mail_count then s.mail end as mail
+-- The position and not the id: a batch may also hold the write of a former run of the same instance.
+returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail

@@ -116,6 +116,7 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     expect(undone.sort((a, b) => a - b)).toEqual([0, 5, 10, 15, 20, 25]);
     expect(await coordinator.list({ definition: order.name, statuses: ['compensated'] })).toHaveLength(6);
     expect(await coordinator.list({ definition: order.name, text: 'ü7' })).toHaveLength(1);
+    expect(await coordinator.list({ statuses: [] })).toEqual([]);
     expect(await coordinator.prune({ olderThanMs: 0 })).toBeGreaterThan(20);
   });
 
@@ -162,6 +163,57 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
 
   // A store in memory has no transactions.
   if (name === 'memory') return;
+
+  if (name === 'mysql')
+    it('find a business key that was taken after the snapshot of their transaction', async () => {
+      const order = saga(uniqueId('order')).waitFor('approval');
+      const coordinator = createCoordinator({ db: store.db, definitions: [order] });
+      await (store.db as SqlDatabase).transaction(
+        async (tx) => {
+          await tx.query('select count(*) from saga_instance');
+          const { id } = await coordinator.begin(order, { input: null, dedupeKey: 'key' });
+          expect(await coordinator.begin(order, { input: null, dedupeKey: 'key', tx })).toEqual({
+            id,
+            created: false,
+          });
+        },
+        { signal: AbortSignal.timeout(20_000) },
+      );
+    });
+
+  it('share the commits of their hooks on request, and a hook that throws fails alone', async () => {
+    const db = store.db as SqlDatabase;
+    await db.query('create table hooked (n integer)');
+    const transactions = new Set<unknown>();
+    let broken = false;
+    const order = saga<number>(uniqueId('order'))
+      .step('a', { run: () => 1, compensate: 'none' })
+      .onCompleted(async (tx, { input }) => {
+        transactions.add(tx);
+        await tx.query(`insert into hooked values (${String(input)})`);
+        if (broken && input === 5) throw new Error('not this one');
+      });
+    const coordinator = createCoordinator({
+      db,
+      definitions: [order],
+      hooksPerCommit: 8,
+      pollMs: 20,
+      onError: () => undefined,
+    });
+    open.push(coordinator);
+    coordinator.start();
+    const end = async (input: number) => coordinator.wait((await coordinator.begin(order, { input })).id);
+    const written = async () => (await db.query('select n from hooked order by n')).rows.map(({ n }) => n);
+    await Promise.all([1, 2, 3].map(end));
+    expect(transactions.size).toBe(1);
+    broken = true;
+    const [four, five, six] = [4, 5, 6].map(end);
+    await Promise.all([four, six]);
+    expect(await written()).toEqual([1, 2, 3, 4, 6]);
+    broken = false;
+    await five;
+    expect(await written()).toEqual([1, 2, 3, 4, 5, 6]);
+  });
 
   it('are guarded by the barrier, and begin in a transaction', async () => {
     const db = store.db as SqlDatabase;

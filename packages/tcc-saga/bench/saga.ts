@@ -1,0 +1,115 @@
+/**
+ * Sagas of three steps that do nothing, 32 at a time, beside their four commits by hand and three libraries for durable
+ * workflows. One private PostgreSQL with fsync on; ten connections for each contender.
+ *
+ * The npm package of Absurd has no schema. Set ABSURD_SQL to the file `sql/absurd.sql` of github.com/earendil-works/absurd.
+ */
+import { readFile } from 'node:fs/promises';
+import { DBOS } from '@dbos-inc/dbos-sdk';
+import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import { isolated } from '@quorate/testing';
+import { Absurd } from 'absurd-sdk';
+import { OpenWorkflow } from 'openworkflow';
+import { BackendPostgres } from 'openworkflow/postgres';
+import { Pool } from 'pg';
+import { bareCommits, callers, type Contender, contest } from './contest.js';
+
+const WIDTH = 32;
+const STEPS = ['a', 'b', 'c'];
+const work = (): Promise<number> => Promise.resolve(1);
+const server = await isolated('postgres', { settings: { fsync: 'on' } });
+const pool = new Pool({ connectionString: server.url, max: 10 });
+const closers: (() => Promise<unknown>)[] = [];
+
+async function ours(): Promise<Contender> {
+  const db = pgDatabase(pool);
+  await migrate(db, tccSagaSchema);
+  const step = { run: work, compensate: work };
+  const order = saga('order').step('a', step).step('b', step).step('c', step);
+  const coordinator = createCoordinator({ db, definitions: [order] });
+  coordinator.start();
+  closers.push(() => coordinator.close());
+  return callers(WIDTH, async () => coordinator.wait((await coordinator.begin(order, { input: null })).id));
+}
+
+async function dbos(): Promise<Contender> {
+  const order = DBOS.registerWorkflow(
+    async () => {
+      for (const name of STEPS) await DBOS.runStep(work, { name });
+    },
+    { name: 'order' },
+  );
+  DBOS.setConfig({
+    name: 'bench',
+    systemDatabaseUrl: server.url,
+    systemDatabasePoolSize: 10,
+    logLevel: 'error',
+  });
+  await DBOS.launch();
+  closers.push(() => DBOS.shutdown());
+  return callers(WIDTH, order);
+}
+
+/** The two queues poll for results. To spare them that, a run tells its caller directly, even before its last commit. */
+const ends: Deferred<void>[] = [];
+function queued(spawn: (run: number) => Promise<unknown>): Contender {
+  return callers(WIDTH, async () => {
+    const end = deferred();
+    await spawn(ends.push(end) - 1);
+    await end.promise;
+  });
+}
+
+async function openWorkflow(): Promise<Contender> {
+  const backend = await BackendPostgres.connect(server.url);
+  const client = new OpenWorkflow({ backend });
+  const order = client.defineWorkflow<number, undefined>({ name: 'order' }, async ({ input, step }) => {
+    for (const name of STEPS) await step.run({ name }, work);
+    ends[input]?.resolve();
+    return undefined;
+  });
+  closers.push(() => backend.stop());
+  return async (forMs) => {
+    const worker = client.newWorker({ concurrency: WIDTH });
+    const state = { busy: true };
+    const rate = queued((run) => order.run(run))(forMs).finally(() => (state.busy = false));
+    // Its own loop rests for 50 ms or more whenever it claims nothing.
+    while (state.busy) if ((await worker.tick()) === 0) await sleep(systemRuntime, 5);
+    await worker.stop();
+    return rate;
+  };
+}
+
+async function absurd(schema: string): Promise<Contender> {
+  await pool.query(await readFile(schema, 'utf8'));
+  const app = new Absurd({ db: pool });
+  await app.createQueue();
+  app.registerTask<number>({ name: 'order' }, async (run, context) => {
+    for (const name of STEPS) await context.step(name, work);
+    ends[run]?.resolve();
+  });
+  return async (forMs) => {
+    const worker = await app.startWorker({ concurrency: WIDTH, pollInterval: 0.005 });
+    const rate = await queued((run) => app.spawn('order', run))(forMs);
+    await worker.close();
+    // Its last commits are still under way.
+    await sleep(systemRuntime, 100);
+    return rate;
+  };
+}
+
+const schema = process.env['ABSURD_SQL'];
+if (schema === undefined) console.log('absurd-sdk is left out, because ABSURD_SQL is not set');
+await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
+  'four commits by hand': callers(WIDTH, await bareCommits(pool, STEPS.length)),
+  '@quorate/tcc-saga': await ours(),
+  '@dbos-inc/dbos-sdk': await dbos(),
+  openworkflow: await openWorkflow(),
+  ...(schema !== undefined && { 'absurd-sdk': await absurd(schema) }),
+});
+for (const close of closers) await close();
+await pool.end();
+await server.stop();

@@ -1,0 +1,199 @@
+/** The coordinator as its users see it: options, calls and their guarantees. */
+import type { ErrorReportOptions, Runtime } from '@quorate/runtime';
+import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import type { AnyDefinition, InputOf, OutcomeOf } from './definition.js';
+import type { Instance } from './instance.js';
+import type { MemoryStore } from './memory-store.js';
+
+/** Options of {@link createCoordinator}. */
+export interface CoordinatorOptions extends ErrorReportOptions {
+  /**
+   * The database with the table `saga_instance`: PostgreSQL, MySQL 8 or MariaDB 10.6 and newer, or SQLite for processes on
+   * one machine; or `memoryStore()` for tests.
+   */
+  readonly db: SqlDatabase<Dialect> | MemoryStore;
+  /**
+   * The definitions that this process can run. It claims no instance of another one.
+   * @defaultValue none yet; see {@link Coordinator.register}
+   */
+  readonly definitions?: readonly AnyDefinition[];
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+  /**
+   * Names this coordinator in the table and in events. Two coordinators may have the same name: the fence, not the
+   * name, tells them apart.
+   * @defaultValue a random name
+   */
+  readonly owner?: string;
+  /**
+   * The time after which others take over the instances of a silent process, in milliseconds. Renewed at a third.
+   * @defaultValue 15_000
+   */
+  readonly leaseMs?: number;
+  /**
+   * How often it looks for instances that others began or gave up, in milliseconds; sooner after a hint.
+   * @defaultValue 1000
+   */
+  readonly pollMs?: number;
+  /**
+   * The number of instances in work at a time; the others wait in the database.
+   * @defaultValue 64
+   */
+  readonly concurrency?: number;
+  /**
+   * The attempt from which on an instance is reported as stuck.
+   * @defaultValue 10
+   */
+  readonly stuckAfter?: number;
+  /**
+   * The most hooks that share a transaction, and so a commit, when their instances end at the same time. They run one after
+   * another; if one throws, each runs again in a transaction of its own. Raise it only for short hooks: a slow one delays all
+   * others, and its row locks and `set local` last until the shared commit.
+   * @defaultValue 1
+   */
+  readonly hooksPerCommit?: number;
+}
+
+/** Options for beginning an instance. */
+export interface BeginOptions<Input> {
+  /** Travels as JSON, of at most 1 MiB. */
+  readonly input: Input;
+  /**
+   * The global transaction id, at most 255 bytes. Beginning with an id that exists begins nothing.
+   * @defaultValue 128 random bits
+   */
+  readonly id?: string;
+  /** The same key with the same definition begins one instance only, however often it is called. At most 255 bytes. */
+  readonly dedupeKey?: string;
+  /**
+   * It starts after this many milliseconds, or earlier when it gets a signal or an order such as {@link Coordinator.retry}.
+   * Its deadline runs from that start.
+   * @defaultValue 0
+   */
+  readonly delayMs?: number;
+  /**
+   * A transaction of the caller's on the coordinator's database: the instance begins when it commits, or never.
+   * After the commit call {@link Coordinator.wake} or {@link Coordinator.wait}, which spares the wait for the poll.
+   */
+  readonly tx?: SqlTransaction<Dialect>;
+}
+
+/** The result of {@link Coordinator.begin}. */
+export interface BeginResult {
+  /** The instance's id: that of the earlier one when `created` is false. */
+  readonly id: string;
+  /** Whether this call began it. */
+  readonly created: boolean;
+}
+
+/** Options for waiting for an end. */
+export interface WaitOptions {
+  /** @defaultValue no limit */
+  readonly timeoutMs?: number;
+  /** Ends the wait, but not the instance. */
+  readonly signal?: AbortSignal;
+}
+
+/** Selects instances for {@link Coordinator.list}. All conditions must hold. */
+export interface ListFilter {
+  /** The name of the definition. */
+  readonly definition?: string;
+  readonly statuses?: readonly Instance['status'][];
+  readonly dedupeKey?: string;
+  /** Only those that began at least this many milliseconds ago. */
+  readonly olderThanMs?: number;
+  /** Only those that have not ended. */
+  readonly unfinished?: boolean;
+  /** Only those whose input, results or errors contain this text, as it is in JSON. It reads all rows that fit otherwise. */
+  readonly text?: string;
+  /** @defaultValue 100 */
+  readonly limit?: number;
+}
+
+/** Options of a message to a saga. */
+export interface MessageOptions {
+  /** The sender's name, for the audit trail. At most 255 bytes. */
+  readonly by?: string;
+  /** A transaction of the caller's on the coordinator's database. */
+  readonly tx?: SqlTransaction<Dialect>;
+}
+
+/** Runs TCCs and sagas to their end. Made by {@link createCoordinator}. */
+export interface Coordinator extends AsyncDisposable {
+  /** Its name in the table and in events. */
+  readonly owner: string;
+  /**
+   * Begins to work on instances, also on those that others began, until {@link Coordinator.close}. Keeps the process alive.
+   * A coordinator that was not started can still begin instances, look and wait.
+   */
+  start(): void;
+  /**
+   * Adds a definition, and returns it: for participants that are made after the coordinator, as by a container.
+   * @throws InvalidOptionError if the coordinator has one of that name and version
+   */
+  register<Definition extends AnyDefinition>(definition: Definition): Definition;
+  /**
+   * Begins an instance. Once this resolves, and `options.tx` if there is one has committed, a TCC will end confirmed or
+   * cancelled, and a saga completed or compensated, whatever crashes in between, as long as some coordinator that holds its definition runs now and then.
+   * When it rejects with a lost connection the instance may have begun: begin again with the same `id` or `dedupeKey`.
+   * @throws SagaConflictError if `id` belongs to an instance of another definition
+   */
+  begin<Definition extends AnyDefinition>(
+    definition: Definition,
+    options: BeginOptions<InputOf<Definition>>,
+  ): Promise<BeginResult>;
+  /** The current state of an instance; undefined if there is none. One query. */
+  status(id: string): Promise<Instance | undefined>;
+  /** Finds instances, the oldest first. */
+  list(filter?: ListFilter): Promise<Instance[]>;
+  /**
+   * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`.
+   * @throws SagaNotFoundError if there is no such instance
+   * @throws DeadlineError after `timeoutMs`; the instance goes on
+   */
+  wait<Definition extends AnyDefinition = AnyDefinition>(
+    id: string,
+    options?: WaitOptions,
+  ): Promise<OutcomeOf<Definition>>;
+  /**
+   * Sends a signal to a saga, for the step of this name that waits for it, now or later. The first signal counts. With `tx`, it is
+   * sent when that transaction commits.
+   * @throws SagaNotFoundError if there is no such saga, it has ended, or it has 1000 messages
+   */
+  signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void>;
+  /**
+   * Asks a saga to turn back: its steps are compensated, unless its pivot is done or it ends first. `wait` tells which.
+   * For a TCC that is still trying, the deadline passes now.
+   * @throws SagaNotFoundError as {@link Coordinator.signal}
+   */
+  cancel(id: string, options?: MessageOptions): Promise<void>;
+  /**
+   * Tries the steps of a saga again at once that wait for another attempt, or whose compensation is stuck.
+   * @throws SagaNotFoundError as {@link Coordinator.signal}
+   */
+  retry(id: string, options?: MessageOptions): Promise<void>;
+  /**
+   * Takes a step that fails for done, or its compensation while the saga goes back: somebody saw to it by hand.
+   * @throws SagaNotFoundError as {@link Coordinator.signal}
+   */
+  skip(id: string, step: string, options?: MessageOptions): Promise<void>;
+  /**
+   * Runs a saga that has ended again from `step` on, as a new saga with the same input and version. It has an id of its own, so
+   * barriers let its calls through: steps that were not undone take effect a second time, and the hook runs again. Earlier steps
+   * that were undone run again too; the others keep their results, and the new saga never compensates them.
+   *
+   * A saga has one rerun, however often you ask and for whichever step. For another one, rerun the rerun.
+   * @throws SagaNotFoundError if there is no such saga
+   * @throws TccSagaError with the code `SAGA_NOT_ENDED` if it is under way, or is a TCC
+   */
+  rerun(id: string, step: string, options?: Pick<MessageOptions, 'by'>): Promise<BeginResult>;
+  /** A hint that something may be due: looks now rather than at the next poll. */
+  wake(): void;
+  /** Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. */
+  prune(options: PruneOptions): Promise<number>;
+  /**
+   * Claims nothing more, lets running instances go on for up to `drainMs` (10_000 by default), then aborts them and
+   * gives them back, so that others take them up at once. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
+}
