@@ -1,5 +1,7 @@
 import type { Bank } from './bank.js';
 import type { Place } from './place.js';
+import { choreography } from './protocols/choreography.js';
+import { message } from './protocols/message.js';
 import { orderedLog } from './protocols/ordered-log.js';
 import { saga } from './protocols/saga.js';
 import { tcc } from './protocols/tcc.js';
@@ -22,6 +24,8 @@ export type Protocol = (bank: Bank, place: Place) => Promise<Transfers>;
 
 export const protocols: Readonly<Record<string, Protocol>> = {
   saga,
+  choreography,
+  message,
   tcc,
   '2pc': twoPhaseCommit,
   '3pc': threePhaseCommit,

@@ -1,4 +1,3 @@
-import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
 import {
   connectionOption,
   type Dialect,
@@ -9,24 +8,11 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql';
-import { type BarrierOp, barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
+import { type BarrierCall, callOption } from './barrier-call.js';
+import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
 import { SuspendedError } from './errors.js';
 import { encodeJson } from './json.js';
 import { sql } from './sql.gen.js';
-
-/** The call that a barrier guards. The context of an operation is one. */
-export interface BarrierCall<Op extends BarrierOp = BarrierOp> {
-  /** The global transaction id, at most 255 bytes. */
-  readonly gid: string;
-  readonly branch: string;
-  readonly op: Op;
-  /**
-   * Tells apart several guarded pieces of one operation, each in a transaction of its own. A cancel undoes the try
-   * of the same number.
-   * @defaultValue 0
-   */
-  readonly seq?: number;
-}
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {
@@ -81,12 +67,7 @@ export async function barrier<T>(
   work: () => T | PromiseLike<T>,
 ): Promise<CancelBarrierResult<T>> {
   transactionOption('tx', tx, ...DIALECTS);
-  const key: Key = {
-    gid: identifierOption('gid', call.gid),
-    branch: identifierOption('branch', call.branch),
-    op: choiceOption('op', call.op, ['try', 'confirm', 'cancel', 'run', 'compensate']),
-    seq: integerOption('seq', call.seq ?? 0, { max: 2 ** 31 - 1 }),
-  };
+  const key = callOption(call);
   switch (barrierVerdict(await enter(tx, key))) {
     case 'empty':
       return { outcome: 'empty', result: undefined };
@@ -115,7 +96,8 @@ export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOpt
 
 type Key = Required<BarrierCall>;
 
-const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
+/** The dialects that have the barrier's table. */
+export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
 
 /** Inserts those rows of the call that are missing, and returns how many. */
 async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {

@@ -95,6 +95,9 @@ const rerun: CliCommand = {
   options: { database, id, ...filters, step, by },
   run: (values) =>
     order(values, async (coordinator, saga, options) => {
+      // Otherwise the same command, given twice, would rerun its own reruns.
+      if (values['id'] === undefined && (await coordinator.status(saga))?.rerun !== undefined)
+        return 'is a rerun itself: name it with --id';
       const begun = await coordinator.rerun(saga, values['step'] ?? '', options);
       return `${begun.created ? 'runs again' : 'was rerun before'} as ${begun.id}`;
     }),

@@ -1,110 +1,118 @@
-import { asError, functionOption, InvalidOptionError, optionNames, QuorateError } from '@quorate/runtime';
-import type { BarrierCall } from './barrier.js';
-import type { TccBranch, TccContext } from './definition.js';
-import { BranchRefused, SuspendedError } from './errors.js';
-import { encodeJson, MAX_JSON_BYTES } from './json.js';
+/** Participants over HTTP: the coordinator's client, and handlers for web frameworks. No framework is imported. */
+import {
+  functionOption,
+  InvalidOptionError,
+  optionNames,
+  QuorateError,
+  traceHeaders,
+} from '@quorate/runtime';
+import type { TccBranch } from './definition.js';
+import { MAX_JSON_BYTES } from './json.js';
+import type { Participant } from './participant.js';
+import { answerRequest, encodeCall, resultOf } from './wire.js';
 
-/** The body of a request to a participant, as JSON. It is a call for `barrier`. */
-export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
-  readonly input: Input;
-  /** Results of the tries, by branch, as far as they are known; none in a try. */
-  readonly outputs: Outputs;
-}
+/** An answer carries one result; a call carries the input and all results so far. */
+const MAX_BYTES = { ANSWER: MAX_JSON_BYTES + 1_024, CALL: 16 * MAX_JSON_BYTES };
 
-/** The answer of a participant: send `body` as JSON with this `status`. */
-export interface BranchResponse {
-  /** 200: done. 409: a definite refusal. */
-  readonly status: 200 | 409;
-  readonly body: { readonly result?: unknown } | { readonly refused: string };
-}
-
-/** Options of {@link httpBranch}. */
+/** Options of {@link httpParticipant} and {@link httpBranch}. */
 export interface HttpBranchOptions {
   /** Headers of each request, such as `authorization`. A function is called for each request. */
   readonly headers?: Readonly<Record<string, string>> | (() => Readonly<Record<string, string>>);
 }
 
 /**
- * A participant in another service, called over HTTP: each operation is a POST of a {@link BranchRequest} to `url`, in which
- * `{op}` stands for `try`, `confirm` or `cancel`, such as `http://stock/orders/{op}`.
+ * A participant in another service: each call is a POST of a `BranchRequest` to `url`, with the trace context in its headers.
+ * `{op}` in the URL stands for the operation, such as `http://stock/orders/{op}`.
  *
- * Status 2xx means done, and the `result` in the body is that of the try. Status 409 to a try is a definite refusal
- * ({@link BranchRefused}): the saga is cancelled. Everything else has an unknown outcome and is repeated: other statuses, a
- * lost connection, no answer in time. So the participant guards its work with `barrier`, and answers with {@link answerBranch}.
+ * Status 2xx means done, with the `result` in the body. Status 409 to a try or run is a definite refusal (`BranchRefused`).
+ * Everything else has an unknown outcome and is repeated: other statuses, redirects too, a lost connection, no answer in time.
  */
+export function httpParticipant<Input = unknown, Output = unknown>(
+  url: string,
+  options: HttpBranchOptions = {},
+): Participant<Input, Output> {
+  const { headers } = optionNames('options', options, { headers: true });
+  if (!URL.canParse(url)) throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
+  return async (call) => {
+    const response = await fetch(url.replaceAll('{op}', call.op), {
+      method: 'POST',
+      headers: {
+        'content-type': 'application/json',
+        ...traceHeaders(),
+        ...(typeof headers === 'function' ? headers() : headers),
+      },
+      body: encodeCall(call),
+      // A redirect can turn the POST into a GET, whose 200 does not mean that the work was done.
+      redirect: 'manual',
+      signal: call.signal ?? null,
+    });
+    return resultOf(response.url, call.op, response.status, await readText(response, 'ANSWER')) as Output;
+  };
+}
+
+/** The branch of a TCC that {@link httpParticipant} performs. */
 export function httpBranch<Input = unknown, Outputs = Record<string, unknown>, Output = unknown>(
   url: string,
   options: HttpBranchOptions = {},
 ): TccBranch<Input, Outputs, Output> {
-  optionNames('options', options, { headers: true });
-  if (!URL.canParse(url)) throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
-  const { headers } = options;
-  const call = async ({
-    gid,
-    branch,
-    op,
-    input,
-    outputs,
-    signal,
-  }: TccContext<Input, unknown>): Promise<Output> => {
-    const response = await fetch(url.replaceAll('{op}', op), {
-      method: 'POST',
-      headers: {
-        'content-type': 'application/json',
-        ...(typeof headers === 'function' ? headers() : headers),
-      },
-      body: encodeJson('input', { gid, branch, op, input, outputs }),
-      signal,
-    });
-    const text = await readText(response);
-    if (response.status === 409 && op === 'try') throw new BranchRefused(refusalIn(text));
-    if (!response.ok)
-      throw new QuorateError(
-        'HTTP_STATUS',
-        `${response.url} answered ${response.status}: ${text.slice(0, 200)}`,
-      );
-    return (text === '' ? undefined : (JSON.parse(text) as { result?: unknown }).result) as Output;
+  const perform = httpParticipant<Input, Output>(url, options);
+  return { try: perform, confirm: perform, cancel: perform };
+}
+
+/** A route of Express or Fastify, by the few members that both have. */
+export type RouteHandler = (
+  request: { readonly body?: unknown },
+  response: { status(code: number): { send(body: unknown): unknown } },
+  next?: (error: unknown) => void,
+) => Promise<void>;
+
+/**
+ * Serves a participant as a POST route of Fastify, of Express (after `express.json()`), or of a NestJS controller (pass `@Req()`
+ * and `@Res()`). A body that is not a call gets 400; errors other than refusals go to the framework's error handler.
+ * Authentication and the limit of the body's size are the framework's.
+ */
+export function routeHandler<Input>(perform: Participant<Input>): RouteHandler {
+  functionOption('participant', perform);
+  return async (request, response, next) => {
+    try {
+      const { status, body } = await answerRequest(perform, () => request.body);
+      // Fastify's reply is a thenable that resolves when it is sent.
+      await response.status(status).send(body);
+    } catch (error) {
+      // Express 4 ignores a rejected promise.
+      if (next === undefined) throw error;
+      next(error);
+    }
   };
-  return { try: call, confirm: call, cancel: call };
 }
 
 /**
- * Runs the work of a participant, and says how to answer {@link httpBranch}: 200 with the result, or 409 if the work throws
- * {@link BranchRefused} or the barrier {@link SuspendedError}. Any other error is thrown on: answer it with a status 5xx, as
- * web frameworks do, and the call is repeated.
+ * Serves a participant in Hono (`app.mount('/stock', handler)`), or wherever a handler maps a `Request` to a `Response`. A body
+ * that is not a call or exceeds 16 MiB gets 400; errors other than refusals are thrown on. It authenticates nobody.
  */
-export async function answerBranch(work: () => unknown): Promise<BranchResponse> {
-  functionOption('work', work);
-  try {
-    return { status: 200, body: { result: await work() } };
-  } catch (error) {
-    if (error instanceof BranchRefused) return { status: 409, body: { refused: error.reason } };
-    if (error instanceof SuspendedError) return { status: 409, body: { refused: error.message } };
-    throw asError(error);
-  }
+export function fetchHandler<Input>(perform: Participant<Input>): (request: Request) => Promise<Response> {
+  functionOption('participant', perform);
+  return async (request) => {
+    const { status, body } = await answerRequest(perform, async () => {
+      // Browsers send forms and plain text to other sites without asking.
+      const type = request.headers.get('content-type') ?? '';
+      if (!/^application\/json\b/i.test(type))
+        throw new InvalidOptionError('content-type', type, 'application/json');
+      return JSON.parse(await readText(request, 'CALL')) as unknown;
+    });
+    return Response.json(body, { status });
+  };
 }
 
-/** The reason of a participant that may be written in any language. */
-function refusalIn(text: string): string {
-  try {
-    const { refused } = JSON.parse(text) as { refused?: unknown };
-    if (typeof refused === 'string') return refused;
-  } catch {
-    // Any text is a reason.
-  }
-  return text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
-}
-
-/** Reads at most as much as a result may take. */
-async function readText(response: Response): Promise<string> {
+async function readText({ body, url }: Request | Response, kind: keyof typeof MAX_BYTES): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
-  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
+  for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {
     bytes += chunk.byteLength;
-    if (bytes > MAX_JSON_BYTES + 1_024)
+    if (bytes > MAX_BYTES[kind])
       throw new QuorateError(
-        'ANSWER_TOO_LARGE',
-        `${response.url} answered with more than ${MAX_JSON_BYTES} bytes`,
+        `${kind}_TOO_LARGE`,
+        `a body at ${url} exceeds ${MAX_BYTES[kind]} bytes: send a reference instead`,
       );
     chunks.push(chunk);
   }

@@ -1,10 +1,5 @@
-export {
-  barrier,
-  type BarrierCall,
-  type BarrierResult,
-  type CancelBarrierResult,
-  pruneBarrier,
-} from './barrier.js';
+export { barrier, type BarrierResult, type CancelBarrierResult, pruneBarrier } from './barrier.js';
+export type { BarrierCall } from './barrier-call.js';
 export type {
   BeginOptions,
   BeginResult,
@@ -51,12 +46,33 @@ export {
   tccSagaEvents,
 } from './events.js';
 export {
-  answerBranch,
-  type BranchRequest,
-  type BranchResponse,
+  type Choreography,
+  choreography,
+  type ChoreographyEvent,
+  type ChoreographyMember,
+  type ChoreographyStep,
+  type EventPublisher,
+} from './choreography.js';
+export {
+  fetchHandler,
   httpBranch,
   type HttpBranchOptions,
+  httpParticipant,
+  routeHandler,
+  type RouteHandler,
 } from './http.js';
+export {
+  branchOf,
+  type BranchRequest,
+  type Operation,
+  type Participant,
+  participant,
+  type ParticipantOptions,
+} from './participant.js';
+export { type RequestTransport, transportHandler, transportParticipant } from './transport.js';
+export { type TwoPhaseMessage, twoPhaseMessage, type TwoPhaseMessageOptions } from './two-phase-message.js';
+export { answerBranch, type BranchResponse } from './wire.js';
+export type { BarrierOp } from './core/barrier.js';
 export type { Instance } from './instance.js';
 export type { SagaMessage } from './mail.js';
 export { memoryStore, type MemoryStore } from './memory-store.js';

@@ -23,3 +23,8 @@ export function encodeJson(what: string, value: unknown): string {
   }
   return text;
 }
+
+/** Whether a parsed value is a JSON object. */
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}

@@ -1,45 +1,37 @@
+/**
+ * Runs a user's saga through crashes, partitions and faulty calls in virtual time, and finds a shortest schedule that breaks it.
+ *
+ * @packageDocumentation
+ */
 import { describeError, integerOption, type Runtime } from '@quorate/runtime';
 import { runSeed, type Scenario, shrink, type Simulation, type SimProcess } from '@quorate/simulator';
 import {
   type AnySaga,
-  type BarrierCall,
   BranchRefused,
-  type CancelBarrierResult,
   createCoordinator,
   memoryStore,
   type MemoryStore,
   type SagaOutcome,
-  SuspendedError,
 } from '@quorate/tcc-saga';
-import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
-import { type DiagramEvent, type DiagramFormat, drawDiagram } from './diagram.js';
+import { type DiagramEvent, type DiagramFormat, drawDiagram, escapeXml } from './diagram.js';
+import { ALWAYS, type Life, Tools, type WorldTools } from './world-tools.js';
+
+export type { FakeBarrier, WorldTools } from './world-tools.js';
 
 /** The surroundings of the sagas in one run. */
 export interface SagaWorld {
-  /** The definition, with its steps as they are or with fakes behind them. */
+  /**
+   * The definition, with its steps as they are or with fakes behind them. Its pauses and timeouts of signals are cut to a minute.
+   * Hooks get no `tx`: replace those that write with `onCompleted` and `onCompensated`.
+   */
   readonly saga: AnySaga;
   /** The inputs of sagas that begin at the same time. */
   readonly inputs: readonly unknown[];
+  /** Payloads by the name of a `waitFor`. Each saga gets them at some time within its first second. */
+  readonly signals?: Readonly<Record<string, unknown>>;
   /** Called when all sagas have ended and all late calls have arrived. Returns what is wrong, or undefined. It may also throw. */
   readonly check: (outcomes: readonly SagaOutcome[]) => string | undefined;
 }
-
-/** Tools for the fakes of a world. */
-export interface WorldTools {
-  /**
-   * Takes some virtual milliseconds: await it wherever the real service takes time. If the process that makes the call dies
-   * meanwhile, it never goes on.
-   */
-  readonly delay: () => Promise<void>;
-  /** `barrier` of a participant without a database. Each call of this function makes another participant's. */
-  readonly barrier: () => FakeBarrier;
-}
-
-/** Does what `barrier` does, in memory. */
-export type FakeBarrier = <T>(
-  call: BarrierCall,
-  work: () => T | Promise<T>,
-) => Promise<CancelBarrierResult<T>>;
 
 /** Builds a fresh world. Called for each run. */
 export type WorldSetup = (tools: WorldTools) => SagaWorld;
@@ -55,6 +47,8 @@ export interface BrokenSaga {
   readonly schedule: readonly string[];
   /** The run as a sequence diagram: for a terminal, for Mermaid, or as SVG. */
   readonly draw: (format?: DiagramFormat) => string;
+  /** All of this as one HTML page that needs no other file. */
+  readonly page: () => string;
 }
 
 /** The result of {@link simulateSaga}. */
@@ -66,20 +60,21 @@ export interface SagaReport {
 
 /**
  * Runs a saga on two simulated processes, again and again, each time with other faults: a process is killed before or after
- * any write and during any call; requests and answers are lost; calls arrive twice at once, or late, even after the end. First
+ * any write and during any call, or is cut off from the database for longer than its lease; requests and answers are lost; calls arrive twice at once, or late, even after the end. First
  * come runs without a fault, then with each single fault, then with several. The same seed always gives the same run.
  */
 export async function simulateSaga(
   setup: WorldSetup,
   options: {
-    /** The number of runs. @defaultValue 500 */
+    /** The number of runs. @defaultValue enough for each single fault at each call and write, and 300 more */
     readonly runs?: number;
   } = {},
 ): Promise<SagaReport> {
-  const runs = integerOption('runs', options.runs ?? 500, { min: 1 });
+  let runs = integerOption('runs', options.runs ?? 1, { min: 1 });
   let log: Log | undefined;
-  const scenario = worldScenario('saga', setup, (begun) => {
+  const scenario = worldScenario('saga', setup, (begun, points) => {
     log = begun;
+    runs = options.runs ?? FAULTLESS + points * CALL_FAULTS.length + 300;
   });
   for (let seed = 1; seed <= runs; seed++) {
     const failed = await runSeed(scenario, seed);
@@ -91,7 +86,11 @@ export async function simulateSaga(
     const what = log?.verdict ?? describeError(failure);
     const schedule = used.map(({ name }) => name);
     const draw = (format: DiagramFormat = 'text'): string => log?.draw(what, format) ?? '';
-    return { runs: seed, broken: { what, seed, faults, schedule, draw } };
+    const page = (): string =>
+      `<!doctype html><html lang="en"><meta charset="utf-8"><title>Seed ${String(seed)}</title>` +
+      `<body style="font-family:sans-serif;max-width:70em;margin:2em auto"><h1>${escapeXml(what)}</h1>` +
+      `<p>Seed ${String(seed)}, faults: ${escapeXml(schedule.join('; ') || 'none')}</p>${draw('svg')}</html>`;
+    return { runs: seed, broken: { what, seed, faults, schedule, draw, page } };
   }
   return { runs, broken: undefined };
 }
@@ -105,20 +104,23 @@ export function sagaScenario(name: string, setup: WorldSetup): Scenario {
 }
 
 /** The faults of a call, and those around a write. */
-const CALL_FAULTS = ['answer lost', 'doubled', 'killed', 'late', 'request lost'] as const;
-const WRITE_FAULTS = ['killed after', 'killed before'] as const;
-/** The first so many calls and writes get each single fault once. */
-const POINTS = 40;
+const CALL_FAULTS = ['answer lost', 'doubled', 'killed', 'late', 'request lost', 'cut off'] as const;
+const WRITE_FAULTS = ['killed after', 'killed before', 'answer lost', 'cut off'] as const;
+/** Deaths and partitions last longer than the lease, so that the other process takes over. */
+const OUTAGE_MS = 3_000;
+const LONGEST_WAIT_MS = 60_000;
 
-function worldScenario(name: string, setup: WorldSetup, begun: (log: Log) => void): Scenario {
+function worldScenario(name: string, setup: WorldSetup, begun: (log: Log, points: number) => void): Scenario {
   return {
     name,
     async run(simulation) {
       const log = new Log();
-      begun(log);
-      const faults = drawFaults(simulation);
       const tools = new Tools(simulation);
       const world = setup(tools);
+      // Without faults, a step takes at most a call and a write in each direction.
+      const points = world.inputs.length * (4 * world.saga.steps.length + 1);
+      begun(log, points);
+      const faults = drawFaults(simulation, points);
       const runtime = harnessRuntime(simulation);
       const store = memoryStore({ runtime });
       const cluster = new Cluster(simulation, world.saga, store, faults, tools, log);
@@ -133,6 +135,11 @@ function worldScenario(name: string, setup: WorldSetup, begun: (log: Log) => voi
       let outcomes: readonly SagaOutcome[] | undefined;
       const all = world.inputs.map(async (input, at) => {
         const { id } = await client.begin(cluster.definition, { id: `saga ${String(at + 1)}`, input });
+        for (const [signal, payload] of Object.entries(world.signals ?? {})) {
+          // The saga may have ended by then.
+          const send = (): void => void client.signal(id, signal, payload).catch(() => undefined);
+          simulation.after(runtime.random() ** 3 * 1_000, send);
+        }
         return client.wait<AnySaga>(id);
       });
       void Promise.all(all).then((ended) => {
@@ -166,7 +173,7 @@ interface Armed {
  * Draws the faults of a run by the number of the call or write that they hit. The first seeds have none, then each
  * single fault comes once, then there are several at a time.
  */
-function drawFaults(simulation: Simulation): Map<number, Armed> {
+function drawFaults(simulation: Simulation, points: number): Map<number, Armed> {
   const armed = new Map<number, Armed>();
   const random = simulation.stream('faults');
   const arm = (point: number, choice: number): void => {
@@ -181,10 +188,10 @@ function drawFaults(simulation: Simulation): Map<number, Armed> {
   };
   const single = simulation.seed - FAULTLESS - 1;
   if (single < 0) return armed;
-  if (single < POINTS * CALL_FAULTS.length) arm(single % POINTS, Math.floor(single / POINTS));
+  if (single < points * CALL_FAULTS.length) arm(single % points, Math.floor(single / points));
   else
     for (let left = 2 + Math.floor(random() * 3); left > 0; left--)
-      arm(Math.floor(random() * POINTS), Math.floor(random() * CALL_FAULTS.length));
+      arm(Math.floor(random() * points), Math.floor(random() * CALL_FAULTS.length));
   return armed;
 }
 
@@ -196,6 +203,8 @@ class Cluster {
   /** Calls that no process waits for. */
   underWay = 0;
   #point = 0;
+  /** The time until which a process cannot reach the database. */
+  readonly #cutUntilMs = new Map<string, number>();
 
   constructor(
     private readonly simulation: Simulation,
@@ -218,8 +227,7 @@ class Cluster {
       life.alive = false;
       this.log.note(process.id, `killed ${why}`);
       process.exit();
-      // Later than the lease, so that the other one takes over.
-      this.simulation.after(3_000, () => {
+      this.simulation.after(OUTAGE_MS, () => {
         const node = this.simulation.nodes.get(process.id);
         if (node?.up === false) node.start();
       });
@@ -228,13 +236,17 @@ class Cluster {
     const coordinator = createCoordinator({
       db: this.store.behind(async (what, access) => {
         const fault = what === 'store' ? this.#next(WRITE_FAULTS, `${process.id} writes`) : undefined;
+        if (fault === 'cut off') this.#cutOff(process.id);
         // The request arrives whatever happens to the process; the answer does not.
-        await this.simulation.sleep(1);
+        await this.simulation.sleep(
+          Math.max(1, (this.#cutUntilMs.get(process.id) ?? 0) - this.simulation.nowMs),
+        );
         if (fault === 'killed before') kill('before its write');
         if (!life.alive) return new Promise(() => undefined);
         const result = await access();
         if (fault === 'killed after') kill('after its write');
         await new Promise<void>((resolve) => runtime.setTimer(1, resolve));
+        if (fault === 'answer lost') throw new Error('the answer of the database was lost');
         return result;
       }),
       definitions: [this.#faulty(process.id, life, kill)],
@@ -247,10 +259,24 @@ class Cluster {
     coordinator.start();
   }
 
+  /** Holds up the requests of a process to the database: they arrive when its leases have ended. */
+  #cutOff(process: string): void {
+    this.log.note(process, 'cut off from the database');
+    this.#cutUntilMs.set(process, this.simulation.nowMs + OUTAGE_MS);
+  }
+
   /** The definition as one process runs it. */
   #faulty(process: string, life: Life, kill: (why: string) => void): AnySaga {
-    const steps = this.definition.steps.map((step) => {
-      if (step.wait !== undefined) return step;
+    const steps = this.definition.steps.map((step): typeof step => {
+      const { wait } = step;
+      if (wait?.for === 'delay')
+        return {
+          ...step,
+          wait: { ...wait, delayMs: (scope) => Math.min(wait.delayMs(scope), LONGEST_WAIT_MS) },
+        };
+      if (wait?.timeoutMs !== undefined)
+        return { ...step, wait: { ...wait, timeoutMs: Math.min(wait.timeoutMs, LONGEST_WAIT_MS) } };
+      if (wait !== undefined) return step;
       const { run, compensate } = step;
       const wrap =
         <Context extends { readonly gid: string; readonly op: string }>(
@@ -316,6 +342,12 @@ class Cluster {
     }
     try {
       const answer = await within(life);
+      if (fault === 'cut off') {
+        // The step returns after its lease.
+        this.#cutOff(process);
+        await simulation.sleep(OUTAGE_MS);
+        if (!life.alive) return await new Promise(() => undefined);
+      }
       if (fault !== 'answer lost') {
         log.message(step, process, 'done', { answer: true });
         return answer;
@@ -337,69 +369,6 @@ class Cluster {
     const fault = faults[armed.choice % faults.length];
     armed.show(`${what}: ${fault ?? ''}`);
     return fault;
-  }
-}
-
-/** A process, or what outlives it. */
-interface Life {
-  alive: boolean;
-}
-
-const ALWAYS: Life = { alive: true };
-
-class Tools implements WorldTools {
-  readonly #simulation: Simulation;
-  readonly #random: () => number;
-  /** The process whose call runs in the present event. The promise callbacks of an event all run before the next one. */
-  #caller: Life = ALWAYS;
-
-  constructor(simulation: Simulation) {
-    this.#simulation = simulation;
-    this.#random = simulation.stream('delays');
-  }
-
-  readonly delay = (): Promise<void> => {
-    const caller = this.#caller;
-    return new Promise((resolve) => {
-      this.#simulation.after(0.1 + this.#random() * 10, () => {
-        if (!caller.alive) return;
-        this.#caller = caller;
-        resolve();
-      });
-    });
-  };
-
-  readonly barrier = (): FakeBarrier => {
-    const rows = new Map<string, { reason: string; result: Promise<unknown> }>();
-    return async <T>({ gid, branch, op, seq = 0 }: BarrierCall, work: () => T | Promise<T>) => {
-      const caller = this.#caller;
-      const keyOf = (row: string): string => JSON.stringify([gid, branch, row, seq]);
-      const missing = barrierRows(op).filter((row) => !rows.has(keyOf(row)));
-      const own = keyOf(op);
-      const verdict = barrierVerdict(missing.length);
-      if (verdict === 'occupied') {
-        const first = rows.get(own);
-        if (isSuspended(op, first?.reason ?? op)) throw new SuspendedError(gid, branch);
-        const result = (await first?.result) as T;
-        this.#caller = caller;
-        return { outcome: 'duplicate', result };
-      }
-      const result = verdict === 'empty' ? Promise.resolve(undefined) : Promise.resolve().then(work);
-      for (const row of missing) rows.set(keyOf(row), { reason: op, result });
-      try {
-        const value = await result;
-        return { outcome: verdict === 'empty' ? 'empty' : 'executed', result: value };
-      } catch (error) {
-        // As a database does when the transaction is rolled back.
-        for (const row of missing) rows.delete(keyOf(row));
-        throw error;
-      }
-    };
-  };
-
-  during<T>(caller: Life, work: () => Promise<T>): Promise<T> {
-    this.#caller = caller;
-    return work();
   }
 }
 

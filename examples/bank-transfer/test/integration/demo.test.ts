@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 const run = promisify(execFile);
 const main = join(import.meta.dirname, '../../src/main.ts');
 
-it.each(['2pc', '3pc', 'tcc', 'saga', 'log'])(
+it.each(['2pc', '3pc', 'tcc', 'saga', 'choreography', 'message', 'log'])(
   'loses no money by %s while its processes are killed',
   async (protocol) => {
     const args = ['--conditions=@quorate/source', '--import', 'tsx', main, '--protocol', protocol];

@@ -16,10 +16,10 @@ const FAULTS = {
 type Fault = (typeof FAULTS)[keyof typeof FAULTS] | undefined;
 
 /** Places orders in a copy of the shop, in memory, with one of each article in stock. */
-function copyOfTheShop({ barrier, delay }: WorldTools, fault: Fault) {
+function copyOfTheShop({ participant, delay }: WorldTools, fault: Fault) {
   const { sku, price } = CATALOGUE[0];
   const shop = { stock: 1, shipped: 0, money: 0 };
-  const [inventory, payment, shipping] = [barrier(), barrier(), barrier()];
+  const [inventory, payment, shipping] = [participant(), participant(), participant()];
   const order = saga<Order>('order')
     .step('inventory', {
       run: async (call) => {

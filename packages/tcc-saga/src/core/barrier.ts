@@ -14,6 +14,11 @@ export type BarrierOp = TccOp | SagaOp;
  */
 export type BarrierVerdict = 'execute' | 'empty' | 'occupied';
 
+/** The operation that undoes a try or a run. Only these two can be refused. */
+export function undoOf(op: BarrierOp): BarrierOp | undefined {
+  return op === 'try' ? 'cancel' : op === 'run' ? 'compensate' : undefined;
+}
+
 /** The rows that a call inserts, in this order. */
 export function barrierRows(op: BarrierOp): readonly BarrierOp[] {
   return op === 'cancel' ? ['try', op] : op === 'compensate' ? ['run', op] : [op];

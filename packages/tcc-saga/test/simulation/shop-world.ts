@@ -9,10 +9,10 @@ interface Order {
 
 /** A shop with one kettle left and three customers, one of them at an unknown address, and perhaps a fault. */
 export function shop(planted: 'none' | 'refunds twice' | 'checks before it reserves'): WorldSetup {
-  return ({ delay, barrier }) => {
+  return ({ delay, participant }) => {
     const stock = { free: 1, sold: 0 };
     const money = { customers: 300, shop: 0 };
-    const [inventory, bank, carrier] = [barrier(), barrier(), barrier()];
+    const [inventory, bank, carrier] = [participant(), participant(), participant()];
     const order = saga<Order>('order')
       .step('reserve', {
         run: async (call) => {

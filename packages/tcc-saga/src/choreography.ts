@@ -1,0 +1,167 @@
+/**
+ * A saga without a coordinator: each service reacts to the event of its neighbour, and publishes its own in the same transaction.
+ *
+ * ```text
+ *  begin ─▶ order ── order.done ──▶ stock ── stock.done ──▶ payment ── payment.done ─▶ order: completed
+ *             ▲                     │  ▲                       │ refuses
+ *             └──── stock.undone ───┘  └─── payment.undone ────┘
+ * ```
+ *
+ * One event of a saga is new at any time, and all others are copies that the barrier absorbs. So the order of delivery is free.
+ */
+import {
+  choiceOption,
+  functionOption,
+  identifierOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
+import {
+  databaseOption,
+  type Dialect,
+  type ServerDialect,
+  type SqlDatabase,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { DIALECTS } from './barrier.js';
+import { BranchRefused } from './errors.js';
+import { isObject } from './json.js';
+import { decideOnce } from './participant.js';
+
+/** The payload of every event of a choreography. It carries the whole state of its saga, as JSON. */
+export interface ChoreographyEvent<Input = unknown> {
+  /** The id of the saga. */
+  readonly gid: string;
+  readonly input: Input;
+  /** The results of the steps so far, by name. */
+  readonly outputs: Readonly<Record<string, unknown>>;
+  /** Set on the way back: which step refused, and why. */
+  readonly refusal?: { readonly step: string; readonly reason: string };
+}
+
+/** Publishes an event at least once if `tx` commits, and never otherwise. An `Outbox` is one. */
+export interface EventPublisher {
+  publish(
+    tx: SqlTransaction<Dialect>,
+    message: { readonly topic: string; readonly payload: ChoreographyEvent },
+  ): Promise<unknown>;
+}
+
+/** One service's part in a choreography. Each function runs in a transaction of `db`, and takes effect once. */
+export interface ChoreographyStep<Input, D extends Dialect = ServerDialect> {
+  /** The service's own database, with `barrierSchema`. */
+  readonly db: SqlDatabase<D>;
+  readonly publisher: EventPublisher;
+  /** Does the work. `BranchRefused` rolls it back and turns the saga back; after other errors the event must come again. */
+  readonly run: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
+  /** Undoes the work after a later step refused. Required, except for the last step. */
+  readonly compensate?: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
+  /** Runs when the last step is done. For the first step only. */
+  readonly onCompleted?: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
+}
+
+/** A service that has joined a choreography. */
+export interface ChoreographyMember<Input> {
+  /**
+   * Its handlers by topic, for a relay or a consumer. Each topic has one member that handles it. Acknowledge an event only after
+   * its handler has resolved.
+   */
+  readonly handlers: Readonly<Record<string, (message: { readonly payload: unknown }) => Promise<void>>>;
+  /**
+   * Begins a saga by running the first step, once for each `id`.
+   * @throws BranchRefused if that step refuses
+   * @throws InvalidOptionError unless this member has the first step
+   */
+  begin(id: string, input: Input): Promise<void>;
+}
+
+/** Made by {@link choreography}. All services share it. */
+export interface Choreography<Input> {
+  /** Takes on one step. Any number of processes may do so, on the same database. */
+  join<D extends Dialect = ServerDialect>(
+    step: string,
+    options: ChoreographyStep<Input, D>,
+  ): ChoreographyMember<Input>;
+}
+
+/**
+ * Defines a saga that events drive, with the topics `<name>.<step>.done` and `<name>.<step>.undone`. As long as every event is
+ * handled at least once, all steps are done, or those before a refusal are undone in reverse order. There is no deadline and no
+ * central state. When the steps change, give it a new name, and serve the old one until its events have drained.
+ * @throws InvalidOptionError unless there are at least two steps, all of different names
+ */
+export function choreography<Input = unknown>(name: string, steps: readonly string[]): Choreography<Input> {
+  identifierOption('name', name);
+  if (steps.length < 2 || new Set(steps).size < steps.length)
+    throw new InvalidOptionError('steps', steps, 'at least two names, all different');
+  for (const step of steps)
+    identifierOption('the longest topic', `${name}.${identifierOption('steps', step)}.undone`);
+  return { join: (step, options) => join(name, steps, choiceOption('step', step, steps), options) };
+}
+
+function join<Input, D extends Dialect>(
+  name: string,
+  steps: readonly string[],
+  step: string,
+  options: ChoreographyStep<Input, D>,
+): ChoreographyMember<Input> {
+  type Event = ChoreographyEvent<Input>;
+  optionNames('options', options, {
+    db: true,
+    publisher: true,
+    run: true,
+    compensate: true,
+    onCompleted: true,
+  });
+  const { db, publisher, run, compensate, onCompleted } = options;
+  const at = steps.indexOf(step);
+  const next = steps[at + 1];
+  databaseOption('db', db, ...DIALECTS);
+  functionOption('publisher.publish', (publisher as { publish?: unknown } | undefined)?.publish);
+  functionOption('run', run);
+  if (next !== undefined) functionOption('compensate', compensate);
+  if (at > 0 && onCompleted !== undefined)
+    throw new InvalidOptionError('onCompleted', onCompleted, 'given for the first step only');
+
+  const branch = `${name}.${step}`;
+  const passBack = async (tx: SqlTransaction<D>, payload: Event): Promise<void> => {
+    if (at > 0) await publisher.publish(tx, { topic: `${branch}.undone`, payload });
+  };
+  const forward = (event: Event) =>
+    decideOnce(
+      db,
+      { gid: event.gid, branch, op: 'run' },
+      async (tx) => {
+        const outputs = { ...event.outputs, [step]: await run(tx, event) };
+        await publisher.publish(tx, { topic: `${branch}.done`, payload: { ...event, outputs } });
+      },
+      (tx, reason) => passBack(tx, { ...event, refusal: { step, reason } }),
+    );
+  const backward = (event: Event) =>
+    decideOnce(db, { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
+      await compensate?.(tx, event);
+      await passBack(tx, event);
+    });
+  const complete = (event: Event) =>
+    decideOnce(db, { gid: event.gid, branch, op: 'confirm' }, (tx) => onCompleted?.(tx, event));
+  const on =
+    (react: (event: Event) => Promise<unknown>) =>
+    async ({ payload }: { readonly payload: unknown }): Promise<void> => {
+      if (!isObject(payload) || !isObject(payload['outputs']))
+        throw new InvalidOptionError('payload', payload, 'an event with gid, input and outputs');
+      await react(payload as unknown as Event);
+    };
+
+  return {
+    handlers: {
+      // The steps form a ring: the first one hears the last.
+      [`${name}.${String(steps.at(at - 1))}.done`]: on(at === 0 ? complete : forward),
+      ...(next !== undefined && { [`${name}.${next}.undone`]: on(backward) }),
+    },
+    async begin(gid, input) {
+      if (at > 0) throw new InvalidOptionError('step', step, 'the first step, to begin a saga');
+      const { refused } = await forward({ gid, input, outputs: {} });
+      if (refused !== undefined) throw new BranchRefused(refused);
+    },
+  };
+}

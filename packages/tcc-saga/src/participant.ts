@@ -1,0 +1,136 @@
+/**
+ * A participant is one function from a call to its result. It is the same in this process, over HTTP and over a transport, so a
+ * definition does not depend on where its participants run.
+ */
+import { choiceOption, describeError, functionOption, optionNames } from '@quorate/runtime';
+import {
+  databaseOption,
+  type Dialect,
+  type ServerDialect,
+  type SqlDatabase,
+  type SqlTransaction,
+} from '@quorate/sql';
+import type { BarrierCall } from './barrier-call.js';
+import { barrier, DIALECTS } from './barrier.js';
+import { type BarrierOp, undoOf } from './core/barrier.js';
+import type { TccBranch } from './definition.js';
+import { BranchRefused } from './errors.js';
+
+/** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
+export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
+  readonly input: Input;
+  /** Results of the tries or steps, by name, as far as they are known; none in a try. */
+  readonly outputs: Outputs;
+}
+
+/**
+ * Performs the operation that a call names. It resolves with the result of a try or run, or rejects with `BranchRefused`; after
+ * any other error the outcome is unknown. Use it as `run` and `compensate` of a step, or with {@link branchOf} in a TCC.
+ */
+export type Participant<Input = unknown, Output = unknown> = (
+  call: BranchRequest<Input, unknown> & { readonly signal?: AbortSignal },
+) => Promise<Output>;
+
+/** The work of a participant, in its transaction. It may run again after a rollback. */
+export type Operation<Input, Output = unknown, D extends Dialect = ServerDialect> = (
+  tx: SqlTransaction<D>,
+  call: BranchRequest<Input>,
+) => Output | Promise<Output>;
+
+/** The operations of {@link participant}: `try`, `confirm` and `cancel` for a TCC, or `run` and `compensate` for a saga. */
+export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDialect> {
+  /**
+   * Checks the input. When it throws, a try or run is refused.
+   * @defaultValue the input is trusted
+   */
+  readonly parse?: (input: unknown) => Input;
+  readonly try?: Operation<Input, Output, D>;
+  readonly confirm?: Operation<Input, unknown, D>;
+  readonly cancel?: Operation<Input, unknown, D>;
+  readonly run?: Operation<Input, Output, D>;
+  readonly compensate?: Operation<Input, unknown, D>;
+}
+
+/**
+ * Makes a participant whose operations each run in a transaction of `db`, behind the barrier (migrate `barrierSchema` first).
+ * However calls are repeated or reordered, each takes effect once, and a cancel or compensation only runs if its try or run did.
+ *
+ * `BranchRefused` rolls the work back, and the refusal is then stored: a late copy of the call gets the same answer, even if
+ * the business would say yes by then.
+ * @throws InvalidOptionError naming the operation that is missing
+ */
+export function participant<Input = unknown, Output = unknown, D extends Dialect = ServerDialect>(
+  db: SqlDatabase<D>,
+  options: ParticipantOptions<Input, Output, D>,
+): Participant<Input, Output> {
+  databaseOption('db', db, ...DIALECTS);
+  optionNames('options', options, {
+    parse: true,
+    try: true,
+    confirm: true,
+    cancel: true,
+    run: true,
+    compensate: true,
+  });
+  const { parse = (input) => input as Input, ...operations } = options;
+  const ops = Object.keys(operations) as BarrierOp[];
+  const needed: BarrierOp[] = 'run' in operations ? [] : ['try', 'confirm', 'cancel'];
+  for (const op of [...needed, ...ops]) functionOption(op, operations[op]);
+  functionOption('parse', parse);
+  return async (call) => {
+    const operation = operations[choiceOption('op', call.op, ops)];
+    const work = (tx: SqlTransaction<D>): unknown =>
+      operation?.(tx, { ...(call as BranchRequest), input: parsed(parse, call.input) });
+    const { result, refused } = await decideOnce(db, call, work);
+    if (refused !== undefined) throw new BranchRefused(refused);
+    return result as Output;
+  };
+}
+
+/** The branch of a TCC whose three operations go to one participant. */
+export function branchOf<Input, Output>(
+  perform: Participant<Input, Output>,
+): TccBranch<Input, object, Output> {
+  functionOption('participant', perform);
+  return { try: perform, confirm: perform, cancel: perform };
+}
+
+/** The answer to a call, as the barrier keeps it. */
+interface Verdict {
+  readonly result?: unknown;
+  readonly refused?: string;
+}
+
+/** Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. */
+export async function decideOnce<D extends Dialect>(
+  db: SqlDatabase<D>,
+  call: BarrierCall,
+  work: (tx: SqlTransaction<D>) => unknown,
+  onRefused?: (tx: SqlTransaction<D>, reason: string) => Promise<unknown>,
+): Promise<Verdict> {
+  const once = async (decide: (tx: SqlTransaction<D>) => Promise<Verdict | undefined>): Promise<Verdict> =>
+    (await db.transaction((tx) => barrier(tx, call, () => decide(tx)))).result ?? {};
+  const undo = undoOf(call.op);
+  try {
+    return await once(async (tx) => {
+      const result = await work(tx);
+      return undo === undefined || result === undefined ? undefined : { result };
+    });
+  } catch (error) {
+    if (undo === undefined || !(error instanceof BranchRefused)) throw error;
+    // If a copy of the call succeeded since the rollback, this is a duplicate and returns its result.
+    return once(async (tx) => {
+      await barrier(tx, { ...call, op: undo }, () => undefined);
+      await onRefused?.(tx, error.reason);
+      return { refused: error.reason };
+    });
+  }
+}
+
+function parsed<Input>(parse: (input: unknown) => Input, input: unknown): Input {
+  try {
+    return parse(input);
+  } catch (error) {
+    throw new BranchRefused(`invalid input: ${describeError(error)}`, { cause: error });
+  }
+}

@@ -1,0 +1,94 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { checkDefinitions, createCoordinator, saga } from '@quorate/tcc-saga';
+import { main } from '@quorate/tcc-saga/cli';
+import { freshDatabase } from '@quorate/testing';
+import { expect, it, onTestFinished } from 'vitest';
+import { openDatabase } from '../../src/cli-database.js';
+import { orderSaga } from './next-deploy.fixture.js';
+
+async function cli(...args: string[]): Promise<string> {
+  const lines: string[] = [];
+  const say = (line: string): void => void lines.push(line);
+  const code = await main(args, { out: say, error: say });
+  if (code !== 0) throw new Error(lines.join('\n'));
+  return lines.join('\n');
+}
+
+it.each(['postgres', 'mysql'] as const)(
+  'finds, shows, checks and steers sagas from the command line, on %s',
+  async (kind) => {
+    const fresh = await freshDatabase(kind);
+    const folder = await mkdtemp(join(tmpdir(), 'quorate-saga-'));
+    const { database, close } = await openDatabase(fresh.url);
+    onTestFinished(async () => {
+      await close();
+      await Promise.all([fresh.drop(), rm(folder, { recursive: true })]);
+    });
+    const run = (command: string, ...args: string[]) => cli(command, '--database', fresh.url, ...args);
+    const listed = async (...args: string[]) =>
+      Object.keys(JSON.parse(await run('list', '--json', ...args)) as object).sort();
+    expect(await run('migrate')).toContain('ran');
+    expect(await run('migrate')).toContain('up to date');
+
+    const desk = { open: false };
+    const order = orderSaga(100, desk);
+    await using coordinator = createCoordinator({
+      db: database,
+      definitions: [order],
+      pollMs: 20,
+      onError: () => undefined,
+    });
+    coordinator.start();
+    for (const [id, price] of Object.entries({ cheap: 10, fair: 70, dear: 200 })) {
+      await coordinator.begin(order, { id, input: { price }, dedupeKey: `key ${id}` });
+      await expect
+        .poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs)
+        .toBeDefined();
+    }
+    expect(await listed()).toEqual(['cheap', 'dear', 'fair']);
+    expect(await listed('--key', 'key dear')).toEqual(['dear']);
+    expect(await listed('--text', '"price":70')).toEqual(['fair']);
+    expect(await listed('--older-than-s', '3600')).toEqual([]);
+
+    const next = ['--definitions', join(import.meta.dirname, 'next-deploy.fixture.ts')];
+    const histories = join(folder, 'histories.json');
+    await writeFile(histories, await run('export'));
+    const verdict = /1 of 3 sagas[^]*fair: .*insure was skipped, and would now run/;
+    await expect(run('check', ...next)).rejects.toThrow(verdict);
+    await expect(cli('check', '--histories', histories, ...next)).rejects.toThrow(verdict);
+    const underWay = await coordinator.list();
+    expect(checkDefinitions([order], underWay)).toEqual([]);
+    expect(checkDefinitions([orderSaga(500, desk)], underWay)).toMatchObject([{ id: 'dear' }]);
+    expect(checkDefinitions([order.sleep('more', 1)], underWay)[0]?.problem).toContain(
+      'give it a new version',
+    );
+    expect(checkDefinitions([saga('order', { version: 2 })], underWay)[0]?.problem).toContain(
+      'version 1 of order is missing',
+    );
+
+    await expect(run('compensate')).rejects.toThrow('--id');
+    await run('compensate', '--definition', 'order', '--by', 'anna');
+    await expect.poll(() => listed('--status', 'stuck')).toHaveLength(3);
+    await run('skip', '--id', 'cheap', '--step', 'pay');
+    await coordinator.wait('cheap');
+    desk.open = true;
+    await run('retry', '--status', 'stuck', '--by', 'bob');
+    await Promise.all([coordinator.wait('fair'), coordinator.wait('dear')]);
+    expect(await run('show', '--id', 'dear')).toMatch(/cancel by anna[^]*retry by bob/);
+    expect(await run('show', '--id', 'dear', '--as', 'svg')).toMatch(/^<svg.*compensate/);
+    expect(await run('show', '--id', 'dear', '--as', 'mermaid')).toMatch(/^sequenceDiagram/);
+    expect(await run('check', ...next)).toContain('checked');
+
+    const rerun = ['--status', 'compensated,completed', '--step', 'pay'];
+    await run('rerun', ...rerun);
+    const reruns = await listed();
+    expect(reruns).toHaveLength(3);
+    for (const id of reruns) {
+      await coordinator.signal(id, 'approval');
+      expect((await coordinator.wait(id)).status).toBe('completed');
+    }
+    expect(await run('rerun', ...rerun)).not.toContain('runs again');
+  },
+);

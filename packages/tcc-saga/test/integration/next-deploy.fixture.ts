@@ -1,0 +1,24 @@
+import { saga, type SagaDefinition } from '@quorate/tcc-saga';
+
+export function orderSaga(
+  insuredFrom: number,
+  desk: { readonly open: boolean },
+): SagaDefinition<{ price: number }, object> {
+  return saga<{ price: number }>('order')
+    .step('pay', {
+      run: () => 'paid',
+      compensate() {
+        if (!desk.open) throw new Error('the refund desk is closed');
+      },
+      retry: { compensationAttempts: 1 },
+    })
+    .step('insure', {
+      when: ({ input }) => input.price >= insuredFrom,
+      run: () => 'insured',
+      compensate: 'none',
+    })
+    .waitFor('approval');
+}
+
+/** The code that is about to be deployed: it insures cheaper orders, under the same version. */
+export const order = orderSaga(50, { open: true });

@@ -1,0 +1,99 @@
+import { errorCode } from '@quorate/runtime';
+import { barrier, type BarrierOp } from '@quorate/tcc-saga';
+import { redisBarrier, type RedisScriptClient } from '@quorate/tcc-saga/redis';
+import { service, startRedisCluster } from '@quorate/testing';
+import { Cluster, Redis } from 'ioredis';
+import { createClient } from 'redis';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { sagaServer, uniqueId } from './support.js';
+
+type Client = RedisScriptClient & { get(key: string): Promise<unknown> };
+
+const clients: Record<string, () => Promise<{ client: Client; close: () => Promise<unknown> }>> = {
+  async ioredis() {
+    const client = new Redis(await service('redis'));
+    return { client, close: () => client.quit() };
+  },
+  async redis() {
+    const client = await createClient({ url: await service('redis') }).connect();
+    return { client, close: () => client.close() };
+  },
+  async 'a cluster'() {
+    const servers = await startRedisCluster();
+    const client = new Cluster([...servers.nodes]);
+    return { client, close: () => client.quit().then(() => servers[Symbol.asyncDispose]()) };
+  },
+};
+
+describe.each(Object.entries(clients))('the barrier in Redis, through %s', (_, connect) => {
+  let opened: Awaited<ReturnType<typeof connect>>;
+  beforeAll(async () => {
+    opened = await connect();
+  });
+  afterAll(() => opened.close());
+
+  function branch() {
+    const gid = `{${uniqueId('gid')}}`;
+    const call = (op: BarrierOp, script = "return redis.call('INCRBY', KEYS[#KEYS], ARGV[#ARGV])") =>
+      redisBarrier(
+        opened.client,
+        { gid, branch: 'a', op },
+        { script, keys: [gid], args: [1], prefix: gid, keepMs: 600_000 },
+      );
+    return { gid, call, count: async () => Number(await opened.client.get(gid)) };
+  }
+
+  it('answers every order of four calls as the barrier in SQL does', async () => {
+    const database = await sagaServer('postgres');
+    onTestFinished(() => database.drop());
+    for (const ops of [
+      ['try', 'confirm', 'cancel'],
+      ['run', 'compensate'],
+    ] as BarrierOp[][]) {
+      let orders: BarrierOp[][] = [[]];
+      for (let length = 0; length < 4; length++)
+        orders = orders.flatMap((order) => ops.map((op) => [...order, op]));
+      for (const order of orders) {
+        const { gid, call } = branch();
+        let count = 0;
+        for (const op of order) {
+          const expected = await database.db
+            .transaction((tx) => barrier(tx, { gid, branch: 'a', op }, () => ++count))
+            .catch(errorCode);
+          expect(await call(op).catch(errorCode), order.join(' ')).toEqual(expected);
+        }
+      }
+    }
+  });
+
+  it('remembers the refusal of a try, and has nothing to cancel', async () => {
+    const { call, count } = branch();
+    await expect(call('try', "return { refused = 'sold out' }")).rejects.toMatchObject({
+      reason: 'sold out',
+    });
+    await expect(call('try')).rejects.toMatchObject({ reason: 'sold out' });
+    expect((await call('cancel')).outcome).toBe('empty');
+    expect(await count()).toBe(0);
+  });
+
+  it('repeats a cancel that failed in any way', async () => {
+    const { call } = branch();
+    await call('try', '-- no result');
+    for (const script of [
+      "error('not now')",
+      "return redis.error_reply('ERR not now')",
+      "return { refused = 'not now' }",
+    ])
+      await expect(call('cancel', script)).rejects.toThrow('not now');
+    expect(await call('cancel')).toEqual({ outcome: 'executed', result: 1 });
+  });
+
+  it('keeps results exactly, and lets its key expire', async () => {
+    const { call } = branch();
+    const result = [2 ** 52 + 1, 'ü', [1]];
+    expect((await call('try', "return { 2^52 + 1, 'ü', { 1 } }")).result).toEqual(result);
+    expect(await call('try')).toEqual({ outcome: 'duplicate', result });
+    const left = await call('confirm', "return redis.call('PTTL', _G.KEYS[2])");
+    expect(left.result).toBeGreaterThan(0);
+  });
+});
