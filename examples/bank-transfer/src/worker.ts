@@ -15,8 +15,8 @@ const { urls, protocol, place } = JSON.parse(process.argv[2] ?? '') as WorkerTas
 const transfers = await protocols[protocol]?.(openBank(urls), place);
 
 async function moveMoney(): Promise<never> {
-  for (;;) {
-    const amount = Math.floor(systemRuntime.random() * 199) - 99;
+  // The first amount is small, so that even the shortest round has a transfer that is not refused.
+  for (let amount = 1; ; amount = Math.floor(systemRuntime.random() * 199) - 99) {
     try {
       await transfers?.transfer(randomId(systemRuntime), amount === 0 ? 100 : amount);
       process.send?.('moved');

@@ -28,7 +28,7 @@ const coordinators: Coordinator[] = [];
 
 function tcc(hooks: Pick<TccDefinition, 'onConfirmed'>, hooksPerCommit: number): Contender {
   const name = `tcc ${String(coordinators.length)}`;
-  const definition: TccDefinition = defineTcc<unknown>({
+  const definition: TccDefinition = defineTcc({
     name,
     deadlineMs: 60_000,
     branches: { stock: branch, money: branch },

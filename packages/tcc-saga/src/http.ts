@@ -87,7 +87,7 @@ export function routeHandler<Input>(perform: Participant<Input>): RouteHandler {
 }
 
 /**
- * Serves a participant in Hono (`app.mount('/stock', handler)`), or wherever a handler maps a `Request` to a `Response`. A body
+ * Serves a participant in Hono (pass `c.req.raw`), or wherever a handler maps a `Request` to a `Response`. A body
  * that is not a call or exceeds 16 MiB gets 400; errors other than refusals are thrown on. It authenticates nobody.
  */
 export function fetchHandler<Input>(perform: Participant<Input>): (request: Request) => Promise<Response> {

@@ -1,6 +1,9 @@
 import {
   backoffDelayMs,
+  DeadlineError,
+  deferred,
   describeError,
+  QuorateError,
   type BackoffOptions,
   retry,
   type Runtime,
@@ -52,7 +55,9 @@ export abstract class Run {
   protected readonly host: RunHost;
   protected readonly instance: ClaimedInstance;
   /** Aborts when this run may not go on. */
-  protected readonly stopped = new AbortController();
+  readonly #stopped = new AbortController();
+  /** The attempts in flight, each with the function that ends the wait for it. */
+  readonly #attempts = new Map<AbortController, (reason: Error) => void>();
   /** The last error of the instance as a whole, such as that of its hook. */
   protected instanceError: string | undefined;
   /** The write that is under way, or was last. */
@@ -84,7 +89,7 @@ export abstract class Run {
 
   /** Whether a renewal makes sense: a write under way renews the lease itself. */
   get renewable(): boolean {
-    return !this.#storing && !this.stopped.signal.aborted;
+    return !this.#storing && !this.#stopped.signal.aborted;
   }
 
   /** The number of messages that this run knows. */
@@ -99,14 +104,15 @@ export abstract class Run {
 
   /** Stops at once: operations in flight are aborted and no longer waited for, and nothing more is written. */
   stop(reason: Error): void {
-    if (this.stopped.signal.aborted) return;
-    this.stopped.abort(reason);
+    if (this.#stopped.signal.aborted) return;
+    this.#stopped.abort(reason);
+    for (const abandon of this.#attempts.values()) abandon(reason);
     this.end({ how: 'stopped' });
   }
 
   /** Stops because somebody else holds the lease, or may. */
   lose(): void {
-    if (this.stopped.signal.aborted) return;
+    if (this.#stopped.signal.aborted) return;
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     this.stop(new LeaseLostError(this.id));
@@ -119,7 +125,7 @@ export abstract class Run {
 
   /** Whether this run was stopped. A call, because that can change during every await. */
   protected isStopped(): boolean {
-    return this.stopped.signal.aborted;
+    return this.#stopped.signal.aborted;
   }
 
   /** The time in the database's clock. */
@@ -173,8 +179,43 @@ export abstract class Run {
     return backoffDelayMs(this.host.runtime, attempt, options);
   }
 
+  /** Makes one attempt at an operation. It rejects, and its signal aborts, when its time is over or the run stops. */
+  protected async attempt<T>(
+    op: BarrierOp,
+    branch: string,
+    timeoutMs: number,
+    call: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const controller = new AbortController();
+    const answer = deferred<T>();
+    const abandon = (reason: Error): void => {
+      answer.reject(reason);
+      controller.abort(reason);
+    };
+    const timer = this.host.runtime.setTimer(timeoutMs, () => {
+      const part = op === 'run' || op === 'compensate' ? 'step' : 'branch';
+      abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
+    });
+    this.#attempts.set(controller, abandon);
+    this.point('invoking', branch, op);
+    try {
+      this.#traced(op, branch, () => call(controller.signal)).then(answer.resolve, answer.reject);
+      return await answer.promise;
+    } finally {
+      timer.cancel();
+      this.#attempts.delete(controller);
+      this.point('returned', branch, op);
+    }
+  }
+
+  /** Aborts the signals of the attempts in flight, but not the wait for them. */
+  protected interrupt(why: string): void {
+    const reason = new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} ${why}`);
+    for (const controller of this.#attempts.keys()) controller.abort(reason);
+  }
+
   /** Calls an operation within a span. The spans of one instance are one trace, whichever processes they are in. */
-  protected traced<T>(op: BarrierOp, branch: string, call: () => Promise<T>): Promise<T> {
+  #traced<T>(op: BarrierOp, branch: string, call: () => Promise<T>): Promise<T> {
     const { definition } = this.instance;
     return withSpan(
       () => ({
@@ -213,7 +254,7 @@ export abstract class Run {
         attempts: Number.POSITIVE_INFINITY,
         minMs: 50,
         maxMs: 2_000,
-        signal: this.stopped.signal,
+        signal: this.#stopped.signal,
         onRetry: (error) => {
           this.report('store', error);
         },

@@ -1,13 +1,4 @@
-import {
-  abortable,
-  deadline,
-  describeError,
-  linkSignals,
-  type LinkedSignal,
-  numberOption,
-  QuorateError,
-  type Timer,
-} from '@quorate/runtime';
+import { describeError, numberOption, type Timer } from '@quorate/runtime';
 import {
   advanceSaga,
   isSagaOver,
@@ -35,8 +26,6 @@ export class SagaRun extends Run {
   readonly #steps: ReadonlyMap<string, SagaStep>;
   readonly #mail: SagaMessage[];
   #machine: SagaMachine | undefined;
-  /** Aborts the steps in flight, but not the wait for them. */
-  #round: LinkedSignal | undefined;
   #dueTimer: Timer | undefined;
 
   constructor(host: RunHost, instance: ClaimedInstance, definition: AnySaga, claimedAt: number) {
@@ -98,7 +87,6 @@ export class SagaRun extends Run {
   }
 
   protected override end(end: RunEnd): void {
-    this.#round?.[Symbol.dispose]();
     this.#dueTimer?.cancel();
     super.end(end);
   }
@@ -116,21 +104,20 @@ export class SagaRun extends Run {
   #execute(command: SagaCommand): void {
     switch (command.type) {
       case 'invoke':
-        this.#round ??= linkSignals(this.stopped.signal);
         for (const name of command.steps) {
           const step = this.#steps.get(name);
           if (step === undefined) continue;
-          void this.#invoke(command.op, step, this.#round.signal).then((result) => {
-            this.#tell({ type: 'returned', op: command.op, step: name, result });
+          const known = this.#mail.length;
+          void this.#invoke(command.op, step).then((result) => {
+            // A step that waits has not seen the mail that came since it looked.
+            if (result.outcome === 'later' && !this.isStopped() && this.#mail.length > known)
+              this.#execute({ ...command, steps: [name] });
+            else this.#tell({ type: 'returned', op: command.op, step: name, result });
           });
         }
         return;
       case 'interrupt':
-        this.#round?.abort(
-          new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} turns back whatever this step does`),
-        );
-        // Compensations get a signal of their own.
-        this.#round = undefined;
+        this.interrupt('turns back whatever this step does');
         return;
       case 'wait':
         this.#dueTimer?.cancel();
@@ -143,33 +130,20 @@ export class SagaRun extends Run {
     }
   }
 
-  async #invoke(op: SagaOp, step: SagaStep, round: AbortSignal): Promise<StepResult> {
+  async #invoke(op: SagaOp, step: SagaStep): Promise<StepResult> {
     const known = this.#machine?.record.steps[step.name];
     const attempt = (known?.attempts ?? 0) + 1;
-    const limit = deadline(this.host.runtime, step.timeoutMs, {
-      signal: this.stopped.signal,
-      what: `the ${op} of step ${step.name} of saga ${this.id}`,
-    });
-    const linked = linkSignals(limit.signal, round);
-    this.point('invoking', step.name, op);
     try {
-      const result = await abortable(
-        this.traced(op, step.name, () => this.#call(op, step, attempt, linked.signal)),
-        limit.signal,
+      return await this.attempt(op, step.name, step.timeoutMs, (signal) =>
+        this.#call(op, step, attempt, signal),
       );
-      this.point('returned', step.name, op);
-      return result;
     } catch (error) {
-      this.point('returned', step.name, op);
       const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
       const { name: definition } = this.#definition;
       if (!refused && !this.isStopped())
         this.host.failures.attempt({ id: this.id, definition, branch: step.name, op, attempt, error });
       const retryMs = this.retryMs(attempt, step.retry);
       return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
-    } finally {
-      linked[Symbol.dispose]();
-      limit[Symbol.dispose]();
     }
   }
 

@@ -249,7 +249,8 @@ update saga_instance
 set mail = mail || $2 || E'\\n',
   mail_count = mail_count + 1,
   next_run_at = case when lease_owner is null then least(next_run_at, clock_timestamp()) else next_run_at end
-where id = $1 and ended_at is null and mail_count < $3::integer
+-- See store.sql for the coalesce.
+where id = $1 and coalesce(ended_at is null, false) and mail_count < $3::integer
 returning id`,
   'prune': `delete from saga_instance
 where id in (
@@ -263,7 +264,8 @@ where id in (
   select s.id
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
-  where s.ended_at is null
+  -- See store.sql for the coalesce.
+  where coalesce(s.ended_at is null, false)
   for update of s skip locked
 )
 update saga_instance s
@@ -271,12 +273,12 @@ set next_run_at = clock_timestamp(), lease_owner = null
 from held
 where s.id = held.id`,
   'renew': `-- Rows that are locked are being written, by a write that renews their lease itself: never wait for them, or two
--- statements over several rows could deadlock. A row without an owner was paused meanwhile, and keeps its time.
+-- statements over several rows could deadlock. A row without an owner was paused or has ended meanwhile, and keeps its time.
 with held as materialized (
   select s.id
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
-  where s.ended_at is null and s.lease_owner is not null
+  where s.lease_owner is not null
   for update of s skip locked
 ), renewed as (
   update saga_instance s
@@ -306,7 +308,9 @@ from unnest(
   $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
   $10::integer[]
 ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
-where s.id = u.id and s.fence = u.fence and s.ended_at is null
+-- The rows must be found by primary key. A plain \`ended_at is null\` lets the planner scan all of saga_instance_due, which
+-- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+where s.id = any ($1::text[]) and s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false)
 -- The position and not the id: a batch may also hold the write of a former run of the same instance.
 returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail`,
 } as const;

@@ -1,11 +1,4 @@
-import {
-  abortable,
-  deadline,
-  describeError,
-  linkSignals,
-  type LinkedSignal,
-  QuorateError,
-} from '@quorate/runtime';
+import { describeError } from '@quorate/runtime';
 import {
   advance,
   type InvocationResult,
@@ -23,7 +16,7 @@ import type { CoordinatorErrorEvent } from './events.js';
 import { encodeJson } from './json.js';
 import { readMail } from './mail.js';
 import { byBranch, outcomeOf, outputsOf } from './outcome.js';
-import { Run, type RunEnd, type RunHost } from './run.js';
+import { Run, type RunHost } from './run.js';
 import type { ClaimedInstance, EndHook, StoreRow } from './store.js';
 
 /** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
@@ -31,8 +24,6 @@ export class TccRun extends Run {
   readonly #definition: TccDefinition;
   readonly #stored: TccRecord;
   #machine: TccMachine | undefined;
-  /** Aborts the operations in flight, but not the wait for them. */
-  #round: LinkedSignal | undefined;
   #attempt: number;
 
   constructor(host: RunHost, instance: ClaimedInstance, definition: TccDefinition, claimedAt: number) {
@@ -75,40 +66,25 @@ export class TccRun extends Run {
   #execute(command: TccCommand): void {
     switch (command.type) {
       case 'invoke':
-        this.#round?.[Symbol.dispose]();
-        this.#round = linkSignals(this.stopped.signal);
         for (const branch of command.branches) {
-          void this.#invoke(command.op, branch, this.#round.signal).then((result) => {
+          void this.#invoke(command.op, branch).then((result) => {
             if (this.#machine !== undefined)
               this.#apply(advance(this.#machine, { type: 'returned', op: command.op, branch, result }));
           });
         }
         return;
       case 'interrupt':
-        this.#round?.abort(
-          new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} will be cancelled whatever this try does`),
-        );
+        this.interrupt('will be cancelled whatever this try does');
         return;
       case 'store':
         this.writing = this.#write(command.why, command.record);
     }
   }
 
-  async #invoke(op: TccOp, branch: string, round: AbortSignal): Promise<InvocationResult> {
-    const { runtime } = this.host;
+  async #invoke(op: TccOp, branch: string): Promise<InvocationResult> {
     const { timeoutMs, name: definition } = this.#definition;
-    const limit = deadline(runtime, timeoutMs, {
-      signal: this.stopped.signal,
-      what: `the ${op} of branch ${branch} of saga ${this.id}`,
-    });
-    const linked = linkSignals(limit.signal, round);
-    this.point('invoking', branch, op);
     try {
-      const answer = await abortable(
-        this.traced(op, branch, () => this.#call(op, branch, linked.signal)),
-        limit.signal,
-      );
-      this.point('returned', branch, op);
+      const answer = await this.attempt(op, branch, timeoutMs, (signal) => this.#call(op, branch, signal));
       if (op !== 'try' || answer === undefined) return { outcome: 'succeeded' };
       return {
         outcome: 'succeeded',
@@ -116,13 +92,9 @@ export class TccRun extends Run {
       };
     } catch (error) {
       const refused = op === 'try' && (error instanceof BranchRefused || error instanceof SuspendedError);
-      this.point('returned', branch, op);
       if (!refused && !this.isStopped())
         this.host.failures.attempt({ id: this.id, definition, branch, op, attempt: this.#attempt, error });
       return { outcome: refused ? 'refused' : 'failed', error: describeError(error) };
-    } finally {
-      linked[Symbol.dispose]();
-      limit[Symbol.dispose]();
     }
   }
 
@@ -211,11 +183,6 @@ export class TccRun extends Run {
     const record = this.#stored;
     this.#machine = { record, inFlight: new Set(), deadlinePassed: false, storing: 'retry' };
     this.writing = this.#write('retry', record);
-  }
-
-  protected override end(end: RunEnd): void {
-    this.#round?.[Symbol.dispose]();
-    super.end(end);
   }
 
   #reportStuck(record: TccRecord): void {

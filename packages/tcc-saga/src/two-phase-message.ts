@@ -105,7 +105,11 @@ export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDiale
       functionOption('work', work);
       const { id } = await coordinator.begin<AnySaga>(definition, { ...message, delayMs });
       try {
-        if (await compete(id, async (tx) => void (await work(tx))))
+        const dropped = await compete(id, async (tx) => {
+          await work(tx);
+          return undefined;
+        });
+        if (dropped)
           throw new TccSagaError(
             'MESSAGE_DROPPED',
             `the message ${describeValue(id)} was dropped before this transaction began; send it with a new id`,

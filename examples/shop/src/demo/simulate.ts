@@ -59,7 +59,7 @@ function copyOfTheShop({ participant, delay }: WorldTools, fault: Fault) {
       pivot: true,
     });
   const check = (): string | undefined => {
-    if (shop.stock + shop.shipped !== 1)
+    if (shop.stock < 0 || shop.stock + shop.shipped !== 1)
       return `there was one ${sku}; ${String(shop.shipped)} were shipped, and ${String(shop.stock)} are left`;
     if (shop.money !== shop.shipped * price)
       return `${String(shop.shipped)} were shipped for ${String(price)} cents each, and the shop has ${String(shop.money)}`;

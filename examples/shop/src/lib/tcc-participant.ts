@@ -1,5 +1,5 @@
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { barrier, BranchRefused, type TccBranch, type TccContext, type TccOp } from '@quorate/tcc-saga';
+import { BranchRefused, participant, type TccBranch, type TccContext, type TccOp } from '@quorate/tcc-saga';
 import type { RequestContext, Transport } from '@quorate/transport';
 import { type Static, type TSchema, Type } from 'typebox';
 import { answer, ask, type Call, defineCall } from './calls.js';
@@ -15,7 +15,7 @@ interface Operation<Input> {
 
 /** The answer of a participant. A refusal is an answer, not an error: it was decided and recorded. */
 interface Verdict {
-  readonly refused?: Refusal;
+  readonly refused?: string;
 }
 
 /** A definite no: asking again would not help. */
@@ -40,14 +40,13 @@ export function remoteBranch<Input extends TSchema>(
     op: Type.Union([Type.Literal('try'), Type.Literal('confirm'), Type.Literal('cancel')]),
     input,
   });
-  const refusal = Type.Object({ code: Type.String(), message: Type.String() });
-  const verdict = Type.Object({ refused: Type.Optional(refusal) });
+  const verdict = Type.Object({ refused: Type.Optional(Type.String()) });
   return { branch, call: defineCall(`tcc.${branch}`, operation, verdict) };
 }
 
 /** The work of a service for its branch. The three operations run in the transaction that records that they ran. */
 export interface Participant<Input> {
-  /** Reserves, or says why not. A refusal must leave nothing reserved. */
+  /** Reserves, or says why not. A refusal rolls its work back. */
   try(tx: SqlTransaction, gid: string, input: Input): Promise<Refusal | undefined>;
   /** Uses the reservation. Must not fail: `try` promised it. */
   confirm(tx: SqlTransaction, gid: string): Promise<void>;
@@ -70,25 +69,27 @@ export function participate<Input>(
   transport: Transport,
   db: SqlDatabase,
   { branch, call }: RemoteBranch<Input>,
-  participant: Participant<Input>,
+  work: Participant<Input>,
 ): void {
+  const guarded = participant<Input>(db, {
+    async try(tx, { gid, input }) {
+      const refusal = await work.try(tx, gid, input);
+      if (refusal !== undefined) throw new BranchRefused(`${refusal.code}: ${refusal.message}`);
+    },
+    confirm: (tx, { gid }) => work.confirm(tx, gid),
+    cancel: (tx, { gid }) => work.cancel(tx, gid),
+  });
   answer(transport, call, (operation, request) => {
-    const { gid, op, input } = operation;
-    const work = async (tx: SqlTransaction): Promise<Verdict> => {
-      if (op !== 'try') {
-        await participant[op](tx, gid);
-        return {};
-      }
-      // A refusal is committed with the barrier's row: a try that is repeated later, when there may be enough
-      // again, gets the answer that was given first.
-      const refused = await participant.try(tx, gid, input);
-      return refused === undefined ? {} : { refused };
-    };
     const perform = async (): Promise<Verdict> => {
-      const { result } = await db.transaction((tx) => barrier(tx, { gid, branch, op }, () => work(tx)));
-      return result ?? {};
+      try {
+        await guarded({ ...operation, branch, outputs: {} });
+        return {};
+      } catch (error) {
+        if (error instanceof BranchRefused) return { refused: error.reason };
+        throw error;
+      }
     };
-    return participant.around?.(perform, operation, request) ?? perform();
+    return work.around?.(perform, operation, request) ?? perform();
   });
 }
 
@@ -104,7 +105,7 @@ export function viaTransport<Input, SagaInput>(
     const operation = { gid, op, input: inputOf(input) };
     const { refused } = await request(operation, { timeoutMs: OPERATION_TIMEOUT_MS, signal });
     // Any other error, a timeout above all, is an unknown outcome: the coordinator asks again.
-    if (refused !== undefined) throw new BranchRefused(`${refused.code}: ${refused.message}`);
+    if (refused !== undefined) throw new BranchRefused(refused);
   };
   return { try: perform, confirm: perform, cancel: perform };
 }

@@ -29,6 +29,8 @@ tccSagaEvents.step.subscribe(({ point, op }) => {
 type Query = (this: ClientBase, ...args: unknown[]) => unknown;
 const { Client } = createRequire(import.meta.url)('pg') as { Client: { prototype: { query: Query } } };
 const inside = new WeakSet<ClientBase>();
+/** Clients whose transaction had the statement with other values: a refused try also enters the row of its cancel. */
+const elsewhere = new WeakSet<ClientBase>();
 const { query } = Client.prototype;
 
 Client.prototype.query = function (...args) {
@@ -36,8 +38,11 @@ Client.prototype.query = function (...args) {
   const config = args[0] as string | { text: string; values?: unknown[] };
   const text = typeof config === 'string' ? config : config.text;
   const values = [...((typeof config === 'string' ? (args[1] as unknown[]) : config.values) ?? [])].flat();
+  if (/^begin\b/i.test(text)) elsewhere.delete(this);
+  const named = text.includes(armed.statement);
   const matches =
-    text.includes(armed.statement) && (armed.value === undefined || values.includes(armed.value));
+    named && (armed.value === undefined || (values.includes(armed.value) && !elsewhere.has(this)));
+  if (named && !matches) elsewhere.add(this);
   const commits = /^commit\b/i.test(text) && inside.has(this);
   if ((matches && armed.at === 'before') || (commits && armed.at === 'before commit')) die();
   if (matches) inside.add(this);

@@ -2,7 +2,8 @@ with held as materialized (
   select s.id
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
-  where s.ended_at is null
+  -- See store.sql for the coalesce.
+  where coalesce(s.ended_at is null, false)
   for update of s skip locked
 )
 update saga_instance s

@@ -1,10 +1,10 @@
 -- Rows that are locked are being written, by a write that renews their lease itself: never wait for them, or two
--- statements over several rows could deadlock. A row without an owner was paused meanwhile, and keeps its time.
+-- statements over several rows could deadlock. A row without an owner was paused or has ended meanwhile, and keeps its time.
 with held as materialized (
   select s.id
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
-  where s.ended_at is null and s.lease_owner is not null
+  where s.lease_owner is not null
   for update of s skip locked
 ), renewed as (
   update saga_instance s

@@ -14,6 +14,8 @@ from unnest(
   $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
   $10::integer[]
 ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
-where s.id = u.id and s.fence = u.fence and s.ended_at is null
+-- The rows must be found by primary key. A plain `ended_at is null` lets the planner scan all of saga_instance_due, which
+-- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+where s.id = any ($1::text[]) and s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false)
 -- The position and not the id: a batch may also hold the write of a former run of the same instance.
 returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail

@@ -43,9 +43,7 @@ it.each(['postgres', 'mysql'] as const)(
     coordinator.start();
     for (const [id, price] of Object.entries({ cheap: 10, fair: 70, dear: 200 })) {
       await coordinator.begin(order, { id, input: { price }, dedupeKey: `key ${id}` });
-      await expect
-        .poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs)
-        .toBeDefined();
+      await expect.poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs).toBeDefined();
     }
     expect(await listed()).toEqual(['cheap', 'dear', 'fair']);
     expect(await listed('--key', 'key dear')).toEqual(['dear']);

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createAdaptorServer } from '@hono/node-server';
-import { Controller, Module, Post, Req, Res } from '@nestjs/common';
+import { Controller, type INestApplication, Logger, Module, Post, Req, Res } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { setTracer } from '@quorate/runtime';
@@ -51,7 +51,7 @@ const ways: Record<string, (stock: Stock) => Promise<Stock>> = {
   },
   Hono(stock) {
     const app = new Hono()
-      .mount('/stock', fetchHandler(stock))
+      .post('/stock', ({ req }) => fetchHandler(stock)(req.raw))
       .onError((_, context) => context.text('failed', 500));
     return overHttp(createAdaptorServer({ fetch: app.fetch, overrideGlobalObjects: false }) as Server);
   },
@@ -65,9 +65,10 @@ const ways: Record<string, (stock: Stock) => Promise<Stock>> = {
     }
     @Module({ controllers: [StockController] })
     class StockModule {}
-    const app = await NestFactory.create(StockModule, new ExpressAdapter(), { logger: false });
+    Logger.overrideLogger(false);
+    const app = await NestFactory.create<INestApplication<Server>>(StockModule, new ExpressAdapter());
     await app.init();
-    return overHttp(app.getHttpServer() as Server);
+    return overHttp(app.getHttpServer());
   },
   async 'a transport'(stock) {
     const network = createMemoryNetwork();

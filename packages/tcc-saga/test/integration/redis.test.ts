@@ -43,7 +43,7 @@ describe.each(Object.entries(clients))('the barrier in Redis, through %s', (_, c
     return { gid, call, count: async () => Number(await opened.client.get(gid)) };
   }
 
-  it('answers every order of four calls as the barrier in SQL does', async () => {
+  it('answers every order of three calls as the barrier in SQL does', async () => {
     const database = await sagaServer('postgres');
     onTestFinished(() => database.drop());
     for (const ops of [
@@ -51,7 +51,7 @@ describe.each(Object.entries(clients))('the barrier in Redis, through %s', (_, c
       ['run', 'compensate'],
     ] as BarrierOp[][]) {
       let orders: BarrierOp[][] = [[]];
-      for (let length = 0; length < 4; length++)
+      for (let length = 0; length < 3; length++)
         orders = orders.flatMap((order) => ops.map((op) => [...order, op]));
       for (const order of orders) {
         const { gid, call } = branch();

@@ -168,17 +168,14 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     it('find a business key that was taken after the snapshot of their transaction', async () => {
       const order = saga(uniqueId('order')).waitFor('approval');
       const coordinator = createCoordinator({ db: store.db, definitions: [order] });
-      await (store.db as SqlDatabase).transaction(
-        async (tx) => {
-          await tx.query('select count(*) from saga_instance');
-          const { id } = await coordinator.begin(order, { input: null, dedupeKey: 'key' });
-          expect(await coordinator.begin(order, { input: null, dedupeKey: 'key', tx })).toEqual({
-            id,
-            created: false,
-          });
-        },
-        { signal: AbortSignal.timeout(20_000) },
-      );
+      await (store.db as SqlDatabase).transaction(async (tx) => {
+        await tx.query('select count(*) from saga_instance');
+        const { id } = await coordinator.begin(order, { input: null, dedupeKey: 'key' });
+        expect(await coordinator.begin(order, { input: null, dedupeKey: 'key', tx })).toEqual({
+          id,
+          created: false,
+        });
+      });
     });
 
   it('share the commits of their hooks on request, and a hook that throws fails alone', async () => {

@@ -1,5 +1,5 @@
 // The whole coordinator in virtual time, on a store that takes a millisecond for each access.
-import { sleep } from '@quorate/runtime';
+import { setTracer, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   type AnyDefinition,
@@ -11,7 +11,7 @@ import {
   memoryStore,
   saga,
 } from '@quorate/tcc-saga';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 
 const done = { run: () => 1, compensate: 'none' } as const;
 const slowly = { minMs: 10_000, maxMs: 10_000, jitter: 'none' } as const;
@@ -125,6 +125,29 @@ describe('a saga', () => {
       expect((await after(30_000)).status).toBe('completed');
     },
   );
+
+  it('hears a signal that comes just after its wait has looked for one', async () => {
+    const runtime = createVirtualRuntime();
+    const order = saga('order').step('a', done).waitFor('go');
+    const coordinator = createCoordinator({ db: memoryStore({ runtime }), runtime, definitions: [order] });
+    // A tracer may hand a result on some time later.
+    const slowSpan = async (step: unknown, result: unknown): Promise<unknown> => {
+      if (step === 'go') await sleep(runtime, 10);
+      return result;
+    };
+    onTestFinished(
+      setTracer({
+        headers: () => ({}),
+        span: ({ attributes }, work) => slowSpan(attributes?.['quorate.saga.step'], work()) as never,
+      }),
+    );
+    coordinator.start();
+    const { id } = await coordinator.begin(order, { input: null });
+    await runtime.advance(5);
+    await coordinator.signal(id, 'go');
+    await runtime.advance(5_000);
+    expect((await coordinator.status(id))?.status).toBe('completed');
+  });
 
   it('starts after its delay', async () => {
     const { after } = await begun(saga('order').step('a', done), { delayMs: 5_000 });

@@ -5,7 +5,9 @@ import { shop } from './shop-world.js';
 
 it('finds nothing in a saga that is right', async () => {
   let lost = 0;
-  const leave = tccSagaEvents.leaseLost.subscribe(() => void lost++);
+  const leave = tccSagaEvents.leaseLost.subscribe(() => {
+    lost++;
+  });
   expect(await simulateSaga(shop('none'), { runs: 2_000 })).toEqual({ runs: 2_000, broken: undefined });
   leave();
   expect(lost, 'living processes whose sagas were taken over').toBeGreaterThan(100);
