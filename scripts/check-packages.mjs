@@ -87,9 +87,9 @@ try {
       }
     }
   }
-  // And whatever else the first lines of a README tell to install, such as a library for schemas.
+  // And whatever else a README tells to install, such as a library for schemas.
   for (const { manifest, readme } of packages) {
-    for (const name of /^npm install (.*)$/m.exec(readme)?.[1].split(' ') ?? []) {
+    for (const name of (readme.match(/^npm install .*$/gm) ?? []).flatMap((line) => line.split(' '))) {
       const version = manifest.devDependencies?.[name];
       if (!ours.has(name) && version !== undefined) peers.set(name, version);
     }

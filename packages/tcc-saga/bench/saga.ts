@@ -1,5 +1,5 @@
 /**
- * Sagas of three steps that do nothing, 32 at a time, beside their four commits by hand and three libraries for durable
+ * Sagas of three steps that do nothing, 32 at a time, beside their four bare commits and three libraries for durable
  * workflows. One private PostgreSQL with fsync on; ten connections for each contender.
  *
  * The npm package of Absurd has no schema. Set ABSURD_SQL to the file `sql/absurd.sql` of github.com/earendil-works/absurd.

@@ -14,6 +14,7 @@ import {
 } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
+import { sql } from '../src/sql.gen.js';
 import { bareCommits, callers, type Contender, contest } from './contest.js';
 
 const WIDTH = 16;
@@ -42,9 +43,27 @@ function tcc(hooks: Pick<TccDefinition, 'onConfirmed'>, hooksPerCommit: number):
   );
 }
 
+const tried = { try: 'succeeded', second: 'pending' };
+const state = JSON.stringify({ stock: tried, money: tried });
+let ids = 0;
+
+/** The coordinator's three statements on its own table, each with a commit of its own. */
+async function byHand(): Promise<void> {
+  const id = `by hand ${String(ids++)}`;
+  const run = (text: string, ...values: unknown[]) =>
+    pool.query(
+      text,
+      values.map((value) => [value]),
+    );
+  await run(sql.begin, id, 'x', 1, '', 'trying', 'null', state, null, 60_000, 15_000, 'me', false);
+  await run(sql.store, id, 1, 'decision', 'confirming', null, state, null, 1, 15_000, 0);
+  await run(sql.store, id, 1, 'end', 'confirmed', null, state, null, 1, 0, 0);
+}
+
 const empty = { onConfirmed: () => undefined };
 await contest(`TCCs, ${String(WIDTH)} at a time`, {
-  'three commits by hand': callers(WIDTH, await bareCommits(pool, 2)),
+  'the same three statements by hand': callers(WIDTH, byHand),
+  'three bare commits': callers(WIDTH, await bareCommits(pool, 2)),
   'no hook': tcc({}, 1),
   'an empty hook': tcc(empty, 1),
   'an empty hook, shared commits': tcc(empty, WIDTH),

@@ -136,9 +136,7 @@ const exportHistories: CliCommand = {
   summary: 'Prints the histories of all sagas that have not ended, as JSON, for check --histories.',
   options: { database },
   run: (values) =>
-    withCoordinator(values, async (coordinator) =>
-      JSON.stringify(await coordinator.list({ unfinished: true, limit: 100_000 })),
-    ),
+    withCoordinator(values, async (coordinator) => JSON.stringify(await underWay(coordinator))),
 };
 
 const migrateTables: CliCommand = {
@@ -281,5 +279,16 @@ async function loadHistories(values: Values): Promise<readonly CheckedInstance[]
   if ((histories === undefined) === (values['database'] === undefined))
     throw new InvalidOptionError('--database', values['database'], 'given, or else --histories');
   if (histories !== undefined) return JSON.parse(await readFile(histories, 'utf8')) as CheckedInstance[];
-  return withCoordinator(values, (coordinator) => coordinator.list({ unfinished: true, limit: 100_000 }));
+  return withCoordinator(values, underWay);
+}
+
+/** All sagas that have not ended. A check of only some of them must not pass for a whole one. */
+async function underWay(coordinator: Coordinator): Promise<Instance[]> {
+  const limit = 100_000;
+  const found = await coordinator.list({ unfinished: true, limit });
+  if (found.length < limit) return found;
+  throw new TccSagaError(
+    'TOO_MANY_SAGAS',
+    `${String(limit)} or more sagas are under way; call checkDefinitions with the results of list for one definition at a time`,
+  );
 }
