@@ -4,6 +4,7 @@ import {
   findMessages,
   type FoundMessage,
   inboxSchema,
+  listDead,
   outboxSchema,
   redrive,
 } from '@quorate/outbox-and-event-sync';
@@ -46,6 +47,7 @@ const list: CliCommand = {
         content,
         limit: limit === undefined ? undefined : Number(limit),
       });
+      if (values['json'] === undefined) return table(found);
       return Object.fromEntries(
         found.map(({ id, state: is, topic: of, key: by, attempts, reason }) => [
           id,
@@ -85,23 +87,62 @@ const skip: CliCommand = {
   run: (values) => onDead(values, discardDead, 'deleted'),
 };
 
+const replay: CliCommand = {
+  summary: 'Puts all dead messages back to their places, as after an outage or a repaired consumer.',
+  options: { database, topic },
+  run: (values) =>
+    withDatabase(values, async (db) => {
+      const wanted = values['topic'] === undefined ? {} : { topic: values['topic'] };
+      let replayed = 0;
+      let page = await listDead(db, wanted);
+      // Each page begins after the last, so this ends even if the messages die again at once.
+      for (let after = page.at(-1); after !== undefined; after = page.at(-1)) {
+        replayed += await redrive(
+          db,
+          page.map((message) => message.id),
+        );
+        page = await listDead(db, { ...wanted, after });
+      }
+      return { replayed };
+    }),
+};
+
 const migrateTables: CliCommand = {
   summary: 'Makes the tables of outbox and inbox, or brings them to this version. Messages that wait stay.',
   options: { database },
   run: (values) =>
     withDatabase(values, async (db) => {
       const outbox = await migrate(db, outboxSchema);
-      const inbox = db.dialect === 'sqlite' ? { applied: [] } : await migrate(db, inboxSchema);
+      const inbox = await migrate(db, inboxSchema);
       return { applied: outbox.applied.length + inbox.applied.length };
     }),
 };
 
 /** The command `quorate-outbox`. Resolves with the exit code. */
 export function main(args: readonly string[], output?: CliOutput): Promise<number> {
-  return runCli('quorate-outbox', { status, list, show, retry, skip, migrate: migrateTables }, args, output);
+  return runCli(
+    'quorate-outbox',
+    { status, list, show, retry, skip, replay, migrate: migrateTables },
+    args,
+    output,
+  );
 }
 
 type Values = Readonly<Record<string, string>>;
+
+/** Messages in aligned columns, one on each line. */
+function table(messages: readonly FoundMessage[]): string {
+  const columns = (['id', 'state', 'topic', 'key', 'attempts', 'reason'] as const).map((name) => {
+    const cells = [
+      name.toUpperCase(),
+      ...messages.map((message) => String(message[name] ?? '').replace(/\p{Cc}+/gu, ' ')),
+    ];
+    const width = Math.max(...cells.map(({ length }) => length));
+    return cells.map((cell) => cell.padEnd(width));
+  });
+  const line = (index: number): string => columns.map((cells) => cells[index]).join('  ');
+  return Array.from({ length: 1 + messages.length }, (_, index) => line(index).trimEnd()).join('\n');
+}
 
 async function one(db: SqlDatabase<Dialect>, wanted: string | undefined): Promise<FoundMessage> {
   const [found] = await findMessages(db, { id: wanted, limit: 1 });

@@ -31,7 +31,7 @@ interface Call<T extends object> {
  */
 export class Courier<T extends object> {
   readonly #settings: RelaySettings<T>;
-  readonly #store: RelayStore<T>;
+  readonly #store: Pick<RelayStore<T>, 'settle'>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #onSettled: () => void;
   readonly #places: Places;
@@ -45,7 +45,7 @@ export class Courier<T extends object> {
 
   constructor(
     settings: RelaySettings<T>,
-    store: RelayStore<T>,
+    store: Pick<RelayStore<T>, 'settle'>,
     inFlight: InFlight<Fetched<T>>,
     onSettled: () => void,
   ) {

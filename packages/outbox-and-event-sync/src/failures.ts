@@ -12,17 +12,20 @@ const FAILED: Readonly<Record<RelayErrorEvent['during'], string>> = {
 /** Tells failures that no caller sees: to the channels of this package, and to the user's `onError` or `logger`. */
 export class Failures {
   readonly #owner: string;
-  readonly #report: ErrorReporter;
+  /** The place where the user finds dead letters. */
+  readonly #deadLetters: string;
+  readonly report: ErrorReporter;
 
-  constructor(owner: string, report: ErrorReporter) {
+  constructor(owner: string, report: ErrorReporter, deadLetters = 'listDead') {
+    this.#deadLetters = deadLetters;
     this.#owner = owner;
-    this.#report = report;
+    this.report = report;
   }
 
   /** The relay could not talk to the database. */
   error(during: RelayErrorEvent['during'], error: unknown): void {
     outboxEvents.error.publish({ owner: this.#owner, during, error });
-    this.#report(error, FAILED[during]);
+    this.report(error, FAILED[during]);
   }
 
   /** Messages failed. An error that several share, as when a broker is down, is reported once. */
@@ -32,14 +35,14 @@ export class Failures {
       if (outboxEvents.failed.active) outboxEvents.failed.publish({ owner: this.#owner, ...message });
       const { id, topic, key, attempts, error, retryAfterMs } = message;
       if (retryAfterMs === undefined) {
-        this.#report(
+        this.report(
           error,
           `message ${describeValue(id)} of ${describeValue(topic)} with key ${describeValue(key)} is a dead letter ` +
-            `after ${attempts} attempts (see listDead)`,
+            `after ${attempts} attempts (see ${this.#deadLetters})`,
         );
       } else if (!reported.has(error)) {
         reported.add(error);
-        this.#report(error, `publishing ${describeValue(topic)} failed, and will be repeated`);
+        this.report(error, `publishing ${describeValue(topic)} failed, and will be repeated`);
       }
     }
   }

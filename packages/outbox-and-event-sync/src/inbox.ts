@@ -1,6 +1,7 @@
-import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { identifierOption, optionNames } from '@quorate/runtime';
 import {
   connectionOption,
+  type Dialect,
   pruneInBatches,
   type PruneOptions,
   type SqlConnection,
@@ -8,6 +9,9 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql';
+import { resultToJson } from './inbox-result.js';
+import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
+import { DIALECTS } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 
 /** Options of {@link createInbox}. */
@@ -17,6 +21,13 @@ export interface InboxOptions {
    * bytes.
    */
   readonly consumer: string;
+  /**
+   * Called before the work when earlier messages of the key have not taken effect: the broker lost them, they are dead letters,
+   * or the consumer joined later. Return to go on without them; throw to refuse the message. Needs
+   * `createOutbox({ numbered: true })`, delivery in order, and the whole message passed to `once`.
+   * @defaultValue a warning of the process with the code `KEY_GAP`
+   */
+  readonly onGap?: (gap: KeyGap) => unknown;
 }
 
 /** Whether a message took effect now or had before, with the result of its work. */
@@ -29,7 +40,7 @@ export interface OnceResult<R> {
 /** Lets each message take effect once. */
 export interface Inbox {
   /**
-   * Runs `work` unless the consumer has taken `messageId` before, as part of `tx`: the mark and the work's own writes
+   * Runs `work` unless the consumer has taken the message (or id) before, as part of `tx`: the mark and the work's own writes
    * commit together or not at all. So the effects on this database happen exactly once per id, under crashes,
    * redeliveries and concurrent duplicates (of which the second waits for the first). Effects elsewhere happen at least
    * once.
@@ -41,18 +52,27 @@ export interface Inbox {
    * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
    * `SqlDatabase.transaction` retries.
    */
-  once<R>(tx: SqlTransaction, messageId: string, work: () => R | PromiseLike<R>): Promise<OnceResult<R>>;
+  once<R>(
+    tx: SqlTransaction<Dialect>,
+    message: string | InboxMessage,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>>;
   /**
    * Whether a committed transaction of this consumer took `messageId`. For consumers whose work is not in a transaction;
    * another process may be about to take the same message.
    */
-  has(db: SqlConnection, messageId: string): Promise<boolean>;
+  has(db: SqlConnection<Dialect>, messageId: string): Promise<boolean>;
   /**
    * Removes the marks of this consumer that are older, and returns how many. Choose an age beyond any redelivery: a
    * duplicate whose mark is gone takes effect again.
    */
-  prune(db: SqlConnection, options: PruneOptions): Promise<number>;
+  prune(db: SqlConnection<Dialect>, options: PruneOptions): Promise<number>;
 }
+
+const ADVANCE = 'insert into inbox_series (consumer, series, last_number) values';
+const IF_HIGHER =
+  'on conflict (consumer, series) do update set last_number = excluded.last_number ' +
+  'where inbox_series.last_number < excluded.last_number';
 
 const SQL = {
   postgres: {
@@ -61,6 +81,8 @@ const SQL = {
     recall: 'select result::text as result from inbox_seen where consumer = $1 and message_id = $2',
     has: 'select 1 as marked from inbox_seen where consumer = $1 and message_id = $2',
     prune: sql['inbox-prune.postgres'],
+    last: 'select last_number from inbox_series where consumer = $1 and series = $2',
+    advance: `${ADVANCE} ($1, $2, $3) ${IF_HIGHER}`,
   },
   mysql: {
     // IGNORE hides nothing else: both values were checked to fit their columns.
@@ -70,22 +92,34 @@ const SQL = {
     recall: 'select result from inbox_seen where consumer = ? and message_id = ? for update',
     has: 'select 1 as marked from inbox_seen where consumer = ? and message_id = ?',
     prune: sql['inbox-prune.mysql'],
+    last: 'select last_number from inbox_series where consumer = ? and series = ?',
+    advance: `${ADVANCE} (?, ?, ?) on duplicate key update last_number = greatest(last_number, values(last_number))`,
+  },
+  sqlite: {
+    mark: 'insert into inbox_seen (consumer, message_id) values (?, ?) on conflict do nothing',
+    keep: 'update inbox_seen set result = ? where consumer = ? and message_id = ?',
+    recall: 'select result from inbox_seen where consumer = ? and message_id = ?',
+    has: 'select 1 as marked from inbox_seen where consumer = ? and message_id = ?',
+    prune: sql['inbox-prune.sqlite'],
+    last: 'select last_number from inbox_series where consumer = ? and series = ?',
+    advance: `${ADVANCE} (?, ?, ?) ${IF_HIGHER}`,
   },
 } as const;
 
-/** An inbox for one consumer. Its table comes with `migrate(db, inboxSchema)`; PostgreSQL, MySQL and MariaDB. */
+/** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
 export function createInbox(options: InboxOptions): Inbox {
-  optionNames('options', options, { consumer: true });
+  optionNames('options', options, { consumer: true, onGap: true });
+  const checkGap = gapCheck(options.onGap);
   const consumer = identifierOption('consumer', options.consumer);
   return {
     async once<R>(
-      tx: SqlTransaction,
-      messageId: string,
+      tx: SqlTransaction<Dialect>,
+      message: string | InboxMessage,
       work: () => R | PromiseLike<R>,
     ): Promise<OnceResult<R>> {
-      const { dialect } = transactionOption('tx', tx);
-      const id = identifierOption('messageId', messageId);
-      const { mark, keep, recall } = SQL[dialect];
+      const { dialect } = transactionOption('tx', tx, ...DIALECTS);
+      const { id, sequence } = identify(message);
+      const { mark, keep, recall, last, advance } = SQL[dialect];
       return tx.savepoint(async () => {
         const marked = await withSchema('inboxSchema', () => tx.query(mark, [consumer, id]));
         const isNew = (dialect === 'postgres' ? marked.rows.length : marked.rowCount) > 0;
@@ -94,29 +128,27 @@ export function createInbox(options: InboxOptions): Inbox {
           const stored = rows[0]?.result ?? null;
           return { outcome: 'duplicate', result: (stored === null ? undefined : JSON.parse(stored)) as R };
         }
+        if (sequence !== undefined) {
+          const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
+          await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
+          await tx.query(advance, [consumer, sequence.series, sequence.number]);
+        }
         const result = await work();
-        if (result !== undefined) await tx.query(keep, [toJson(result), consumer, id]);
+        if (result !== undefined) await tx.query(keep, [resultToJson(result), consumer, id]);
         return { outcome: 'executed', result };
       });
     },
     async has(db, messageId) {
-      const { dialect } = connectionOption('db', db);
+      const { dialect } = connectionOption('db', db, ...DIALECTS);
       const values = [consumer, identifierOption('messageId', messageId)];
       return (await withSchema('inboxSchema', () => db.query(SQL[dialect].has, values))).rows.length > 0;
     },
     prune(db, pruneOptions) {
-      const { dialect } = connectionOption('db', db);
+      const { dialect } = connectionOption('db', db, ...DIALECTS);
       return pruneInBatches(pruneOptions, async (olderThanMs, batchSize) => {
         const text = SQL[dialect].prune.replace('{limit}', String(batchSize));
         return (await withSchema('inboxSchema', () => db.query(text, [consumer, olderThanMs]))).rowCount;
       });
     },
   };
-}
-
-function toJson(result: unknown): string {
-  const json = JSON.stringify(result) as string | undefined;
-  if (json === undefined)
-    throw new InvalidOptionError('result', result, 'undefined, or a value that JSON can hold');
-  return json;
 }

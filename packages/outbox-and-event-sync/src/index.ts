@@ -38,6 +38,9 @@ export {
 } from './events.js';
 export { findMessages, type FindMessagesOptions, type FoundMessage } from './find-messages.js';
 export { createInbox, type Inbox, type InboxOptions, type OnceResult } from './inbox.js';
+export type { InboxMessage, KeyGap } from './key-gaps.js';
+export { createLogRelay, type LogRelayOptions } from './log/relay.js';
+export { createOutboxSlot, outboxSlotStatus, type OutboxSlotStatus } from './log/slot.js';
 export type { Message, OutgoingMessage, Priority, TopicMessage, Topics } from './message.js';
 export { inboxSchema, outboxSchema, outboxSchemaWith } from './schemas.js';
 export { createOutbox, type Outbox, type OutboxOptions } from './outbox.js';

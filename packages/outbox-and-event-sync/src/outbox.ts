@@ -1,4 +1,5 @@
 import {
+  booleanOption,
   choiceOption,
   integerOption,
   InvalidOptionError,
@@ -15,7 +16,11 @@ import {
   type SqlTransaction,
   transactionOption,
 } from '@quorate/sql';
+import { OutboxError } from './errors.js';
 import { insertMessages } from './insert-messages.js';
+import { numberMessages } from './key-numbers.js';
+import { checkLoggable, emitMessages } from './log/record.js';
+import { slotOption } from './log/slot.js';
 import { type MessageRow, type OutgoingMessage, type Topics, toRow } from './message.js';
 import { DIALECTS } from './plain-sql.js';
 import { checkPayload, type PayloadSchema } from './payload-schema.js';
@@ -54,6 +59,19 @@ export interface OutboxOptions<T extends object = Topics> {
    * itself come first. The trace context needs no such function, see `@quorate/opentelemetry`.
    */
   readonly headers?: () => Readonly<Record<string, string>>;
+  /**
+   * Numbers the messages of each topic, key and priority in the header `key-sequence`, so that an inbox notices when one is
+   * missing. Costs a statement per key and call (two on MySQL and MariaDB), and a row of `outbox_key` per key. Messages
+   * without a key or with `deliverAt` get no number.
+   * @defaultValue false
+   */
+  readonly numbered?: boolean;
+  /**
+   * Writes messages to PostgreSQL's log instead of a table, for {@link createLogRelay}. Names the slot that
+   * {@link createOutboxSlot} made in the same database; without it `publish` fails with `SLOT_MISSING`. No lock is taken.
+   * `priority` and `deliverAt` are refused, and {@link outboxSlotStatus} replaces `status`.
+   */
+  readonly slot?: string;
 }
 
 /** Publishes within transactions. */
@@ -91,10 +109,15 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     maxHeaderBytes: true,
     schemas: true,
     headers: true,
+    numbered: true,
+    slot: true,
   });
   const { schemas, headers } = options;
   const runtime = options.runtime ?? systemRuntime;
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
+  const numbered = booleanOption('numbered', options.numbered ?? false);
+  const slot = options.slot === undefined ? undefined : slotOption(options.slot);
+  const dialects: readonly Dialect[] = slot === undefined ? DIALECTS : ['postgres'];
   const bounds = {
     maxPayloadBytes: integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 262_144, {
       min: 2,
@@ -107,7 +130,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
   };
   return {
     async publish(tx, messages) {
-      transactionOption('tx', tx, ...DIALECTS);
+      transactionOption('tx', tx, ...dialects);
       const many = Array.isArray(messages);
       const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
       if (list.length > MAX_MESSAGES)
@@ -122,18 +145,25 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
         () => sendSpan(topics),
         async () => {
           const common = { ...traceHeaders(), ...headers?.() };
-          const rows: MessageRow[] = [];
+          let rows: MessageRow[] = [];
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
-            rows.push(toRow(message, at, runtime, bounds, common));
+            const row = toRow(message, at, runtime, bounds, common);
+            if (slot !== undefined) checkLoggable(row, at);
+            rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at);
           }
-          await insertMessages(tx, rows, order === 'commit');
+          if (numbered) rows = await numberMessages(tx, rows, runtime);
+          await (slot === undefined
+            ? insertMessages(tx, rows, order === 'commit')
+            : emitMessages(tx, slot, rows));
           return rows.map(({ id }) => id);
         },
       );
     },
     async status(connection) {
+      if (slot !== undefined)
+        throw new OutboxError('NO_TABLES', `the log cannot be counted; call outboxSlotStatus(db, '${slot}')`);
       return readStatus(connectionOption('connection', connection, ...DIALECTS));
     },
   };

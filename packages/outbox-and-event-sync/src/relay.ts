@@ -64,7 +64,7 @@ export function createRelay<T extends object = Topics>(options: RelayOptions<T>)
 const MIN_POLL_MS = 5;
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
-const DEFAULT_DRAIN_MS = 10_000;
+export const DEFAULT_DRAIN_MS = 10_000;
 
 class OutboxRelay<T extends object> implements Relay {
   readonly #settings: RelaySettings<T>;

@@ -40,6 +40,11 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: [],
         },
       },
+      {
+        id: 4,
+        name: 'numbers of keys',
+        sql: { postgres: sql['outbox-4'], mysql: sql['outbox-4.mysql'], sqlite: sql['outbox-4'] },
+      },
     ],
   };
 }
@@ -47,10 +52,19 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
 /** The tables of the outbox, with 16 partitions: `migrate(db, outboxSchema)`. PostgreSQL, MySQL, MariaDB and SQLite. */
 export const outboxSchema: MigrationSet = outboxSchemaWith({ partitions: DEFAULT_PARTITIONS });
 
-/** The table of the inbox: `migrate(db, inboxSchema)`. PostgreSQL, MySQL and MariaDB. */
+/** The tables of the inbox: `migrate(db, inboxSchema)`. PostgreSQL, MySQL, MariaDB and SQLite. */
 export const inboxSchema: MigrationSet = {
   name: 'quorate_inbox',
   migrations: [
-    { id: 1, name: 'inbox', sql: { postgres: sql['inbox-1.postgres'], mysql: sql['inbox-1.mysql'] } },
+    {
+      id: 1,
+      name: 'inbox',
+      sql: { postgres: sql['inbox-1.postgres'], mysql: sql['inbox-1.mysql'], sqlite: sql['inbox-1.sqlite'] },
+    },
+    {
+      id: 2,
+      name: 'numbers of keys',
+      sql: { postgres: sql['inbox-2'], mysql: sql['inbox-2.mysql'], sqlite: sql['inbox-2'] },
+    },
   ],
 };

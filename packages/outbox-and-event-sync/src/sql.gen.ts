@@ -204,6 +204,29 @@ create table if not exists inbox_seen (
   primary key (consumer, message_id)
 );
 create index inbox_seen_age on inbox_seen (consumer, seen_at);`,
+  'inbox-1.sqlite': `create table inbox_seen (
+  consumer text not null,
+  message_id text not null,
+  result text,
+  -- Milliseconds since the Unix epoch.
+  seen_at integer not null default (cast(unixepoch('subsec') * 1000 as integer)),
+  primary key (consumer, message_id)
+);
+create index inbox_seen_age on inbox_seen (consumer, seen_at);`,
+  'inbox-2.mysql': `-- See inbox-2.sql.
+create table if not exists inbox_series (
+  consumer varbinary(255) not null,
+  series varbinary(64) not null,
+  last_number bigint not null,
+  primary key (consumer, series)
+) engine = InnoDB`,
+  'inbox-2': `-- The highest number that a consumer has taken of each series of numbered messages.
+create table inbox_series (
+  consumer text not null,
+  series text not null,
+  last_number bigint not null,
+  primary key (consumer, series)
+)`,
   'inbox-prune.mysql': `-- The limit is written into the text, because MySQL refuses numbers as mysql2 bound them before 3.24.
 delete from inbox_seen
 where consumer = ? and seen_at < utc_timestamp(3) - interval ? * 1000 microsecond
@@ -216,6 +239,13 @@ where (consumer, message_id) in (
   order by seen_at
   limit {limit}
   for update skip locked
+)`,
+  'inbox-prune.sqlite': `delete from inbox_seen
+where rowid in (
+  select rowid from inbox_seen
+  where consumer = ? and seen_at < unixepoch('subsec') * 1000 - ?
+  order by seen_at
+  limit {limit}
 )`,
   'list-dead.plain': `-- Parameters: topic twice, the place after which to begin as partition, partition, number, number, id.
 select \`partition\`, seq, id, topic, \`key\`, payload, headers, attempts, reason, created_at, died_at
@@ -701,6 +731,19 @@ begin
   return id;
 end
 $$`,
+  'outbox-4.mysql': `-- See outbox-4.sql.
+create table if not exists outbox_key (
+  name varbinary(520) primary key,
+  series varbinary(64) not null,
+  last_number bigint not null
+) engine = InnoDB`,
+  'outbox-4': `-- The last number of each topic, key and priority, for outboxes that number their messages. A row may be deleted at any time:
+-- its key then begins a new series.
+create table outbox_key (
+  name text primary key,
+  series text not null,
+  last_number bigint not null
+)`,
   'places.plain': `-- Returns the partitions and priorities that have messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p

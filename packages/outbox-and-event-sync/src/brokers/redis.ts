@@ -26,6 +26,14 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { headersOf } from './headers.js';
 
+export {
+  type InboxRedis,
+  redisInbox,
+  type RedisInbox,
+  type RedisInboxOptions,
+  type RedisWrite,
+} from '../redis-inbox.js';
+
 /** The methods of an `ioredis` client (5 or 6) that the broker calls. */
 export interface StreamsRedis {
   duplicate(options?: object): StreamsRedis;

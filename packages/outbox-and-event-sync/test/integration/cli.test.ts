@@ -54,6 +54,27 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     const again = await run('skip', '--id', bad, '--database', fixture.database.url);
     expect(again).toMatchObject({ code: 1, error: expect.stringContaining('this one is waiting') as string });
   });
+
+  it('lists messages as a table, and replays all dead ones of a topic', async () => {
+    const messages = Array.from({ length: 120 }, (_, payload) => ({ topic: 'mail', payload }));
+    await fixture.publish(...messages, { id: 'm-1', topic: 'invoice', key: 'k', payload: 0 });
+    const dead = { failed: new Error('two\nlines'), retryAfterMs: Infinity };
+    const relay = fixture.relay({
+      onError: () => {},
+      publish: (all) => Promise.resolve(all.map(() => dead)),
+    });
+    await relay.start();
+    await expect.poll(() => json('status')).toMatchObject({ dead: 121 });
+    await relay.close();
+
+    expect(await json('replay', '--topic', 'mail')).toEqual({ replayed: 120 });
+    expect(await json('status')).toMatchObject({ dead: 1, pending: 120 });
+    const { out } = await run('list', '--state', 'dead', '--database', fixture.database.url);
+    expect(out.split('\n')).toEqual([
+      'ID   STATE  TOPIC    KEY  ATTEMPTS  REASON',
+      'm-1  dead   invoice  k    1         two lines',
+    ]);
+  });
 });
 
 it('makes the tables, and prints for people', async () => {

@@ -1,39 +1,15 @@
-import { mysqlDatabase } from '@quorate/sql/mysql2';
-import { migrate, type SqlDatabase } from '@quorate/sql';
-import { freshDatabase } from '@quorate/testing';
-import { createPool } from 'mysql2/promise';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
-import { gate, outboxDatabase } from './support.js';
+import { createInbox } from '@quorate/outbox-and-event-sync';
+import { type AnyOutboxDatabase, gate, outboxDatabaseOn } from './support.js';
 
-interface Opened extends AsyncDisposable {
-  readonly db: SqlDatabase;
-}
-
-async function openMysql(): Promise<Opened> {
-  const database = await freshDatabase('mysql');
-  const pool = createPool({ uri: database.url, connectionLimit: 10 });
-  const db = mysqlDatabase(pool);
-  await migrate(db, inboxSchema);
-  return {
-    db,
-    async [Symbol.asyncDispose]() {
-      await pool.end();
-      await database.drop();
-    },
-  };
-}
-
-describe.each([
-  ['PostgreSQL', () => outboxDatabase(1)],
-  ['MySQL or MariaDB', openMysql],
-] as const)('an inbox on %s', (_, open) => {
-  let opened: Opened;
-  let db: SqlDatabase;
+describe.each(['postgres', 'mysql', 'sqlite'] as const)('an inbox on %s', (dialect) => {
+  let opened: AnyOutboxDatabase;
+  let db: SqlDatabase<Dialect>;
   const inbox = createInbox({ consumer: 'mailer' });
 
   beforeAll(async () => {
-    opened = await open();
+    opened = await outboxDatabaseOn(dialect, 1);
     ({ db } = opened);
     await db.query('create table effect (n int not null)');
   });
@@ -152,11 +128,8 @@ describe.each([
     for (let n = 0; n < 25; n++)
       await db.transaction((tx) => consumer.once(tx, `p-${String(n)}`, () => undefined));
     expect(await consumer.prune(db, { olderThanMs: 3_600_000 })).toBe(0);
-    const old =
-      db.dialect === 'postgres'
-        ? `update inbox_seen set seen_at = seen_at - interval '1 day' where consumer = 'pruned'`
-        : `update inbox_seen set seen_at = seen_at - interval 1 day where consumer = 'pruned'`;
-    await db.query(old);
+    const day = { postgres: `interval '1 day'`, mysql: 'interval 1 day', sqlite: '86400000' }[dialect];
+    await db.query(`update inbox_seen set seen_at = seen_at - ${day} where consumer = 'pruned'`);
     const controller = new AbortController();
     controller.abort(new Error('stop'));
     const stopped = consumer.prune(db, { olderThanMs: 3_600_000, signal: controller.signal });
@@ -188,6 +161,9 @@ describe.each([
     await expect(both).rejects.toMatchObject({ code: 'SAVEPOINT_BUSY' });
     expect(await effects()).toBe(before);
   });
+
+  // SQLite has no time zones.
+  if (dialect === 'sqlite') return;
 
   it('sessions in different time zones agree on what is old', async () => {
     const zone = (name: string, offset: string): string =>

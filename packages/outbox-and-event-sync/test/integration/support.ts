@@ -50,6 +50,7 @@ export async function outboxDatabaseOn(dialect: Dialect, partitions = 8): Promis
   if (dialect === 'postgres') return outboxDatabase(partitions);
   const opened = await (dialect === 'mysql' ? openMysql() : openSqlite());
   await migrate(opened.db, outboxSchemaWith({ partitions }));
+  await migrate(opened.db, inboxSchema);
   return opened;
 }
 

@@ -1,0 +1,132 @@
+/**
+ * The work of a log relay during one connection.
+ *
+ * ```text
+ * log ─► Backlog ─► Courier ─► publisher
+ *  ▲        │ ▲─── verdicts ───┘
+ *  └────────┘ acknowledges up to the oldest unfinished message
+ * ```
+ */
+import { setMaxListeners } from 'node:events';
+import { abortable, Alarm, describeValue, sleep } from '@quorate/runtime';
+import type { PgChangeBatch } from '@quorate/sql/pg-changes';
+import { Backlog } from '../core/backlog.js';
+import { InFlight } from '../core/delivery.js';
+import { Courier } from '../courier.js';
+import type { Message } from '../message.js';
+import type { RelaySettings } from '../relay-options.js';
+import { type Failure, type Fetched, type Judged, type Settlement, sortVerdicts } from '../relay-store.js';
+import { decodeRecord } from './record.js';
+
+/** The settings of a log relay. */
+export interface LogSettings<T extends object> extends RelaySettings<T> {
+  readonly slot: string;
+  readonly deadLetter: (message: Message<T>, error: unknown) => unknown;
+}
+
+/** Hands the messages of the log to the publisher, keys side by side. */
+export class Dispatcher<T extends object> {
+  readonly #settings: LogSettings<T>;
+  readonly #isPaused: () => boolean;
+  readonly #backlog = new Backlog<Fetched<T>, () => void>();
+  readonly #inFlight: InFlight<Fetched<T>>;
+  readonly #courier: Courier<T>;
+  readonly #room: Alarm;
+  readonly #closing = new AbortController();
+  #seq = 0;
+  #woken = false;
+
+  constructor(settings: LogSettings<T>, isPaused: () => boolean) {
+    this.#settings = settings;
+    this.#isPaused = isPaused;
+    this.#room = new Alarm(settings.runtime);
+    this.#inFlight = new InFlight(settings.shape);
+    this.#courier = new Courier(settings, this, this.#inFlight, () => {
+      this.wake();
+    });
+    // Every key that fails waits on this signal.
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  /** The number of messages that are read and not finished. */
+  get size(): number {
+    return this.#backlog.size;
+  }
+
+  /** Takes a transaction or a part of one. Resolves when there is room for the next. */
+  async take(batch: PgChangeBatch, signal: AbortSignal): Promise<void> {
+    const { slot, failures, maxInFlight, batchSize } = this.#settings;
+    const messages: Fetched<T>[] = [];
+    for (const change of batch.changes) {
+      if (change.kind !== 'message' || change.prefix !== slot) continue;
+      try {
+        messages.push(decodeRecord(change.content, ++this.#seq, batch.committedAtMs ?? 0));
+      } catch (error) {
+        const text = describeValue(Buffer.from(change.content.subarray(0, 200)).toString());
+        failures.report(error, `the relay passes over ${text} in the log, which is no message`);
+      }
+    }
+    this.#backlog.append(messages, batch.position === undefined ? undefined : batch.acknowledge.bind(batch));
+    this.wake();
+    while (this.#backlog.size + batchSize > maxInFlight) await abortable(this.#room.wait(), signal);
+  }
+
+  /** Hands over the messages that may go. Transactions that arrive in the same turn share a call. */
+  wake(): void {
+    if (this.#woken) return;
+    this.#woken = true;
+    setImmediate(() => {
+      this.#woken = false;
+      this.#backlog.finished?.();
+      this.#room.ring();
+      while (!this.#closing.signal.aborted && !this.#isPaused() && this.#courier.hungry) {
+        const page = this.#backlog.page(this.#settings.batchSize, new Set(this.#inFlight.keyHashes()));
+        if (page.length === 0) return;
+        this.#courier.accept(this.#inFlight.admit(page));
+      }
+    });
+  }
+
+  /** Receives the courier's verdicts. */
+  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    const { acked, failed } = sortVerdicts(judged);
+    for (const message of acked) this.#backlog.finish(message);
+    for (const failure of failed) void this.#holdBack(failure);
+    return Promise.resolve({ fenced: 0, refused: [] });
+  }
+
+  /** Lets the calls under way end, and acknowledges their messages. */
+  async drain(drainMs: number): Promise<void> {
+    this.#closing.abort();
+    await this.#courier.close(drainMs);
+    this.#backlog.finished?.();
+  }
+
+  /** Aborts the calls under way, because another relay may have the slot by now. */
+  abandon(): void {
+    this.#closing.abort();
+    this.#courier.drop([0]);
+  }
+
+  /** Blocks the key of a failed message until its next attempt, or until the user has stored the dead letter. */
+  async #holdBack({ fetched, delayMs, error }: Failure<T>): Promise<void> {
+    const { runtime, policy, failures, deadLetter } = this.#settings;
+    const wait = (ms: number): Promise<void> =>
+      sleep(runtime, ms, { signal: this.#closing.signal }).catch(() => undefined);
+    const attempts = fetched.attempts + 1;
+    const message = { ...fetched.message, attempts };
+    this.#backlog.block({ ...fetched, attempts, message });
+    if (delayMs !== null) await wait(delayMs);
+    else {
+      try {
+        await deadLetter(message, error);
+        this.#backlog.finish(fetched);
+      } catch (refusal) {
+        failures.report(refusal, `deadLetter failed, so message ${describeValue(message.id)} is tried again`);
+        await wait(policy.delayMs(attempts));
+      }
+    }
+    this.#backlog.unblock(fetched);
+    this.wake();
+  }
+}

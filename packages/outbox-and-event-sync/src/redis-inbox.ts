@@ -1,0 +1,111 @@
+/** An inbox for consumers whose state is in Redis or Valkey. One script writes a message's mark and its effects. */
+import {
+  type InboxMessage,
+  type InboxOptions,
+  type OnceResult,
+  OutboxError,
+} from '@quorate/outbox-and-event-sync';
+import {
+  describeValue,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
+import { resultToJson } from './inbox-result.js';
+import { gapCheck, identify } from './key-gaps.js';
+import { lua } from './lua.gen.js';
+
+/** The method of an `ioredis` client that the inbox calls. */
+export interface InboxRedis {
+  call(command: string, ...args: (string | number | Buffer)[]): Promise<unknown>;
+}
+
+/** Options of {@link redisInbox}. */
+export interface RedisInboxOptions extends InboxOptions {
+  /**
+   * How long a message is remembered, in milliseconds. A duplicate that comes later takes effect again.
+   * @defaultValue seven days
+   */
+  readonly keepMs?: number;
+  /**
+   * The beginning of the inbox's keys. In a cluster, give it the hash tag of the keys that the commands write.
+   * @defaultValue 'quorate-inbox'
+   */
+  readonly prefix?: string;
+}
+
+/** Queues a command with at most 4,000 arguments: `write('hincrby', 'stock', sku, -1)`. A client's `keyPrefix` is not added. */
+export type RedisWrite = (command: string, ...args: (string | number | Buffer)[]) => void;
+
+/** Lets each message change Redis once. */
+export interface RedisInbox {
+  /**
+   * Runs `work` unless the consumer has taken the message (or its id) before, and then applies the commands that it queued in
+   * one step with the mark. They take effect exactly once under crashes, lost replies, redeliveries and concurrent duplicates,
+   * provided that the server evicts no keys. `work` itself may run several times, and its reads are not isolated. When it throws,
+   * nothing is written.
+   *
+   * Redis has no rollback. When it refuses a command after the first, the earlier ones stay and the later ones do not run; this
+   * call and every duplicate reject with `PARTLY_APPLIED`, so that the message ends as a dead letter.
+   */
+  once<R>(
+    message: string | InboxMessage,
+    work: (write: RedisWrite) => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>>;
+}
+
+const WEEK_MS = 7 * 24 * 3_600_000;
+/** Lua's stack holds 8,000 values. */
+const MAX_ARGUMENTS = 4_000;
+
+/** An inbox in Redis for one consumer. Marks expire by themselves. */
+export function redisInbox(redis: InboxRedis, options: RedisInboxOptions): RedisInbox {
+  optionNames('options', options, { consumer: true, onGap: true, keepMs: true, prefix: true });
+  if (typeof (redis as Partial<InboxRedis> | undefined)?.call !== 'function')
+    throw new InvalidOptionError('redis', redis, 'a client of ioredis');
+  const consumer = encodeURIComponent(identifierOption('consumer', options.consumer));
+  const prefix = `${identifierOption('prefix', options.prefix ?? 'quorate-inbox')}:${consumer}`;
+  const keepMs = integerOption('keepMs', options.keepMs ?? WEEK_MS, { min: 1 });
+  const checkGap = gapCheck(options.onGap);
+  return {
+    async once(message, work) {
+      const { id, sequence } = identify(message);
+      const [markKey, seriesKey] = [`${prefix}:seen:${id}`, `${prefix}:series`];
+      const earlier = await redis.call('get', markKey);
+      if (typeof earlier === 'string') return recall(id, earlier);
+      if (sequence !== undefined)
+        await checkGap(sequence, Number(await redis.call('hget', seriesKey, sequence.series)));
+
+      const words: (string | number | Buffer)[] = [];
+      let sent = false;
+      const result = await work((command, ...args) => {
+        if (sent)
+          throw new OutboxError('WRITE_TOO_LATE', `${command} was queued after the work had ended; await it`);
+        // ioredis would flatten an array, and the script would count wrongly.
+        if (args.length > MAX_ARGUMENTS || args.some((word) => Array.isArray(word)))
+          throw new InvalidOptionError('args', args, `at most ${MAX_ARGUMENTS} strings, numbers or buffers`);
+        words.push(1 + args.length, command, ...args);
+      });
+      sent = true;
+      const mark = await redis.call(
+        'eval',
+        ...[lua['inbox-once'], 2, markKey, seriesKey],
+        ...[`=${result === undefined ? '' : resultToJson(result)}`, keepMs],
+        ...[sequence?.series ?? '', sequence?.number ?? 0],
+        ...words,
+      );
+      return typeof mark === 'string' ? recall(id, mark) : { outcome: 'executed', result };
+    },
+  };
+}
+
+function recall<R>(id: string, mark: string): OnceResult<R> {
+  const text = mark.slice(1);
+  if (mark.startsWith('!'))
+    throw new OutboxError(
+      'PARTLY_APPLIED',
+      `Redis refused a command of message ${describeValue(id)} after it ran earlier ones (${text}); repair the rest by hand`,
+    );
+  return { outcome: 'duplicate', result: (text === '' ? undefined : JSON.parse(text)) as R };
+}

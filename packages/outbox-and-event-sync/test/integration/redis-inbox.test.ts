@@ -1,0 +1,65 @@
+import type { KeyGap } from '@quorate/outbox-and-event-sync';
+import { redisInbox } from '@quorate/outbox-and-event-sync/redis';
+import { randomId, systemRuntime } from '@quorate/runtime';
+import { service } from '@quorate/testing';
+import { Redis } from 'ioredis-newest';
+import { afterAll, expect, it } from 'vitest';
+
+const redis = new Redis(await service('redis'));
+const prefix = randomId(systemRuntime);
+const inbox = redisInbox(redis, { consumer: 'c', prefix });
+afterAll(() => redis.quit());
+
+it('applies the commands of concurrent and late duplicates once, per consumer', async () => {
+  let runs = 0;
+  const take = (by = inbox) =>
+    by.once('m1', (write) => {
+      write('incr', `${prefix}:n`);
+      write('rpush', `${prefix}:list`, Buffer.of(0, 255));
+      return { run: ++runs };
+    });
+  const results = [...(await Promise.all([take(), take(), take()])), await take()];
+  expect(results).toEqual(
+    ['executed', 'duplicate', 'duplicate', 'duplicate'].map((outcome) => ({ outcome, result: { run: 1 } })),
+  );
+  expect(await redis.lrangeBuffer(`${prefix}:list`, 0, -1)).toEqual([Buffer.of(0, 255)]);
+  expect(await redis.pttl(`${prefix}:c:seen:m1`)).toBeGreaterThan(6 * 86_400_000);
+  await take(redisInbox(redis, { consumer: 'other', prefix }));
+  expect(await redis.get(`${prefix}:n`)).toBe('2');
+});
+
+it('leaves nothing of work that throws, or whose first command is refused', async () => {
+  const thrown = inbox.once('m2', (write) => {
+    write('incr', `${prefix}:thrown`);
+    throw new Error('half done');
+  });
+  await expect(thrown).rejects.toThrow('half done');
+  await expect(inbox.once('m2', (write) => write('incrby', `${prefix}:thrown`, 'x'))).rejects.toThrow(
+    'integer',
+  );
+  await inbox.once('m2', (write) => write('incr', `${prefix}:thrown`));
+  expect(await redis.get(`${prefix}:thrown`)).toBe('1');
+});
+
+it('neither repeats nor hides commands that were partly applied', async () => {
+  for (let copy = 0; copy < 2; copy++) {
+    const taken = inbox.once('m3', (write) => {
+      write('incr', `${prefix}:partly`);
+      write('rpush', `${prefix}:partly`, 'x');
+    });
+    await expect(taken).rejects.toMatchObject({ code: 'PARTLY_APPLIED' });
+  }
+  expect(await redis.get(`${prefix}:partly`)).toBe('1');
+});
+
+it('notices a gap once, and takes a message that comes late', async () => {
+  const gaps: KeyGap[] = [];
+  const watching = redisInbox(redis, { consumer: 'gaps', prefix, onGap: (gap) => gaps.push(gap) });
+  for (const n of [1, 3, 3, 2, 4])
+    await watching.once(
+      { id: `m${n}`, topic: 't', key: 'k', headers: { 'key-sequence': `s:${n}` } },
+      (write) => write('append', `${prefix}:order`, n),
+    );
+  expect(gaps).toEqual([{ topic: 't', key: 'k', expected: 2, received: 3 }]);
+  expect(await redis.get(`${prefix}:order`)).toBe('1324');
+});
