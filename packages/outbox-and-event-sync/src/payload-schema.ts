@@ -1,4 +1,5 @@
 import { InvalidMessageError } from './errors.js';
+import { describeIssues, type SchemaIssue } from './schema-issues.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
 export interface PayloadSchema<Output = unknown> {
@@ -11,11 +12,6 @@ export interface PayloadSchema<Output = unknown> {
 
 type SchemaResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
-
-interface SchemaIssue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
 
 /**
  * Checks a payload before it is published. It stays as it is: a schema that also converts does so at the consumer, which gets
@@ -36,11 +32,6 @@ export async function checkPayload(
   if (issues !== undefined)
     throw new InvalidMessageError(
       'SCHEMA_VIOLATION',
-      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${issues.map(describeIssue).join('; ')}`,
+      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${describeIssues(issues)}`,
     );
-}
-
-function describeIssue({ message, path = [] }: SchemaIssue): string {
-  const place = path.map((part) => String(typeof part === 'object' ? part.key : part)).join('.');
-  return place === '' ? message : `${place}: ${message}`;
 }

@@ -4,14 +4,13 @@
  *
  * @packageDocumentation
  */
-export { reconcile, type Reconciliation } from './sync/reconcile.js';
+export type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from './sync/contract.js';
+export { type Merge, mergeChanges, type Merged } from './sync/merge.js';
+export { pgChangesSource, type PgChangesSourceOptions } from './sync/pg-changes-source.js';
+export { pushSource, type PushSource } from './sync/push-source.js';
+export { reconcile, type ReconcileOptions, type Reconciliation } from './sync/reconcile.js';
 export { sqlTable, type SqlTable, type SqlTableOptions, syncSchema } from './sync/sql-table.js';
-export {
-  type Change,
-  type ChangeBatch,
-  synchronize,
-  type SynchronizeOptions,
-  type SyncProgress,
-  type SyncSource,
-  type SyncTarget,
-} from './sync/synchronize.js';
+export { synchronize, type SynchronizeOptions, type SyncProgress } from './sync/synchronize.js';
+export type { TableNames } from './sync/table-rows.js';
+export { type Exchange, remoteTarget, serveTarget } from './sync/transfer.js';
+export type { ValidationOptions } from './sync/validation.js';

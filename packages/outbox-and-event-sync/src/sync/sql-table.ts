@@ -1,14 +1,26 @@
-import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+/** A table as the source or the target of a synchronisation. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import {
+  choiceOption,
+  describeValue,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
 import {
   databaseOption,
+  isUniqueViolation,
   type MigrationSet,
-  quoteIdentifier,
   type SqlConnection,
   type SqlDatabase,
   type SqlRow,
-  toSafeInteger,
+  type SqlTransaction,
+  transactionOption,
+  withSchema,
 } from '@quorate/sql';
-import type { Change, ChangeBatch, SyncSource, SyncTarget } from './synchronize.js';
+import type { Change, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
+import { type Merge, mergeChanges } from './merge.js';
+import { type TableNames, TableRows } from './table-rows.js';
 
 /** The table that keeps how far each run is, in the database of a target: `migrate(db, syncSchema)`. */
 export const syncSchema: MigrationSet = {
@@ -27,151 +39,147 @@ export const syncSchema: MigrationSet = {
 };
 
 /** Options of {@link sqlTable}. */
-export interface SqlTableOptions {
+export interface SqlTableOptions extends TableNames {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
-  readonly table: string;
-  /** The column with the primary key. */
-  readonly key: string;
-  /** A column with an integer that rises with every change of the row. */
-  readonly version: string;
-  /** The other columns to synchronise. */
-  readonly columns: readonly string[];
-  /** @defaultValue 500 */
+  /**
+   * Decides between a stored row and a change of it, while the row is locked.
+   * @defaultValue 'version'
+   */
+  readonly merge?: Merge<SqlRow>;
+  /**
+   * The most rows that are collected at a time.
+   * @defaultValue 500
+   */
   readonly batchSize?: number;
 }
 
 /** A table as the source or the target of {@link synchronize} and {@link reconcile}. */
 export interface SqlTable extends SyncSource<SqlRow>, SyncTarget<SqlRow> {
-  /** Stores changes, unless the table has newer ones; in `tx` if there is one, such as that of `inbox.once`. */
-  readonly apply: (changes: readonly Change<SqlRow>[], tx?: SqlConnection) => Promise<void>;
+  /** Merges changes into the table; in `tx` if there is one, such as that of `inbox.once`. */
+  readonly apply: (
+    changes: readonly Change<SqlRow>[],
+    tx?: SqlTransaction,
+  ) => Promise<readonly Conflict<SqlRow>[]>;
+  /** Like `apply`, but the higher version wins whatever `merge` is. */
+  readonly repair: (changes: readonly Change<SqlRow>[]) => Promise<readonly Conflict<SqlRow>[]>;
   /** A hash over keys and versions for each of up to 256 ranges of hashed keys. */
   readonly digests: () => Promise<ReadonlyMap<number, string>>;
-  /** The version of every key in a range. */
-  readonly versions: (range: number) => Promise<ReadonlyMap<string, number>>;
+  /** The version of every key in some ranges. Scans the table. */
+  readonly versions: (ranges: readonly number[]) => Promise<ReadonlyMap<string, Version>>;
   /** The present rows of some keys. */
   readonly read: (keys: readonly string[]) => Promise<readonly Change<SqlRow>[]>;
 }
 
-/** The rows of a table, in the order of their keys. */
+const POSITION = {
+  postgres: {
+    read: 'select position from sync_position where name = $1',
+    insert: 'insert into sync_position (position, name) values ($1, $2)',
+    update: 'update sync_position set position = $1 where name = $2',
+  },
+  mysql: {
+    read: 'select position from sync_position where name = ?',
+    insert: 'insert into sync_position (position, name) values (?, ?)',
+    update: 'update sync_position set position = ? where name = ?',
+  },
+} as const;
+const INSERT_ATTEMPTS = 5;
+
+/**
+ * The rows of a table. A deleted row leaves no trace, so an older change that arrives after the deletion brings it back until
+ * the next `reconcile`. As a target it rejects with `SYNC_OVERTAKEN` when another run of the same name has moved the position.
+ */
 export function sqlTable(options: SqlTableOptions): SqlTable {
-  const db = databaseOption('db', options.db);
-  const { dialect } = db;
-  const batchSize = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: 10_000 });
-  if (options.columns.length > 100)
-    throw new InvalidOptionError('columns', options.columns.length, 'at most 100 columns');
-  const names = [options.key, ...options.columns, options.version].map((name) =>
-    identifierOption('columns', name),
-  );
-  const quote = (name: string): string => quoteIdentifier(dialect, name);
-  const [table, key, version, list] = [
-    quote(options.table),
-    quote(options.key),
-    quote(options.version),
-    names.map(quote),
-  ];
-  const isPostgres = dialect === 'postgres';
-  const parameter = (index: number): string => (isPostgres ? `$${index}` : '?');
-  const parameters = (count: number, from = 1): string =>
-    Array.from({ length: count }, (_, index) => parameter(from + index)).join(', ');
-  // Both databases write integers and texts alike, so that their hashes can be compared.
-  const range = isPostgres
-    ? `('x' || substr(md5(${key}::text), 1, 2))::bit(8)::int`
-    : `cast(conv(substr(md5(${key}), 1, 2), 16, 10) as unsigned)`;
-  const hash = isPostgres
-    ? `('x' || substr(md5(${key}::text || ':' || ${version}::text), 1, 8))::bit(32)::bigint`
-    : `cast(conv(substr(md5(concat(${key}, ':', ${version})), 1, 8), 16, 10) as unsigned)`;
-  const newer = isPostgres
-    ? `on conflict (${key}) do update set ${list.map((name) => `${name} = excluded.${name}`).join(', ')} ` +
-      `where ${table}.${version} < excluded.${version}`
-    : // The version comes last: the others compare with what was there.
-      `on duplicate key update ${list
-        .map((name) => `${name} = if(values(${version}) > ${version}, values(${name}), ${name})`)
-        .join(', ')}`;
-
-  const toChange = (row: SqlRow): Change<SqlRow> => ({
-    key: String(row[options.key]),
-    version: toSafeInteger(row[options.version]),
-    row,
+  optionNames('options', options, {
+    db: true,
+    table: true,
+    key: true,
+    version: true,
+    columns: true,
+    watermark: true,
+    merge: true,
+    batchSize: true,
   });
+  const db = databaseOption('db', options.db);
+  const { columns, merge = 'version' } = options;
+  if (typeof merge !== 'function') choiceOption('merge', merge, ['version', 'key']);
+  const batchSize = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: 10_000 });
+  if (!Array.isArray(columns) || columns.length > 100)
+    throw new InvalidOptionError('columns', columns, 'an array of at most 100 names');
+  const rows = new TableRows(db.dialect, options);
+  const statements = POSITION[db.dialect];
 
-  const apply: SqlTable['apply'] = async (changes, tx = db) => {
-    const rows = changes.flatMap(({ row }) => (row === undefined ? [] : [row]));
-    for (let from = 0; from < rows.length; from += batchSize) {
-      const part = rows.slice(from, from + batchSize);
-      const tuples = part.map((_, index) => `(${parameters(names.length, 1 + index * names.length)})`);
-      await tx.query(
-        `insert into ${table} (${list.join(', ')}) values ${tuples.join(', ')} ${newer}`,
-        part.flatMap((row) => names.map((name) => row[name] ?? null)),
-      );
+  async function store(
+    tx: SqlConnection,
+    changes: readonly Change<SqlRow>[],
+    by = merge,
+  ): Promise<readonly Conflict<SqlRow>[]> {
+    const keys = new Set(changes.flatMap(({ key, base = key }) => [key, base]));
+    const records = await rows.read(tx, [...keys].sort(), 'for update');
+    const locked = new Set(records.map(({ key }) => key));
+    const { writes, conflicts } = mergeChanges(records, changes, by);
+    const present = writes.filter(({ key }) => locked.has(key));
+    await rows.delete(
+      tx,
+      present.filter(({ row }) => row === undefined),
+    );
+    await rows.write(
+      tx,
+      'upsert',
+      present.filter(({ row }) => row !== undefined),
+    );
+    await rows.write(
+      tx,
+      'insert',
+      writes.filter(({ key, row }) => !locked.has(key) && row !== undefined),
+    );
+    return conflicts;
+  }
+
+  /** A missing row cannot be locked. When somebody else inserts it first, the work runs again and merges with that row. */
+  async function atomically<R>(work: (tx: SqlConnection) => Promise<R>, tx?: SqlTransaction): Promise<R> {
+    if (tx !== undefined) transactionOption('tx', tx, db.dialect);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await (tx?.savepoint(work) ?? db.transaction(work, { isolation: 'read committed' }));
+      } catch (error) {
+        if (attempt === INSERT_ATTEMPTS || !isUniqueViolation(error)) throw error;
+      }
     }
-    for (const change of changes) {
-      if (change.row === undefined)
-        await tx.query(
-          `delete from ${table} where ${key} = ${parameter(1)} and ${version} <= ${parameter(2)}`,
-          [change.key, change.version],
-        );
-    }
-  };
+  }
+
+  async function positionOf(connection: SqlConnection, name: string, lock = ''): Promise<string | undefined> {
+    const found = await withSchema('syncSchema', () =>
+      connection.query<{ position: string }>(`${statements.read} ${lock}`, [name]),
+    );
+    return found.rows[0]?.position;
+  }
 
   return {
-    apply,
-    async *collect(after): AsyncGenerator<ChangeBatch<SqlRow>> {
-      let last = after;
-      for (;;) {
-        const { rows } = await db.query(
-          `select ${list.join(', ')} from ${table} ${last === undefined ? '' : `where ${key} > ${parameter(1)}`} ` +
-            `order by ${key} limit ${batchSize}`,
-          last === undefined ? [] : [last],
-        );
-        const changes = rows.map(toChange);
-        last = changes.at(-1)?.key;
-        if (last === undefined) return;
-        yield { changes, position: last };
+    async *collect(after) {
+      let batch = await rows.page(db, after, batchSize);
+      while (batch !== undefined) {
+        yield batch;
+        batch = await rows.page(db, batch.position, batchSize);
       }
     },
-    async position(name) {
-      const { rows } = await db.query<{ position: string }>(
-        `select position from sync_position where name = ${parameter(1)}`,
-        [name],
-      );
-      return rows[0]?.position;
-    },
-    receive: (name, { changes, position }) =>
-      db.transaction(async (tx) => {
-        await apply(changes, tx);
-        await tx.query(
-          `insert into sync_position (name, position) values (${parameters(2)}) ` +
-            (isPostgres
-              ? 'on conflict (name) do update set position = excluded.position'
-              : 'on duplicate key update position = values(position)'),
-          [name, position],
-        );
+    position: (name) => positionOf(db, name),
+    receive: (name, { changes, position, reset }, after) =>
+      atomically(async (tx) => {
+        const saved = await positionOf(tx, name, 'for update');
+        if (saved !== after)
+          throw new OutboxError(
+            'SYNC_OVERTAKEN',
+            `another run of ${describeValue(name)} has moved on to ${describeValue(saved)}; synchronize again to go on there`,
+          );
+        await tx.query(saved === undefined ? statements.insert : statements.update, [position, name]);
+        if (reset === true) await rows.clear(tx);
+        return store(tx, changes);
       }),
-    async digests() {
-      const { rows } = await db.query<{ part: unknown; digest: unknown }>(
-        `select ${range} as part, concat(count(*), ':', sum(${hash})) as digest from ${table} group by 1`,
-      );
-      return new Map(rows.map(({ part, digest }) => [Number(part), String(digest)]));
-    },
-    async versions(part) {
-      const { rows } = await db.query(
-        `select ${key} as k, ${version} as v from ${table} where ${range} = ${parameter(1)}`,
-        [part],
-      );
-      return new Map(rows.map(({ k, v }) => [String(k), toSafeInteger(v)]));
-    },
-    async read(keys) {
-      const found: Change<SqlRow>[] = [];
-      for (let from = 0; from < keys.length; from += batchSize) {
-        const part = keys.slice(from, from + batchSize);
-        const { rows } = await db.query(
-          `select ${list.join(', ')} from ${table} where ${key} in (${parameters(part.length)})`,
-          part,
-        );
-        found.push(...rows.map(toChange));
-      }
-      return found;
-    },
+    apply: (changes, outer) => atomically((tx) => store(tx, changes), outer),
+    repair: (changes) => atomically((tx) => store(tx, changes, 'version')),
+    digests: () => rows.digests(db),
+    versions: (ranges) => rows.versions(db, ranges),
+    read: (keys) => rows.read(db, keys),
   };
 }

@@ -1,0 +1,40 @@
+/** The validate step: keeps changes from a target that break a schema or a business rule. */
+import type { PayloadSchema } from '@quorate/outbox-and-event-sync';
+import { InvalidOptionError } from '@quorate/runtime';
+import { describeIssues } from '../schema-issues.js';
+import type { Change } from './contract.js';
+
+/** The checks that a change has to pass. */
+export interface ValidationOptions<Row> {
+  /** Checks each row as it was collected, by any library that follows Standard Schema. The row stays as it is. */
+  readonly schema?: PayloadSchema;
+  /** Returns the reason why a change must not reach the target, or undefined if it may. An error ends the run. */
+  readonly validate?: (change: Change<Row>) => string | undefined | Promise<string | undefined>;
+  /** Keeps a change that did not pass. Required with a check, so that nothing is lost. Called again after a crash. */
+  readonly quarantine?: (change: Change<Row>, reason: string) => unknown;
+}
+
+/** Makes a function that returns the changes that pass, and quarantines the others. */
+export function validator<Row>({
+  schema,
+  validate,
+  quarantine,
+}: ValidationOptions<Row>): (changes: readonly Change<Row>[]) => Promise<Change<Row>[]> {
+  if ((schema ?? validate) !== undefined && typeof quarantine !== 'function')
+    throw new InvalidOptionError(
+      'quarantine',
+      quarantine,
+      'a function that keeps the changes that do not pass',
+    );
+  return async (changes) => {
+    const passed: Change<Row>[] = [];
+    for (const change of changes) {
+      const checked = change.row === undefined ? undefined : await schema?.['~standard'].validate(change.row);
+      const reason =
+        checked?.issues === undefined ? await validate?.(change) : describeIssues(checked.issues);
+      if (reason === undefined) passed.push(change);
+      else await quarantine?.(change, reason);
+    }
+    return passed;
+  };
+}
