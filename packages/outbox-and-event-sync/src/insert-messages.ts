@@ -30,9 +30,7 @@ export async function insertMessages(
 }
 
 const UNDEFINED_FUNCTION = '42883';
-/** Text first: a client may write a parameter of the type json as JSON once more. */
-const PUBLISH_ONE =
-  'select outbox_publish($1::text, $2::text, $3::text::json, $4::text::json, $5::text, $6::integer, $7::boolean) as id';
+const PUBLISH_ONE = 'call outbox_publish_hashed($1, $2, $3, $4, $5, $6::integer, $7::integer, $8::integer)';
 const PUBLISH_MANY = sql['publish.postgres'].replace('{lock_class}', String(LOCK_CLASS));
 
 /** The locks to take, in one order for all transactions. */
@@ -49,9 +47,8 @@ async function insertPostgres(
 ): Promise<void> {
   const [only] = rows;
   if (only !== undefined && rows.length === 1) {
-    const { id, topic, key, ordered, payload, headers, priority } = only;
-    const inOrder = slots.length > 0;
-    await tx.query(PUBLISH_ONE, [topic, ordered ? key : null, payload, headers, id, priority, inOrder]);
+    const { id, topic, key, keyHash, payload, headers, priority } = only;
+    await tx.query(PUBLISH_ONE, [topic, key, payload, headers, id, priority, keyHash, slots[0] ?? null]);
     return;
   }
   const written = await tx.query(PUBLISH_MANY, [slots, ...columnsOf(rows)]);

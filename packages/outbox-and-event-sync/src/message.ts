@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import crypto from 'node:crypto';
 import {
   choiceOption,
   describeError,
@@ -143,7 +143,11 @@ function timeOption(option: string, time: unknown): number {
  * the database changes it.
  */
 export function hashKey(key: string): number {
-  return createHash('sha256').update(key).digest().readInt32BE(0);
+  // `hash` came with Node 20.12, and spares a native object for each message.
+  const hex =
+    (crypto as Partial<typeof crypto>).hash?.('sha256', key) ??
+    crypto.createHash('sha256').update(key).digest('hex');
+  return Number.parseInt(hex.slice(0, 8), 16) | 0;
 }
 
 function checkHeaders(option: string, headers: unknown): Readonly<Record<string, string>> {
@@ -183,6 +187,19 @@ function toJson(at: string, value: unknown, maxBytes: number): string {
         'store it elsewhere and publish where it is',
     );
   return json;
+}
+
+/** Time and chance for ids. Draws the bytes of 256 ids at a time, because a draw costs more than the rest of a message. */
+export function idSource(runtime: Runtime): Pick<Runtime, 'now' | 'randomBytes'> {
+  let pool: Uint8Array = new Uint8Array();
+  let used = 0;
+  return {
+    now: () => runtime.now(),
+    randomBytes(size) {
+      if (used + size > pool.length) [pool, used] = [runtime.randomBytes(256 * size), 0];
+      return pool.subarray(used, (used += size));
+    },
+  };
 }
 
 /** RFC 9562, section 5.7: 48 bits of milliseconds, then chance. Rising ids keep indexes of consumers compact. */

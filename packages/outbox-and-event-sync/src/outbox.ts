@@ -21,7 +21,7 @@ import { insertMessages } from './insert-messages.js';
 import { numberMessages } from './key-numbers.js';
 import { checkLoggable, emitMessages } from './log/record.js';
 import { slotOption } from './log/slot.js';
-import { type MessageRow, type OutgoingMessage, type Topics, toRow } from './message.js';
+import { idSource, type MessageRow, type OutgoingMessage, type Topics, toRow } from './message.js';
 import { DIALECTS } from './plain-sql.js';
 import { checkPayload, type PayloadSchema } from './payload-schema.js';
 import { sendSpan } from './spans.js';
@@ -114,6 +114,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
   });
   const { schemas, headers } = options;
   const runtime = options.runtime ?? systemRuntime;
+  const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
   const slot = options.slot === undefined ? undefined : slotOption(options.slot);
@@ -148,7 +149,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
           let rows: MessageRow[] = [];
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
-            const row = toRow(message, at, runtime, bounds, common);
+            const row = toRow(message, at, ids, bounds, common);
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at);

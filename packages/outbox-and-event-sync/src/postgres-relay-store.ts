@@ -11,6 +11,7 @@ import {
   type Judged,
   type Leases,
   MAX_REASON_CHARACTERS,
+  type MessageColumns,
   type PageRequest,
   type RelayStore,
   type RelayStoreOptions,
@@ -21,20 +22,6 @@ import {
 } from './relay-store.js';
 import { QueueStart } from './queue-start.js';
 import { sql } from './sql.gen.js';
-
-interface Columns {
-  readonly partition: number;
-  readonly priority: number;
-  readonly seq: string;
-  readonly key_hash: number;
-  readonly id: string;
-  readonly topic: string;
-  readonly key: string;
-  readonly payload: string;
-  readonly headers: string;
-  readonly attempts: number;
-  readonly created_at: number;
-}
 
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
@@ -50,7 +37,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async check(): Promise<void> {
     const { rows } = await this.#query<{ found: boolean }>(
-      `select to_regclass('outbox_message') is not null and to_regclass('outbox_scheduled') is not null as found`,
+      `select to_regclass('outbox_message') is not null and to_regproc('outbox_ack') is not null as found`,
     );
     if (rows[0]?.found !== true)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
@@ -97,18 +84,18 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async fetch({ partitions, keysInFlight, limit }: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { rows } = await this.#query<Columns>(sql.fetch, [partitions, keysInFlight, limit]);
-    return rows.map(({ key_hash, created_at, seq, ...same }) =>
-      fetchedMessage<T>({ ...same, keyHash: key_hash, createdAt: created_at, seq: Number(seq) }, leases),
-    );
+    const { rows } = await this.#query<MessageColumns>(sql.fetch, [partitions, keysInFlight, limit]);
+    this.#start.looked(partitions);
+    if (rows.length === 0) await this.#start.moveIfDue('idle');
+    return rows.map((row) => fetchedMessage<T>(row, leases));
   }
 
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted = acked.length === 0 ? 0 : (await this.#query(sql.ack, this.#places(acked))).rowCount;
+    const deleted = acked.length === 0 ? 0 : await this.#ack(acked);
     const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some));
-    // Only a speed-up: if it fails, the verdicts are written all the same, and the next ones try again.
-    await this.#start.deleted(acked).catch(() => undefined);
+    this.#start.deleted(deleted);
+    await this.#start.moveIfDue('busy');
     return { fenced: acked.length - deleted + fenced, refused };
   }
 
@@ -118,6 +105,24 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       [partitions],
     );
     return rows[0]?.next_ms ?? undefined;
+  }
+
+  async #ack(acked: readonly Fetched<T>[]): Promise<number> {
+    const sorted = acked.toSorted((a, b) => a.partition - b.partition || a.priority - b.priority);
+    const runs: (Pick<Fetched, 'partition' | 'fence' | 'priority'> & { end: number })[] = [];
+    for (const [index, { partition, fence, priority }] of sorted.entries()) {
+      const run = runs.at(-1);
+      if (run?.partition === partition && run.fence === fence && run.priority === priority) run.end++;
+      else runs.push({ partition, fence, priority, end: index + 1 });
+    }
+    const columns = (['partition', 'fence', 'priority', 'end'] as const).map((name) =>
+      runs.map((run) => run[name]),
+    );
+    const { rows } = await this.#query<{ deleted: number }>(
+      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::bigint[]) as deleted',
+      [this.#owner, ...columns, sorted.map(({ seq }) => seq)],
+    );
+    return rows[0]?.deleted ?? 0;
   }
 
   async #fail(failed: readonly Failure<T>[]): Promise<number> {

@@ -1,8 +1,11 @@
 import type { SqlConnection } from '@quorate/sql';
 import { sql } from './sql.gen.js';
 
-/** Messages that are deleted between two moves. Looks at the outbox pass over this many deleted rows without noticing. */
-const MOVE_AFTER = 5_000;
+/**
+ * Messages that are deleted between two moves. Looks at the outbox pass over this many deleted rows without noticing. More
+ * moves would not help, because each leaves old versions of the partitions' rows behind.
+ */
+const MOVE_AFTER = { busy: 5_000, idle: 2_000 };
 
 /**
  * Moves the place at which looks at a partition begin behind the messages that are published.
@@ -14,28 +17,40 @@ const MOVE_AFTER = 5_000;
  */
 export class QueueStart {
   readonly #query: SqlConnection['query'];
-  #partitions = new Set<number>();
-  /** The first messages move the start, because a relay that took over begins at the very first number. */
-  #deleted = MOVE_AFTER;
+  #partitions: readonly number[] = [];
+  #moving = false;
+  /** The first move is due at once, because a relay that took over begins at the very first number. */
+  #deleted = MOVE_AFTER.busy;
   #noted: { readonly last: string; readonly writers: ReadonlySet<string> } | undefined;
 
   constructor(query: SqlConnection['query']) {
     this.#query = query;
   }
 
-  /** Counts messages that were deleted, and moves the start at first and then after every few thousand. */
-  async deleted(messages: readonly { readonly partition: number }[]): Promise<void> {
-    for (const { partition } of messages) this.#partitions.add(partition);
-    this.#deleted += messages.length;
-    if (this.#deleted < MOVE_AFTER) return;
+  deleted(count: number): void {
+    this.#deleted += count;
+  }
+
+  looked(partitions: readonly number[]): void {
+    this.#partitions = partitions;
+  }
+
+  /** Never rejects: this only speeds looks up, and the next move tries again. */
+  async moveIfDue(relay: 'busy' | 'idle'): Promise<void> {
+    if (this.#deleted < MOVE_AFTER[relay] || this.#moving || this.#partitions.length === 0) return;
     this.#deleted = 0;
+    this.#moving = true;
+    await this.#move().catch(() => undefined);
+    this.#moving = false;
+  }
+
+  async #move(): Promise<void> {
     this.#noted ??= { last: await this.#lastNumber(), writers: new Set(await this.#writers()) };
     const { last, writers } = this.#noted;
     const open = writers.size === 0 ? [] : await this.#writers();
     // A transaction that was prepared has another name since.
     if (open.some((writer) => writers.has(writer) || writer.startsWith(PREPARED))) return;
-    await this.#query('select outbox_move_start($1::integer[], $2::bigint)', [[...this.#partitions], last]);
-    this.#partitions = new Set();
+    await this.#query('select outbox_move_start($1::integer[], $2::bigint)', [this.#partitions, last]);
     this.#noted = undefined;
   }
 

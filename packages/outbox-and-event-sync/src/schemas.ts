@@ -45,6 +45,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
         name: 'numbers of keys',
         sql: { postgres: sql['outbox-4'], mysql: sql['outbox-4.mysql'], sqlite: sql['outbox-4'] },
       },
+      {
+        id: 5,
+        name: 'outbox_ack, outbox_publish_hashed',
+        sql: {
+          postgres: fill(sql['outbox-5.postgres']).replace('{lock_class}', String(LOCK_CLASS)),
+          mysql: [],
+          sqlite: [],
+        },
+      },
     ],
   };
 }

@@ -1,10 +1,5 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
-  'ack': `-- Parameters: owner, partitions, fences, numbers, priorities. A relay whose fence was passed deletes nothing.
-delete from outbox_message as m
-using unnest($2::integer[], $3::bigint[], $4::bigint[], $5::smallint[]) as done (partition, fence, seq, priority)
-join outbox_partition as p on p.partition = done.partition and p.fence = done.fence and p.owner = $1
-where m.partition = done.partition and m.priority = done.priority and m.seq = done.seq`,
   'acquire': `-- Parameters: owner, lease in milliseconds, how many, partitions held already. The lowest free ones that nobody else
 -- is taking at the moment. \`first_seq\` is found anew, in case that a restored or replicated database numbers from the start.
 update outbox_partition as p
@@ -97,8 +92,8 @@ where m.\`partition\` = ? and m.priority = ? {in_flight}
 order by m.seq
 limit {limit}`,
   'fetch': `-- Parameters: partitions in the order of their turn, hashes of the keys in flight, most rows.
-select m.partition, m.priority, m.seq::text as seq, m.key_hash, m.id, m.topic, m.key, m.payload::text as payload,
-  m.headers::text as headers, m.attempts, extract(epoch from m.created_at)::float8 * 1000 as created_at
+select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
+  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt"
 from outbox_fetch($1::integer[], $2::integer[], $3::integer) as m`,
   'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
 select * from (
@@ -744,6 +739,100 @@ create table outbox_key (
   series text not null,
   last_number bigint not null
 )`,
+  'outbox-5.postgres': `-- Deletes published messages, and returns how many. A relay whose fence was passed deletes nothing. The numbers come in runs
+-- of one partition, fence and priority; \`ends\` has the index of the last number of each run.
+--
+-- The settings bind the planner to the primary key. Its statistics count live rows only, so it would read the whole table,
+-- with all the deleted rows that an old snapshot keeps.
+create function outbox_ack(relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[])
+returns integer
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+set jit = off
+as $$
+declare
+  deleted integer;
+  total integer := 0;
+begin
+  for run in 1 .. cardinality(ends) loop
+    delete from outbox_message
+    where ctid = any (array(
+        select (
+          select m.ctid from outbox_message as m
+          where m.partition = partitions[run] and m.priority = priorities[run] and m.seq = done.seq
+        )
+        from unnest(numbers[coalesce(ends[run - 1], 0) + 1 : ends[run]]) as done (seq)
+      ))
+      and exists (
+        select from outbox_partition as p
+        where p.partition = partitions[run] and p.fence = fences[run] and p.owner = relay
+      );
+    get diagnostics deleted = row_count;
+    total := total + deleted;
+  end loop;
+  return total;
+end
+$$
+;
+
+-- Does the work of outbox_publish for a client that has hashed the key, in little more than half of the time: a CALL is not
+-- planned, and an assignment does not start the executor as PERFORM does. Without a slot no lock is taken.
+create procedure outbox_publish_hashed(topic text, key text, payload text, headers text, id text, priority integer, hash integer, slot integer)
+language plpgsql
+as $$
+declare
+  ignored boolean;
+begin
+  ignored := pg_advisory_xact_lock({lock_class}, slot) is null;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
+  perform pg_notify('quorate_outbox', '') from outbox_settings where notify_until > statement_timestamp();
+end
+$$
+;
+
+-- Plans that need a disabled method look expensive enough to be compiled, which takes longer than running them.
+alter function outbox_move_start set jit = off;
+
+-- As in migration 3, but reads each partition's row once: an old snapshot keeps a version of it for every heartbeat.
+create or replace function outbox_fetch(wanted integer[], in_flight integer[], most integer)
+returns setof outbox_message
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+declare
+  starts bigint[] := array(
+    select (select first_seq from outbox_partition where partition = w.partition) from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.*
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = w.partition
+      and m.priority = w.priority
+      and m.seq >= w.first_seq
+      and m.key_hash <> all (in_flight)
+      and not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      )
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$$`,
   'places.plain': `-- Returns the partitions and priorities that have messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p

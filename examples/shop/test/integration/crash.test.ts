@@ -89,18 +89,18 @@ const CONFIRMED: readonly (readonly Victim[])[] = [
     ['payment', barrier('try', 'before commit')],
   ],
   [
-    ['order', around('select outbox_publish', 'before commit')],
+    ['order', around('call outbox_publish', 'before commit')],
     ['payment', barrier('try', 'after commit')],
   ],
   [
-    ['order', around('select outbox_publish', 'after commit')],
+    ['order', around('call outbox_publish', 'after commit')],
     ['payment', barrier('confirm', 'before commit')],
   ],
   [
-    ['order', around('delete from outbox_message', 'before')],
+    ['order', around('outbox_ack(', 'before')],
     ['payment', barrier('confirm', 'after commit')],
   ],
-  [['order', around('delete from outbox_message', 'after')]],
+  [['order', around('outbox_ack(', 'after')]],
 ];
 const CANCELLED: readonly (readonly Victim[])[] = [
   [

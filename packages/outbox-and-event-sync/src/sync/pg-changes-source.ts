@@ -39,7 +39,10 @@ export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<Sql
   };
   const deletion = (old: PgRow): Change<SqlRow> => ({ key: keyOf(old), version: undefined, row: undefined });
   const upsert = (row: PgRow, old: PgRow = row): Change<SqlRow>[] => {
-    const sent = Object.entries(row).filter(([, value]) => value !== UNCHANGED);
+    // With `replica identity full` the former row has the values that were not sent again.
+    const sent = Object.entries(row)
+      .map(([name, value]) => [name, value === UNCHANGED ? (old[name] ?? value) : value] as const)
+      .filter(([, value]) => value !== UNCHANGED);
     const change = {
       key: keyOf(row),
       version: versionOf(version, row[version]),

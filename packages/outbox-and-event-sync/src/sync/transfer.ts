@@ -56,7 +56,12 @@ function isRequest<Row>(value: unknown): value is Request<Row> {
     typeof reset === 'boolean' &&
     Array.isArray(changes) &&
     changes.every(isChange);
-  return typeof name === 'string' && isIdentifier(name) && isOptionalText(after) && (batch === undefined || isBatch);
+  return (
+    typeof name === 'string' &&
+    isIdentifier(name) &&
+    isOptionalText(after) &&
+    (batch === undefined || isBatch)
+  );
 }
 
 function isChange(value: unknown): boolean {

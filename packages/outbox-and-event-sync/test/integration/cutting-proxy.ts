@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
-/** A way to a server whose connections can be cut at any moment. */
-export async function cuttingProxy(url: string) {
+/** A way to a server whose connections can be cut at any moment. `cutsHere` is asked before each packet is passed on. */
+export async function cuttingProxy(url: string, cutsHere = (): boolean => false) {
   const { hostname: host, port } = new URL(url);
   const sockets = new Set<Socket>();
   const server = createServer({ noDelay: true }, (near) => {
@@ -10,6 +10,9 @@ export async function cuttingProxy(url: string) {
     for (const socket of [near, far]) {
       sockets.add(socket);
       socket.on('error', () => undefined);
+      socket.on('data', () => {
+        if (cutsHere()) for (const end of [near, far]) end.destroy();
+      });
       socket.on('close', () => {
         sockets.delete(socket);
         near.destroy();

@@ -1,4 +1,9 @@
-import { type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox-and-event-sync';
+import {
+  createRelay,
+  type Message,
+  outboxEvents,
+  type RelaySettledEvent,
+} from '@quorate/outbox-and-event-sync';
 import { expect, it } from 'vitest';
 import { useRelays } from './relay-fixture.js';
 import { Collector } from './support.js';
@@ -38,6 +43,17 @@ async function lowestStart(): Promise<number> {
   return Number(rows[0]?.lowest);
 }
 
+/** A move leaves partitions behind that still have messages, so it may take a second round. */
+async function startMoves(settled: Collector<RelaySettledEvent>): Promise<void> {
+  await expect
+    .poll(() =>
+      publishMany()
+        .then(() => drained(settled))
+        .then(lowestStart),
+    )
+    .toBeGreaterThan(5_000);
+}
+
 it('looks at the outbox begin behind the published messages, which an old snapshot keeps in the table', async () => {
   const analyst = await fixture.database.pool.connect();
   cleanup(() => {
@@ -46,10 +62,8 @@ it('looks at the outbox begin behind the published messages, which an old snapsh
   await analyst.query('begin isolation level repeatable read');
   await analyst.query('select count(*) from outbox_message');
   const settled = events<RelaySettledEvent>(outboxEvents.settled, 'start');
-  await publishMany();
   await collectLate();
-  await drained(settled);
-  expect(await lowestStart()).toBeGreaterThan(5_000);
+  await startMoves(settled);
 });
 
 it('a message of a transaction that is open or prepared meanwhile is not passed over', async () => {
@@ -81,10 +95,48 @@ it('a message of a transaction that is open or prepared meanwhile is not passed 
 it('finds messages whose numbers began anew', async () => {
   const settled = events<RelaySettledEvent>(outboxEvents.settled, 'start');
   const late = await collectLate();
-  await publishMany();
-  await drained(settled);
-  expect(await lowestStart()).toBeGreaterThan(5_000);
+  await startMoves(settled);
   await fixture.database.pool.query('truncate outbox_message restart identity');
   await publish({ topic: 'late', payload: 1 });
   await late.count(1);
+});
+
+it('does not read the rows that an old snapshot keeps, also when the statistics say that the table is empty', async () => {
+  const { db } = fixture.database;
+  await db.transaction(
+    async (analyst) => {
+      await analyst.query('select 1');
+      await publishMany();
+      await db.query('delete from outbox_message');
+      await db.query('analyze outbox_message');
+      await publish(...Array.from({ length: 500 }, (_, payload) => ({ topic: 'late', payload })));
+      // The server counts scans per transaction, so each statement of the relay gets one.
+      const scanning: string[] = [];
+      const query = <Row>(text: string, values?: readonly unknown[]) =>
+        db.transaction(async (tx) => {
+          const scans = async () =>
+            (await tx.query(`select pg_stat_get_xact_numscans('outbox_message'::regclass) as n`)).rows[0]?.[
+              'n'
+            ];
+          const before = await scans();
+          const result = await tx.query<Row>(text, values);
+          if ((await scans()) !== before) scanning.push(text);
+          return result;
+        });
+      const one = createRelay({
+        db: {
+          dialect: 'postgres',
+          query,
+          transaction: db.transaction.bind(db),
+          session: db.session.bind(db),
+        },
+        publish: (all) => Promise.resolve(all.map(() => 'published')),
+      });
+      await one.start();
+      await expect.poll(() => fixture.outbox.status(db)).toMatchObject({ pending: 0 });
+      await one.close();
+      expect(scanning).toEqual([]);
+    },
+    { isolation: 'repeatable read' },
+  );
 });
