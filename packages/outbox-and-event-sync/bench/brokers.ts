@@ -4,6 +4,7 @@ import { AckPolicy, jetstream, jetstreamManager, RetentionPolicy } from '@nats-i
 import { connect as connectNats } from '@nats-io/transport-node';
 import { type Broker, createRelay, type PublishBatch } from '@quorate/outbox-and-event-sync';
 import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
+import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
@@ -15,6 +16,7 @@ import { median, ratio, readable } from '@quorate/testing/bench';
 import { connect as connectAmqp } from 'amqplib-newest';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis-newest';
+import kafkajs from 'kafkajs';
 import { connect as connectMqtt, connectAsync } from 'mqtt-newest';
 import {
   BATCH,
@@ -40,12 +42,17 @@ const parsing =
     handled();
   };
 
-async function compare(client: Contender, publish: PublishBatch, consume: Consumer): Promise<object> {
+async function relayRate(publish: PublishBatch): Promise<number> {
   const relay = ours((counted) => createRelay({ db, publish: counted }), undefined, publish);
+  await fill(relay, COUNT);
+  return drainRate(relay.consume, COUNT);
+}
+
+async function compare(client: Contender, publish: PublishBatch, consume: Consumer): Promise<object> {
   const { sent, received, relayed, handled } = await interleaved(3, {
     sent: () => perSecond(COUNT, () => fill(client, COUNT)),
     received: () => drainRate(client.consume, COUNT),
-    relayed: () => fill(relay, COUNT).then(() => drainRate(relay.consume, COUNT)),
+    relayed: () => relayRate(publish),
     handled: () => drainRate(consume, COUNT),
   });
   const inSeries = (a: number[], b: number[]): number[] =>
@@ -162,6 +169,18 @@ const BROKERS: Record<string, () => Promise<object>> = {
         },
       },
     ).finally(() => sender.endAsync());
+  },
+  /** Publishing only: the mock cluster takes seconds to let a consumer join. */
+  async kafka() {
+    await using server = await isolated('kafka');
+    const kafka = new kafkajs.Kafka({ brokers: [server.url], logLevel: kafkajs.logLevel.NOTHING });
+    await using broker = kafkaBroker(kafkajsClient(kafka));
+    const producer = kafka.producer();
+    await producer.connect();
+    const send: Contender['send'] = (keys) => producer.send({ topic: 'raw', messages: keys.map((key) => ({ key, value: body() })) });
+    const { sent, relayed } = await interleaved(3, { sent: () => perSecond(COUNT, () => fill({ send }, COUNT)), relayed: () => relayRate(broker.publish) });
+    await producer.disconnect();
+    return { publishing: ratio(relayed, sent).toFixed(2) };
   },
   async bullmq() {
     await using server = await isolated('redis', { settings: { appendonly: 'yes' } });

@@ -99,7 +99,7 @@ export function ours(
   };
 }
 
-export async function fill({ send }: Contender, count: number): Promise<void> {
+export async function fill({ send }: Pick<Contender, 'send'>, count: number): Promise<void> {
   for (let from = 0; from < count; from += BATCH)
     await send(Array.from({ length: Math.min(BATCH, count - from) }, (_, n) => keyOf(from + n)));
 }

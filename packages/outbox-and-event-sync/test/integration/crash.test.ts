@@ -1,74 +1,73 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createOutbox } from '@quorate/outbox-and-event-sync';
-import { compiled } from '@quorate/testing';
+import { expect, it } from 'vitest';
+import { createOutbox, createOutboxSlot, inboxSchema } from '@quorate/outbox-and-event-sync';
+import { migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { compiled, isolated } from '@quorate/testing';
+import pg from 'pg';
 import { gate, type OutboxDatabase, outboxDatabase } from './support.js';
 
-/** Relays and producers that are killed, each at a random point of its work. */
-const CRASHES = 24;
 const SCRIPT = fileURLToPath(new URL('crashing.ts', import.meta.url));
 
-let database: OutboxDatabase;
-const children = new Set<ChildProcess>();
+it('loses nothing, reorders nothing and doubles no effect, whichever process is killed at whatever point', async () => {
+  await using database = await outboxDatabase(4);
+  await crashAndAudit(database, 24);
+});
 
-beforeAll(async () => {
-  database = await outboxDatabase(4);
+it('nor does a relay over the log', async () => {
+  await using server = await isolated('postgres');
+  const pool = new pg.Pool({ connectionString: server.url }).on('error', () => {});
+  await using database = {
+    url: server.url,
+    pool,
+    db: pgDatabase(pool),
+    [Symbol.asyncDispose]: () => pool.end(),
+  };
+  await createOutboxSlot(database.db, 'crash');
+  await migrate(database.db, inboxSchema);
+  await crashAndAudit(database, 10, 'crash');
+});
+
+/** Kills at least `wanted` relays and producers, each at a random point of its work. */
+async function crashAndAudit(database: OutboxDatabase, wanted: number, slot?: string): Promise<void> {
   await database.pool.query(`
     create table produced (key text primary key, n int not null);
     create table deliveries (id text not null);
     create table effects (at bigserial primary key, key text not null, n int not null)`);
-});
-afterAll(async () => {
-  for (const child of children) child.kill('SIGKILL');
-  await database[Symbol.asyncDispose]();
-});
-
-it('loses nothing, reorders nothing and doubles no effect, whichever process is killed at whatever point', async () => {
   const program = await compiled(SCRIPT);
-  const done = gate();
-  let seed = 1;
+  const producersDone = gate();
+  let seed = Number(process.env['CHAOS_SEED'] ?? 1);
   let crashes = 0;
-  let producersDone = false;
-  let checking = false;
-  let asked = false;
+  const children = new Set<ChildProcess>();
+  using _children = {
+    [Symbol.dispose]() {
+      for (const child of children) child.removeAllListeners('exit').kill('SIGKILL');
+    },
+  };
 
   const start = (role: 'relay' | 'producer'): void => {
-    const mayCrash = crashes < CRASHES;
-    const child = fork(program, [role, database.url, String(seed++), mayCrash ? 'crash' : 'live'], {
+    const args = [role, database.url, String(seed++), crashes < wanted ? 'crash' : 'live'];
+    const child = fork(program, slot === undefined ? args : [...args, slot], {
       execArgv: ['--enable-source-maps'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     children.add(child);
-    child.on('message', () => {
-      void check();
-    });
     child.on('exit', (_, signal) => {
       children.delete(child);
       if (signal === 'SIGKILL') crashes++;
-      if (role === 'relay' || signal === 'SIGKILL' || crashes < CRASHES) start(role);
-      else producersDone = true;
-      void check();
+      if (role === 'relay' || signal === 'SIGKILL' || crashes < wanted) start(role);
+      else producersDone.open();
     });
-  };
-  const check = async (): Promise<void> => {
-    asked = true;
-    if (!producersDone || checking) return;
-    checking = true;
-    // Messages that were settled during the query may be missing in its answer, and be the last.
-    while (asked) {
-      asked = false;
-      const { pending, dead } = await createOutbox().status(database.db);
-      if (pending + dead > 0) continue;
-      done.open();
-      return;
-    }
-    checking = false;
   };
   start('relay');
   start('relay');
   start('producer');
-  await done.opened;
+  await producersDone.opened;
+  const missing = 'select from effects having count(*) < (select sum(n) from produced)';
+  await expect.poll(() => database.pool.query(missing), { timeout: 240_000 }).toMatchObject({ rowCount: 0 });
+  if (slot === undefined)
+    await expect.poll(() => createOutbox().status(database.db)).toMatchObject({ pending: 0, dead: 0 });
 
   const { rows: produced } = await database.pool.query<{ key: string; n: number }>(
     'select key, n from produced order by key',
@@ -82,8 +81,8 @@ it('loses nothing, reorders nothing and doubles no effect, whichever process is 
   const { rows: counts } = await database.pool.query<{ deliveries: number; effects: number }>(
     'select (select count(*) from deliveries)::int as deliveries, (select count(*) from effects)::int as effects',
   );
-  expect(crashes).toBeGreaterThanOrEqual(CRASHES);
+  expect(crashes).toBeGreaterThanOrEqual(wanted);
   expect(counts[0]?.effects).toBeGreaterThan(500);
   // Without a single duplicate the crashes would have missed the moments that matter.
   expect(counts[0]?.deliveries).toBeGreaterThan(counts[0]?.effects ?? 0);
-});
+}

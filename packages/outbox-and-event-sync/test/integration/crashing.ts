@@ -2,9 +2,16 @@
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
-import { outboxEvents, createInbox, createOutbox, createRelay } from '@quorate/outbox-and-event-sync';
+import {
+  outboxEvents,
+  createInbox,
+  createLogRelay,
+  createOutbox,
+  createRelay,
+  type RelayOptions,
+} from '@quorate/outbox-and-event-sync';
 
-const [role = '', url = '', seedText = '', crashes = ''] = process.argv.slice(2);
+const [role = '', url = '', seedText = '', crashes = '', slot] = process.argv.slice(2);
 const random = seededRandom(Number(seedText));
 const pool = new pg.Pool({ connectionString: url, max: 8 });
 const db = pgDatabase(pool);
@@ -19,7 +26,7 @@ function crashPoint(): void {
 process.on('disconnect', () => process.exit(0));
 
 if (role === 'producer') {
-  const outbox = createOutbox();
+  const outbox = createOutbox(slot === undefined ? {} : { slot });
   const produce = async (): Promise<void> => {
     const key = `k${String(Math.floor(random() * 12))}`;
     await db
@@ -50,19 +57,16 @@ if (role === 'producer') {
   const inbox = createInbox({ consumer: 'crash-test' });
   outboxEvents.settled.subscribe(() => {
     crashPoint();
-    process.send?.('settled');
   });
   outboxEvents.error.subscribe(({ during, error }) => {
     console.error(during, error);
   });
-  const relay = createRelay({
+  const options: RelayOptions = {
     db,
     // Refusals are part of the test; other failures are printed above.
     onError: () => {},
-    leaseMs: 500,
     batchSize: 20,
     maxInFlight: 60,
-    pollMs: 20,
     backoff: { minMs: 1, maxMs: 50 },
     publish: {
       crash: async ({ id, key, payload }) => {
@@ -78,7 +82,11 @@ if (role === 'producer') {
         if (random() < 0.05) throw new Error(`refused at ${String(systemRuntime.monotonic())}`);
       },
     },
-  });
+  };
+  const connect = () => new pg.Client({ connectionString: url, replication: 'database' } as pg.ClientConfig);
+  const relay =
+    slot === undefined
+      ? createRelay({ ...options, leaseMs: 500, pollMs: 20 })
+      : createLogRelay({ ...options, slot, connect, deadLetter: console.error });
   await relay.start();
-  process.send?.('started');
 }
