@@ -177,8 +177,12 @@ const BROKERS: Record<string, () => Promise<object>> = {
     await using broker = kafkaBroker(kafkajsClient(kafka));
     const producer = kafka.producer();
     await producer.connect();
-    const send: Contender['send'] = (keys) => producer.send({ topic: 'raw', messages: keys.map((key) => ({ key, value: body() })) });
-    const { sent, relayed } = await interleaved(3, { sent: () => perSecond(COUNT, () => fill({ send }, COUNT)), relayed: () => relayRate(broker.publish) });
+    const send: Contender['send'] = (keys) =>
+      producer.send({ topic: 'raw', messages: keys.map((key) => ({ key, value: body() })) });
+    const { sent, relayed } = await interleaved(3, {
+      sent: () => perSecond(COUNT, () => fill({ send }, COUNT)),
+      relayed: () => relayRate(broker.publish),
+    });
     await producer.disconnect();
     return { publishing: ratio(relayed, sent).toFixed(2) };
   },

@@ -127,19 +127,39 @@ export async function million(): Promise<void> {
 }
 
 export async function snapshot(): Promise<void> {
-  const rates = await interleaved(3, { 'no snapshot': () => backlogRate(tableRelay) });
+  const rates = { 'no snapshot': await steadyRates() };
   const before = await notifiedLatency();
   await db.transaction(
     async (analyst) => {
       await analyst.query('select count(*) from outbox_message');
       await backlogRate(tableRelay, 10 * MESSAGES);
+      await pool.query('analyze outbox_message');
       console.log(`Behind a snapshot that keeps ${10 * MESSAGES} published messages`);
       console.table({ 'no snapshot': before, snapshot: await notifiedLatency() });
-      printRates('Draining', {
-        ...rates,
-        ...(await interleaved(3, { snapshot: () => backlogRate(tableRelay) })),
-      });
+      // A relay that starts passes over all of them at first.
+      const starting = [await backlogRate(tableRelay)];
+      printRates('Draining', { ...rates, snapshot: await steadyRates(), 'snapshot, new relay': starting });
     },
     { isolation: 'repeatable read' },
   );
+}
+
+/** The rates of one relay that pauses while the backlog is filled. */
+async function steadyRates(): Promise<number[]> {
+  let count = (): void => {};
+  await using relay = createRelay({
+    db,
+    publish(messages) {
+      messages.forEach(count);
+      return Promise.resolve(messages.map(() => 'published'));
+    },
+  });
+  relay.pause();
+  await relay.start();
+  const consume: Contender['consume'] = (handled) => {
+    count = handled;
+    relay.resume();
+    return Promise.resolve(() => relay.pause());
+  };
+  return (await interleaved(5, { rates: () => backlogRate({ ...tableRelay, consume }) })).rates;
 }

@@ -12,7 +12,7 @@ import { deferred, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
-import { median, ratio, readable } from '@quorate/testing/bench';
+import { median, readable } from '@quorate/testing/bench';
 import pg from 'pg';
 
 /** `SCALE=0.1` makes a quick run. */
@@ -144,7 +144,7 @@ export function printRates(title: string, results: Record<string, readonly numbe
   console.table(
     Object.entries(results).map(([name, rates]) => ({
       name,
-      ratio: ratio(rates, first).toFixed(2),
+      ratio: (median(rates) / median(first)).toFixed(2),
       'per second': readable(median(rates)),
     })),
   );
