@@ -3,12 +3,19 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork } from '@quorate/transport';
+import { dashboard } from './dashboard.js';
 import { type Service, startService } from './service.js';
 
 const MEMBERS = ['a', 'b', 'c'];
 const LIMIT_MS = 30_000;
+/** A viewer gets this time to read each step, in milliseconds. */
+const READING_MS = 2_500;
+
+const { once } = parseArgs({ options: { once: { type: 'boolean', default: false } } }).values;
+const isLive = !once && process.stdout.isTTY;
 
 const directory = await mkdtemp(join(tmpdir(), 'config-center-'));
 const network = createMemoryNetwork();
@@ -133,7 +140,9 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
     async () => {
       await service('b').kill();
       services.delete('b');
-      await everywhere(({ naming }) => naming.lookup('greeter').every(({ id }) => id !== 'b'));
+      await everywhere(({ naming }) =>
+        naming.lookup('greeter').every(({ id, confirmed }) => id !== 'b' || !confirmed),
+      );
     },
   ],
   [
@@ -146,15 +155,30 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
       must(config.status.source === 'copy' && config.status.staleMs > 0, JSON.stringify(config.status));
       for (const other of ['a', 'c']) network.restore('b', other);
       await until(() => config.status.source === 'live');
+      await everywhere(({ naming }) => naming.lookup('greeter').some(({ id }) => id === 'b'));
     },
   ],
 ];
 
+/** Runs a step above a dashboard that is drawn anew ten times a second. */
+async function watched(promise: string, step: () => Promise<void>): Promise<void> {
+  const done = step()
+    .then(() => sleep(systemRuntime, READING_MS))
+    .then(() => true);
+  for (;;) {
+    // Lines do not wrap, so that the cursor finds its way back.
+    process.stdout.write(`\x1b[?7l  ...   ${promise}\n${dashboard(MEMBERS, services)}\x1b[?7h`);
+    const isDone = await Promise.race([done, sleep(systemRuntime, 100)]);
+    process.stdout.write(`\x1b[${String(MEMBERS.length + 2)}F\x1b[J`);
+    if (isDone === true) return;
+  }
+}
+
 let broken = 0;
 for (const [promise, step] of story) {
   try {
-    await step();
-    console.log(`  ok    ${promise}`);
+    await (isLive ? watched(promise, step) : step());
+    console.log(`  ok    ${promise}\n${dashboard(MEMBERS, services)}`);
   } catch (error) {
     broken++;
     console.log(`  FAIL  ${promise}: ${String(error)}`);

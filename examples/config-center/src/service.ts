@@ -8,6 +8,7 @@ import { ConfigMachine, logBackend } from '@quorate/config-and-naming/replicated
 import { createFileLog } from '@quorate/durable-log/file';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
+import { retry, systemRuntime } from '@quorate/runtime';
 import { createTransport, type Link } from '@quorate/transport';
 import { z } from 'zod';
 
@@ -22,7 +23,7 @@ const schemas = {
 const noticeSchemas = { notice: z.string().default('') };
 
 /** Instances that were killed leave the list after this time. */
-const TTL_MS = 2_000;
+const TTL_MS = 6_000;
 
 /** A service that keeps the configuration together with the others, and greets over HTTP. */
 export interface Service {
@@ -53,7 +54,7 @@ export async function startService(
     transport,
     storage: createFileLog({ directory: join(directory, id, 'log') }),
     stateMachine: machine,
-    timeoutMs: 2_000,
+    timeoutMs: 5_000,
   });
   /** The story cuts the network on purpose, and shows the state itself. */
   const onError = (): void => undefined;
@@ -78,13 +79,13 @@ export async function startService(
   const server = createServer((_, response) => response.end(`${config.get('greeting')} from ${id}`));
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
-  const registering = naming.register('greeter', {
-    id,
-    address: `http://127.0.0.1:${String(port)}`,
-    ttlMs: TTL_MS,
-  });
-  // While the centre is away, a service works without being found.
-  const registration = await registering.catch(() => undefined);
+  const instance = { id, address: `http://127.0.0.1:${String(port)}`, ttlMs: TTL_MS };
+  // While the centre is away, a service works without being found, and keeps trying.
+  const stopping = new AbortController();
+  const registering = retry(systemRuntime, () => naming.register('greeter', instance), {
+    attempts: Number.POSITIVE_INFINITY,
+    signal: stopping.signal,
+  }).catch(() => undefined);
 
   return {
     id,
@@ -97,12 +98,14 @@ export async function startService(
       return (await fetch(instance.address)).text();
     },
     async kill() {
+      stopping.abort();
       await transport.close({ drainMs: 0 });
       await stop(server);
       await Promise.all([config.close(), notices.close(), naming.close(), log.close(), weak.close()]);
     },
     async close() {
-      await registration?.close();
+      stopping.abort();
+      await (await registering)?.close();
       await stop(server);
       await Promise.all([config.close(), notices.close(), naming.close()]);
       await Promise.all([log.close(), weak.close()]);

@@ -1,7 +1,16 @@
-import { InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import type { Backend } from './contract.js';
+import { InvalidOptionError, optionNames, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import { AUDIT, type AuditRecord } from './audit.js';
+import type { Backend, EntryWrite } from './contract.js';
 import { accessKey, type Grant, hashOf, isSecretOf, type StoredGrant } from './core/access.js';
 import { nameOption } from './core/releases.js';
+
+/** Options of {@link grantAccess} and {@link revokeAccess}. */
+export interface AccessOptions {
+  /** The name that the audit log shows. */
+  readonly author?: string | undefined;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime | undefined;
+}
 
 /**
  * Gives somebody access over HTTP, and resolves with the token, which is kept nowhere. A second grant for one name replaces
@@ -10,7 +19,7 @@ import { nameOption } from './core/releases.js';
 export async function grantAccess(
   backend: Backend,
   grant: Grant,
-  options: { readonly runtime?: Pick<Runtime, 'randomBytes'> } = {},
+  options: AccessOptions = {},
 ): Promise<string> {
   const { name, role, namespaces } = optionNames('grant', grant, {
     name: true,
@@ -23,13 +32,23 @@ export async function grantAccess(
   for (const namespace of namespaces) nameOption('namespace', namespace);
   const secret = Buffer.from((options.runtime ?? systemRuntime).randomBytes(24)).toString('base64url');
   const stored: StoredGrant = { role, namespaces, hash: hashOf(secret) };
-  await backend.publish([{ key: accessKey(name), value: JSON.stringify(stored) }]);
+  await backend.publish([
+    { key: accessKey(name), value: JSON.stringify(stored) },
+    auditWrite({ action: 'grant', subject: name, detail: `${role} of ${namespaces.join(', ')}` }, options),
+  ]);
   return `${name}.${secret}`;
 }
 
 /** Takes access away. Requests that are under way end as before. */
-export async function revokeAccess(backend: Backend, name: string): Promise<void> {
-  await backend.publish([{ key: accessKey(nameOption('name', name)), value: null }]);
+export async function revokeAccess(
+  backend: Backend,
+  name: string,
+  options: AccessOptions = {},
+): Promise<void> {
+  await backend.publish([
+    { key: accessKey(nameOption('name', name)), value: null },
+    auditWrite({ action: 'revoke', subject: name, detail: 'all access' }, options),
+  ]);
 }
 
 /** The grant of a token, with its name; undefined if the token is not valid. */
@@ -45,4 +64,11 @@ export async function grantOf(
   if (entry === undefined) return undefined;
   const grant = JSON.parse(entry.value) as StoredGrant;
   return isSecretOf(grant, token.slice(dot + 1)) ? { ...grant, name } : undefined;
+}
+
+function auditWrite(
+  change: Omit<AuditRecord, 'at'>,
+  { author, runtime = systemRuntime }: AccessOptions,
+): EntryWrite {
+  return { key: AUDIT + randomId(runtime), value: JSON.stringify({ at: runtime.now(), author, ...change }) };
 }

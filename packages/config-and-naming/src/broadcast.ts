@@ -1,4 +1,4 @@
-import type { Backend, BackendCapabilities } from '@quorate/config-and-naming';
+import type { Backend } from '@quorate/config-and-naming';
 import { createHlc, formatHlc, parseHlc } from '@quorate/logical-clocks';
 import {
   deferred,
@@ -10,6 +10,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import type { Message, NodeId, Transport } from '@quorate/transport';
+import { backendCapabilities } from './capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from './core/checked-writes.js';
 import { Replica, type StampedWrite } from './core/replica.js';
 import { RevisionStore } from './core/revision-store.js';
@@ -40,12 +41,6 @@ export interface BroadcastBackend extends Backend, AsyncDisposable {
   /** Stops taking part. The transport stays open. Idempotent. */
   readonly close: () => Promise<void>;
 }
-
-const capabilities: BackendCapabilities = Object.freeze({
-  consistency: 'weak',
-  durable: false,
-  watching: 'push',
-});
 
 /** Deletions are remembered this long, in milliseconds. A node that was cut off for longer brings deleted entries back. */
 const DELETIONS_KEPT_MS = 86_400_000;
@@ -164,7 +159,7 @@ export function broadcastBackend(
   };
   return {
     name: 'broadcast',
-    capabilities,
+    capabilities: backendCapabilities.broadcast,
     async get(prefix) {
       await started.promise;
       return local.get(prefix);

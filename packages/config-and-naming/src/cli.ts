@@ -1,4 +1,4 @@
-import type { Instance, Release } from '@quorate/config-and-naming';
+import type { AuditRecord, Instance, Release } from '@quorate/config-and-naming';
 import { InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 
@@ -16,6 +16,20 @@ const share: CliOption = { value: 'SHARE', help: 'first only for this share of t
 
 type Values = Readonly<Record<string, string>>;
 type Output = Promise<Readonly<Record<string, string | number>>>;
+
+const audit: CliCommand = {
+  summary: 'Lists releases and changes of access, the newest first.',
+  options: connection,
+  async run(given) {
+    const records = await call<readonly AuditRecord[]>(given, 'audit');
+    return Object.fromEntries(
+      records.map(({ at, author = 'somebody', action, subject, detail }, index) => [
+        `#${String(records.length - index)}`,
+        `${new Date(at).toISOString()} ${author}: ${action} ${subject}: ${detail}`,
+      ]),
+    );
+  },
+};
 
 /** The commands of `quorate-config`. `print` shows what comes before the command ends. */
 function configCommands(print: (line: string) => void): Readonly<Record<string, CliCommand>> {
@@ -95,6 +109,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         );
       },
     },
+    audit,
     watch: {
       summary: 'Prints each version as it is published, until you stop it.',
       options: { namespace, ...connection },

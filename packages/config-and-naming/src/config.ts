@@ -2,6 +2,7 @@ import {
   type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
+  integerOption,
   InvalidOptionError,
   optionNames,
   randomId,
@@ -9,12 +10,23 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { WatchEvent } from './contract.js';
-import { nameOption, readRelease, type Release, releaseKey } from './core/releases.js';
+import {
+  type Draft,
+  eventsAfter,
+  nameOption,
+  NO_RELEASE,
+  readRelease,
+  type Release,
+  type ReleaseEvent,
+  releaseKey,
+  type ValueChange,
+} from './core/releases.js';
 import { type ConfigInstance, valuesFor } from './core/rollout.js';
 import { type SecretOptions, Secrets } from './core/secrets.js';
 import { ConfigError } from './errors.js';
+import { type Layer, readingsOf } from './layers.js';
 import { Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
-import { type PublishOptions, ReleaseHistory } from './release-history.js';
+import { type DraftOptions, type PublishOptions, ReleaseHistory } from './release-history.js';
 import {
   describeIssues,
   type InputOf,
@@ -37,10 +49,15 @@ export interface ConfigOptions<S extends Schemas> extends MirrorOptions, ErrorRe
   /** The keys that this service reads, each with a schema of Zod, Valibot, ArkType or another Standard Schema. */
   readonly schemas: S;
   /**
-   * Values for keys that were never published, such as those from files or the environment.
+   * Values for keys that were never published and are in no layer.
    * @defaultValue what each schema makes of `undefined`
    */
   readonly defaults?: ConfigInput<S> | undefined;
+  /**
+   * Sources below the published values, such as `[await fileLayer('shop.json'), environmentLayer('SHOP_')]`. A later one wins.
+   * @defaultValue none
+   */
+  readonly layers?: readonly Layer[] | undefined;
   /**
    * Tells this instance apart when a release goes to a part of the fleet.
    * @defaultValue a random id, without labels
@@ -68,6 +85,7 @@ export interface ConfigStatus extends MirrorStatus {
 
 /** The configuration of one namespace. Made by {@link openConfig}. */
 export interface Config<S extends Schemas> extends AsyncDisposable {
+  readonly namespace: string;
   readonly status: ConfigStatus;
   /** The keys of the schemas. */
   readonly keys: readonly (keyof S & string)[];
@@ -78,6 +96,12 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
    * the configuration is closed.
    */
   watch(options?: { readonly signal?: AbortSignal }): AsyncIterable<ConfigChange<S>>;
+  /**
+   * A watch that skips nothing and can be resumed: yields every release after version `after`, in order and once, or a
+   * `resync` where they are no longer kept. Secrets stay encrypted. Throws if it needs the history while the backend is away:
+   * call it again with the last version.
+   */
+  releases(after: number, options?: { readonly signal?: AbortSignal }): AsyncIterable<ReleaseEvent>;
   /**
    * Publishes new values for some keys, together: every service sees all of them or none. `undefined` brings a default back.
    * Resolves once the backend has stored them; services see them soon after.
@@ -90,6 +114,19 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   history(): Promise<readonly Release[]>;
   /** Publishes the values of an earlier version as a new one. */
   rollback(version: number, options?: PublishOptions): Promise<Release>;
+  /** The values that differ between two versions; 0 has none. Rejects with `CONFIG_NO_VERSION` for one that is not kept. */
+  diff(from: number, to: number): Promise<readonly ValueChange[]>;
+  /** Checks and encrypts values as `publish` does, and stores them for review. Replaces a draft of the same name. */
+  saveDraft(name: string, values: ConfigInput<S>, options?: DraftOptions): Promise<Draft>;
+  /** The drafts of the namespace, in no particular order. */
+  drafts(): Promise<readonly Draft[]>;
+  /**
+   * Publishes a draft and removes it, atomically. Rejects with `CONFIG_NO_DRAFT`, or with `CONFIG_CONFLICT` if another version
+   * was published since it was saved, unless `ifVersion` names that one.
+   */
+  publishDraft(name: string, options?: PublishOptions): Promise<Release>;
+  /** Removes a draft. Idempotent. */
+  discardDraft(name: string): Promise<void>;
   /** Stops following. The backend stays open. Idempotent. */
   close(): Promise<void>;
 }
@@ -109,7 +146,7 @@ export async function openConfig<const S extends Schemas>(options: ConfigOptions
 
 class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly #options: ConfigOptions<S>;
-  readonly #namespace: string;
+  readonly namespace: string;
   readonly #runtime: Runtime;
   readonly #instance: ConfigInstance;
   readonly #report: ErrorReporter;
@@ -118,7 +155,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly #secrets: Secrets;
   readonly #bell = new Bell();
   readonly #stop = new AbortController();
-  #version = 0;
+  #release = NO_RELEASE;
   /** The release in force as it is kept in the backend. */
   #published: string | undefined;
   #values = new Map<string, Parsed>();
@@ -129,6 +166,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       namespace: true,
       schemas: true,
       defaults: true,
+      layers: true,
       instance: true,
       secrets: true,
       copy: true,
@@ -138,27 +176,27 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       logger: true,
     });
     this.#options = options;
-    this.#namespace = nameOption('namespace', options.namespace);
+    this.namespace = nameOption('namespace', options.namespace);
     this.#runtime = options.runtime ?? systemRuntime;
     this.#history = new ReleaseHistory(options.backend, this.#runtime, options.namespace);
-    this.#secrets = new Secrets(this.#namespace, options.secrets);
+    this.#secrets = new Secrets(this.namespace, options.secrets);
     const { id = randomId(this.#runtime), labels = {} } = options.instance ?? {};
     this.#instance = { id, labels };
     this.#report = errorReporter(this.#runtime, options);
     const mirrored = { ...options, runtime: this.#runtime, report: this.#report };
-    this.#mirror = new Mirror(mirrored, releaseKey(this.#namespace), (event) => this.#take(event));
+    this.#mirror = new Mirror(mirrored, releaseKey(this.namespace), (event) => this.#take(event));
   }
 
   async start(): Promise<void> {
     // Defaults first: a key without a value must fail the start, not the first request.
-    await this.#use({ version: 0, values: {}, at: 0 });
+    await this.#use(NO_RELEASE);
     await this.#mirror.start();
     const missing = this.keys.filter((key) => !this.#values.has(key));
     if (missing.length === 0) return;
     await this.close();
     throw new ConfigError(
       'CONFIG_INVALID',
-      `${missing.join(', ')} of ${this.#namespace} has no value; publish one, or give it a default`,
+      `${missing.join(', ')} of ${this.namespace} has no value; publish one, or give it a default`,
     );
   }
 
@@ -167,7 +205,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   get status(): ConfigStatus {
-    return { version: this.#version, ...this.#mirror.status };
+    return { version: this.#release.version, ...this.#mirror.status };
   }
 
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]> {
@@ -189,15 +227,59 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       }
       const changed = this.keys.filter((key) => values.get(key)?.json !== this.#values.get(key)?.json);
       values = this.#values;
-      yield { version: this.#version, changed };
+      yield { version: this.#release.version, changed };
+    }
+  }
+
+  async *releases(
+    after: number,
+    options: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<ReleaseEvent, void, undefined> {
+    integerOption('after', after);
+    let last: Release | undefined;
+    const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
+    while (!stop.aborted) {
+      const next = this.#bell.next(stop);
+      const kept = this.#release.version === after + 1 ? [this.#release] : await this.#history.list();
+      for (const event of eventsAfter(kept, after, last)) {
+        last = event.release;
+        after = last.version;
+        yield event;
+      }
+      await next;
     }
   }
 
   async publish(values: ConfigInput<S>, options: PublishOptions = {}): Promise<Release> {
     optionNames('options', options, { author: true, note: true, to: true, ifVersion: true });
+    return this.#history.publish(await this.#checkAndSeal(values), options);
+  }
+
+  async saveDraft(name: string, values: ConfigInput<S>, options: DraftOptions = {}): Promise<Draft> {
+    optionNames('options', options, { author: true, note: true });
+    return this.#history.saveDraft(name, await this.#checkAndSeal(values), options);
+  }
+
+  drafts(): Promise<readonly Draft[]> {
+    return this.#history.drafts();
+  }
+
+  publishDraft(name: string, options: PublishOptions = {}): Promise<Release> {
+    return this.#history.publishDraft(name, options);
+  }
+
+  discardDraft(name: string): Promise<void> {
+    return this.#history.discardDraft(name);
+  }
+
+  diff(from: number, to: number): Promise<readonly ValueChange[]> {
+    return this.#history.diff(from, to);
+  }
+
+  async #checkAndSeal(values: ConfigInput<S>): Promise<Release['values']> {
     const published: Record<string, unknown> = {};
     for (const [key, value] of Object.entries(values)) {
-      const schema = this.#options.schemas[key];
+      const schema = this.keys.includes(key) ? this.#options.schemas[key] : undefined;
       if (schema === undefined) throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}`);
       if (value !== undefined) {
         const result = await schema['~standard'].validate(value);
@@ -205,7 +287,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       }
       published[key] = this.#secrets.seal(key, value, this.#runtime.randomBytes(12));
     }
-    return this.#history.publish(published, options);
+    return published;
   }
 
   history(): Promise<readonly Release[]> {
@@ -245,22 +327,28 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       } catch (error) {
         const last = this.#values.get(key);
         if (last !== undefined) values.set(key, last);
-        const place = `version ${String(release.version)} of ${this.#namespace}`;
+        const place = `version ${String(release.version)} of ${this.namespace}`;
         this.#report(error, `${place} does not fit; the last good value stays`);
       }
     }
-    this.#version = release.version;
+    this.#release = release;
     this.#values = values;
     this.#bell.ring();
   }
 
   /** The value that a schema makes of a published one, or of the default. Undefined if there is none. */
   async #parse(key: keyof S & string, published: unknown): Promise<Parsed | undefined> {
-    const given = this.#secrets.open(key, published) ?? this.#options.defaults?.[key];
-    const result = await this.#options.schemas[key]?.['~standard'].validate(given);
-    if (result?.issues === undefined) return { value: result?.value, json: JSON.stringify(given) };
-    if (given === undefined) return undefined;
-    throw this.#invalid(key, result.issues);
+    const { schemas, layers = [], defaults } = this.#options;
+    const value = this.#secrets.open(key, published) ?? undefined;
+    const readings = value === undefined ? (readingsOf(layers, key) ?? [defaults?.[key]]) : [value];
+    let issues: readonly SchemaIssue[] = [];
+    for (const given of readings) {
+      const result = await schemas[key]?.['~standard'].validate(given);
+      if (result?.issues === undefined) return { value: result?.value, json: JSON.stringify(given) };
+      if (given === undefined) return undefined;
+      ({ issues } = result);
+    }
+    throw this.#invalid(key, issues);
   }
 
   /** Says nothing about a secret value, which a schema may quote. */

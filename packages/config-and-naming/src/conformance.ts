@@ -13,6 +13,8 @@ export interface ConformanceWorld {
   readonly backend: Backend;
   /** A virtual one is driven by the kit. */
   readonly runtime?: Runtime;
+  /** Discards history, for a store that does so only when it is told to. */
+  readonly compact?: () => Promise<unknown>;
   close(): Promise<void>;
 }
 
@@ -108,8 +110,8 @@ const checks: Readonly<Record<string, (backend: Backend) => Promise<void>>> = {
     }
   },
   async 'removes what nobody renews, and says that it expired'(backend) {
-    await backend.publish([{ key: 'lease', value: 'x', ttlMs: TTL_MS }]);
-    const watch = watcher(backend, 'lease', (await backend.get('')).revision);
+    const { revision } = await backend.publish([{ key: 'lease', value: 'x', ttlMs: TTL_MS }]);
+    const watch = watcher(backend, 'lease', revision);
     const event = await watch.next();
     assert.deepEqual(event.type === 'change' && event.removed, [{ key: 'lease', expired: true }]);
     assert.deepEqual(await backend.renew(['lease'], TTL_MS), []);
@@ -162,9 +164,10 @@ export function backendConformance(options: ConformanceOptions): void {
   const { name, runner, setup, beyondHistory = 1_100 } = options;
   const all = {
     ...checks,
-    async 'says so when the history of a watcher is gone'(backend: Backend) {
+    async 'says so when the history of a watcher is gone'(backend: Backend, world: ConformanceWorld) {
       const seen = await put(backend, { key: 'seen' });
       for (let count = 0; count < beyondHistory; count++) await put(backend, { key: String(count) });
+      await world.compact?.();
       const watch = watcher(backend, 'key', seen);
       const event = await watch.next();
       assert.ok(event.type === 'resync', event.type);
@@ -177,7 +180,7 @@ export function backendConformance(options: ConformanceOptions): void {
       runner.it(title, async () => {
         const world = await setup();
         try {
-          await drive(world.runtime, check(world.backend));
+          await drive(world.runtime, check(world.backend, world));
         } finally {
           await world.close();
         }

@@ -8,6 +8,8 @@ export type ConfigErrorCode =
   | 'CONFIG_CONFLICT'
   /** There is no such version, or it is too old to be kept. */
   | 'CONFIG_NO_VERSION'
+  /** There is no such draft: it was published or discarded. */
+  | 'CONFIG_NO_DRAFT'
   /** The backend could not be reached in time, and there is no earlier copy to start from. */
   | 'CONFIG_UNREACHABLE'
   /** The object was closed. */

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Backend, Instance, PublishOptions, Release } from '@quorate/config-and-naming';
+import type { Backend, Config, Instance, PublishOptions, Release, Schemas } from '@quorate/config-and-naming';
 import {
   describeError,
   errorCode,
@@ -11,17 +11,24 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { grantOf } from './access.js';
+import { auditLog } from './audit.js';
 import { allows, type Grant } from './core/access.js';
 import { instanceOf, INSTANCES, placeOf } from './core/instances.js';
 import { releaseKey } from './core/releases.js';
 import { ReleaseHistory } from './release-history.js';
 
-export { grantAccess, revokeAccess } from './access.js';
+export { type AccessOptions, grantAccess, revokeAccess } from './access.js';
 export type { Grant } from './core/access.js';
 
 /** Options of {@link configHandler}. */
 export interface ConfigHandlerOptions extends ErrorReportOptions {
   readonly backend: Backend;
+  /**
+   * Open configurations, whose schemas check and whose keys encrypt what is published to their namespaces. Other namespaces
+   * can be read and rolled back, but take no new values.
+   * @defaultValue none
+   */
+  readonly configs?: readonly Pick<Config<Schemas>, 'namespace' | 'publish'>[] | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime | undefined;
 }
@@ -33,6 +40,7 @@ export type ConfigHandler = (request: IncomingMessage, response: ServerResponse)
 const MAX_BODY = 1_048_576;
 const STATUS: Readonly<Record<string, number>> = {
   CONFIG_CONFLICT: 409,
+  CONFIG_INVALID: 400,
   CONFIG_NO_VERSION: 404,
   CONFIG_UNREACHABLE: 503,
   INVALID_OPTION: 400,
@@ -51,15 +59,30 @@ class Refusal extends Error {
 
 /**
  * Serves configuration and the registry as JSON, for the command line tools and for services in other languages. Mount it in
- * your own server, behind TLS: `createServer(configHandler({ backend }))`, or `app.use('/quorate', configHandler(…))`.
+ * your own server, behind TLS: `createServer(configHandler({ backend, configs }))`, or `app.use('/quorate', configHandler(…))`.
  *
  * Every request needs a token of `grantAccess`, as `Authorization: Bearer TOKEN`. Whatever is published has the token's name as
- * its author. Values are not checked against schemas here, but by each service that reads them.
+ * its author.
  */
 export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
-  optionNames('options', options, { backend: true, runtime: true, onError: true, logger: true });
-  const { backend, runtime = systemRuntime } = options;
+  optionNames('options', options, {
+    backend: true,
+    configs: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
+  const { backend, configs = [], runtime = systemRuntime } = options;
   const report = errorReporter(runtime, options);
+  const configOf = (namespace: string): (typeof configs)[number] => {
+    const config = configs.find((one) => one.namespace === namespace);
+    if (config !== undefined) return config;
+    throw new Refusal(
+      404,
+      'NOT_FOUND',
+      `this service has no schemas for ${namespace}; add it to the configs of configHandler`,
+    );
+  };
 
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const [area = '', ...path] = pathOf(request.url);
@@ -94,6 +117,11 @@ export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
       else send(await servicesOf(backend));
       return;
     }
+    if (route === 'GET audit') {
+      await checkAccess('reader', '*');
+      send(await auditLog(backend));
+      return;
+    }
     if (area !== 'config' || namespace === '') throw new Refusal(404, 'NOT_FOUND', 'there is no such path');
     const history = new ReleaseHistory(backend, runtime, namespace);
     if (route === 'GET config') {
@@ -120,7 +148,7 @@ export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
     send(
       await (detail === 'rollback'
         ? history.rollback(Number(version), { ...said, author })
-        : history.publish(values, { ...said, author })),
+        : configOf(namespace).publish(values, { ...said, author })),
     );
   };
   return (request, response) => {
@@ -175,7 +203,11 @@ async function servicesOf(backend: Backend): Promise<Readonly<Record<string, rea
   const services = new Map<string, Instance[]>();
   for (const entry of (await backend.get(INSTANCES)).entries) {
     const { service } = placeOf(entry.key);
-    services.set(service, [...(services.get(service) ?? []), instanceOf(entry)]);
+    const instance = instanceOf(entry);
+    if (instance === undefined) continue;
+    const instances = services.get(service) ?? [];
+    instances.push(instance);
+    services.set(service, instances);
   }
   return Object.fromEntries(services);
 }

@@ -12,9 +12,10 @@ import {
 import type { WatchEvent } from './contract.js';
 import { checkTtl } from './core/checked-writes.js';
 import { instanceKey, instanceOf, INSTANCES, placeOf, type StoredInstance } from './core/instances.js';
-import { pickInstance, type PickOptions } from './core/pick.js';
+import { Balancer, type PickOptions } from './core/pick.js';
 import { nameOption } from './core/releases.js';
 import { type Instance, ServiceList } from './core/service-list.js';
+import { ConfigError } from './errors.js';
 import { Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
 import { KeptRegistration, type Registration } from './registration.js';
 import { Bell } from './watch-changes.js';
@@ -42,6 +43,13 @@ export interface InstanceOptions {
   readonly ttlMs?: number | undefined;
 }
 
+/** An open call to an instance. Made by `naming.acquire`. */
+export interface InstanceCall extends Disposable {
+  readonly instance: Instance;
+  /** Ends the call. Idempotent. */
+  readonly release: () => void;
+}
+
 /** Finds services, and makes this one known. Made by {@link openNaming}. */
 export interface Naming extends AsyncDisposable {
   readonly status: MirrorStatus;
@@ -57,6 +65,8 @@ export interface Naming extends AsyncDisposable {
   lookup(service: string): readonly Instance[];
   /** Chooses one of them. Undefined if there is none. */
   pick(service: string, options?: PickOptions): Instance | undefined;
+  /** Picks one, and counts a call to it for the strategy `least-load` until it is released. */
+  acquire(service: string, options?: PickOptions): InstanceCall | undefined;
   /** Yields the list now, and after each change. A slow reader gets only the latest. */
   watch(service: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<readonly Instance[]>;
   /** Closes all registrations made here, and stops following. The backend stays open. Idempotent. */
@@ -78,6 +88,7 @@ class FollowedNaming implements Naming {
   readonly #report: ErrorReporter;
   readonly #mirror: Mirror;
   readonly #services = new Map<string, ServiceList>();
+  readonly #balancers = new Map<string, Balancer>();
   readonly #registrations = new Set<Registration>();
   readonly #bell = new Bell();
   readonly #stop = new AbortController();
@@ -129,6 +140,10 @@ class FollowedNaming implements Naming {
     const host = { backend: this.#options.backend, runtime: this.#runtime, report: this.#report };
     const registration = new KeptRegistration(id, write, host);
     await registration.start();
+    if (this.#stop.signal.aborted) {
+      await registration.close();
+      throw new ConfigError('CONFIG_CLOSED', `the naming was closed before ${key} was registered`);
+    }
     this.#registrations.add(registration);
     return registration;
   }
@@ -138,7 +153,19 @@ class FollowedNaming implements Naming {
   }
 
   pick(service: string, options: PickOptions = {}): Instance | undefined {
-    return pickInstance(this.lookup(service), options, this.#runtime.random());
+    return this.#balancers.get(service)?.pick(this.lookup(service), options, this.#runtime.random());
+  }
+
+  acquire(service: string, options?: PickOptions): InstanceCall | undefined {
+    const instance = this.pick(service, options);
+    if (instance === undefined) return undefined;
+    let balancer = this.#balancers.get(service);
+    balancer?.count(instance.id, 1);
+    const release = (): void => {
+      balancer?.count(instance.id, -1);
+      balancer = undefined;
+    };
+    return { instance, release, [Symbol.dispose]: release };
   }
 
   async *watch(
@@ -165,6 +192,13 @@ class FollowedNaming implements Naming {
     return this.close();
   }
 
+  #add(service: string): ServiceList {
+    const list = new ServiceList();
+    this.#services.set(service, list);
+    this.#balancers.set(service, new Balancer());
+    return list;
+  }
+
   #take(event: WatchEvent): void {
     const nowMs = this.#runtime.monotonic();
     if (event.type === 'current') {
@@ -178,7 +212,15 @@ class FollowedNaming implements Naming {
       changes.set(service, found);
       return found;
     };
-    for (const entry of event.entries) of(placeOf(entry.key).service).registered.push(instanceOf(entry));
+    for (const entry of event.entries) {
+      const instance = instanceOf(entry);
+      if (instance !== undefined) of(placeOf(entry.key).service).registered.push(instance);
+      else
+        this.#report(
+          new ConfigError('CONFIG_INVALID', `${entry.key} is no instance; delete it`),
+          'an entry of the registry is ignored',
+        );
+    }
     if (event.type === 'resync') for (const service of this.#services.keys()) of(service);
     else
       for (const { key, expired } of event.removed) {
@@ -186,8 +228,7 @@ class FollowedNaming implements Naming {
         of(service)[expired ? 'expired' : 'deregistered'].push(id);
       }
     for (const [service, change] of changes) {
-      const list = this.#services.get(service) ?? new ServiceList();
-      this.#services.set(service, list);
+      const list = this.#services.get(service) ?? this.#add(service);
       if (event.type === 'resync') list.replace(change.registered, nowMs);
       else list.update(change, nowMs);
     }

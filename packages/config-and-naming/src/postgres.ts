@@ -17,6 +17,7 @@ import {
   toSafeInteger,
   withSchema,
 } from '@quorate/sql';
+import { backendCapabilities } from './capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from './core/checked-writes.js';
 import { sql } from './sql.gen.js';
 import { Bell, watchChanges } from './watch-changes.js';
@@ -75,8 +76,7 @@ export function postgresBackend(db: SqlDatabase, options: PostgresBackendOptions
     });
   };
   const capabilities: BackendCapabilities = {
-    consistency: 'strong',
-    durable: true,
+    ...backendCapabilities.postgres,
     watching: listener ? 'push' : 'poll',
   };
   const source = {

@@ -14,6 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { backendCapabilities } from './capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from './core/checked-writes.js';
 import { lua } from './lua.gen.js';
 import { Bell, watchChanges } from './watch-changes.js';
@@ -107,8 +108,7 @@ export function redisBackend(client: RedisScripts, options: RedisBackendOptions 
     return { events, revision };
   };
   const capabilities: BackendCapabilities = {
-    consistency: 'weak',
-    durable: true,
+    ...backendCapabilities.redis,
     watching: subscriber ? 'push' : 'poll',
   };
   return {

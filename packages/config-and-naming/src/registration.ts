@@ -1,4 +1,12 @@
-import { backoff, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
+import {
+  abortable,
+  backoff,
+  deadline,
+  type ErrorReporter,
+  type Runtime,
+  sleep,
+  type Timer,
+} from '@quorate/runtime';
 import type { Backend, EntryWrite } from './contract.js';
 
 /** An instance in the registry, kept there by heartbeats until it is closed. Made by `naming.register`. */
@@ -33,8 +41,8 @@ export class KeptRegistration implements Registration {
   readonly #report: ErrorReporter;
   readonly #stop = new AbortController();
   #lost = new AbortController();
-  /** On the monotonic clock, measured from before the heartbeat was sent. */
-  #aliveUntil = 0;
+  /** Aborts `lost` one time to live after the last successful heartbeat was sent. */
+  #expiry: Timer | undefined;
   #loop: Promise<void> = Promise.resolve();
   #closing: Promise<void> | undefined;
 
@@ -56,7 +64,7 @@ export class KeptRegistration implements Registration {
 
   /** Resolves when the instance is in the registry. */
   async start(): Promise<void> {
-    await this.#beat(true);
+    await this.#beat(true, this.#stop.signal);
     this.#loop = this.#keep();
   }
 
@@ -78,14 +86,15 @@ export class KeptRegistration implements Registration {
       await sleep(this.#runtime, pauseMs, { signal, keepAlive: false }).catch(() => undefined);
       if (signal.aborted) return;
       try {
-        await this.#beat(this.#lost.signal.aborted);
+        // A heartbeat that hangs leaves time for two more.
+        using limit = deadline(this.#runtime, ttlMs / (HEARTBEATS + 1), { signal, what: 'a heartbeat' });
+        await this.#beat(this.#lost.signal.aborted, limit.signal);
         delays.reset();
         pauseMs = everyMs;
       } catch (error) {
         if (this.#stopped) return;
         this.#report(error, `a heartbeat of ${this.#write.key} failed; it is tried again`);
         pauseMs = delays.nextMs();
-        if (this.#runtime.monotonic() >= this.#aliveUntil) this.#lost.abort(error);
       }
     }
   }
@@ -95,22 +104,25 @@ export class KeptRegistration implements Registration {
   }
 
   /** One heartbeat, which writes the entry if it is gone. */
-  async #beat(isGone: boolean): Promise<void> {
+  async #beat(isGone: boolean, signal: AbortSignal): Promise<void> {
     const { key, ttlMs } = this.#write;
-    const { signal } = this.#stop;
     const sentAt = this.#runtime.monotonic();
-    const kept = isGone ? [] : await this.#backend.renew([key], ttlMs, { signal });
+    const kept = isGone ? [] : await abortable(this.#backend.renew([key], ttlMs, { signal }), signal);
     if (kept.length === 0) {
       if (!isGone) this.#lost.abort(new Error(`the registration ${key} has expired`));
-      await this.#backend.publish([this.#write], { signal });
-      if (this.#lost.signal.aborted) this.#lost = new AbortController();
+      await abortable(this.#backend.publish([this.#write], { signal }), signal);
     }
-    this.#aliveUntil = sentAt + ttlMs;
+    if (this.#lost.signal.aborted) this.#lost = new AbortController();
+    this.#expiry?.cancel();
+    this.#expiry = this.#runtime.setTimer(Math.max(0, sentAt + ttlMs - this.#runtime.monotonic()), () => {
+      this.#lost.abort(new Error(`no heartbeat of ${key} succeeded for ${String(ttlMs)} ms`));
+    });
   }
 
   async #close(): Promise<void> {
     this.#stop.abort();
     await this.#loop;
+    this.#expiry?.cancel();
     await this.#backend.publish([{ key: this.#write.key, value: null }]).catch((error: unknown) => {
       this.#report(error, `${this.#write.key} could not be taken out; it expires`);
     });

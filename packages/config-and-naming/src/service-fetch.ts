@@ -8,12 +8,17 @@ export type ServiceFetch = (url: string | URL, init?: RequestInit) => Promise<Re
  * Calls services by name: `serviceFetch(naming)('http://stock/items/7')` asks an instance of `stock`, another one each time as
  * `naming.pick` chooses. Hosts that are no known service are called as they are. Names are in lower case, as in every URL.
  *
- * Nothing is repeated: only you know whether a request may run twice.
+ * Nothing is repeated: only you know whether a request may run twice. It counts as load until the headers of its
+ * response arrive.
  */
-export function serviceFetch(naming: Pick<Naming, 'pick'>, options: PickOptions = {}): ServiceFetch {
+export function serviceFetch(naming: Pick<Naming, 'acquire'>, options: PickOptions = {}): ServiceFetch {
   return async (url, init) => {
     const { hostname, pathname, search } = new URL(url);
-    const address = naming.pick(hostname, options)?.address;
-    return fetch(address === undefined ? url : `${address.replace(/\/$/, '')}${pathname}${search}`, init);
+    using call = naming.acquire(hostname, options);
+    const address = call?.instance.address;
+    return await fetch(
+      address === undefined ? url : `${address.replace(/\/$/, '')}${pathname}${search}`,
+      init,
+    );
   };
 }

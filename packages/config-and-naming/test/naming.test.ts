@@ -107,6 +107,48 @@ describe('naming', () => {
     await naming.close();
   });
 
+  it('picks in turn, and by the fewest open calls for the weight', async () => {
+    const { runtime, process } = world();
+    await using naming = (await process()).naming;
+    for (const [id, weight] of Object.entries({ a: 1, b: 3, idle: 0 }))
+      await naming.register('stock', { id, address: id, weight });
+    await runtime.runUntil(() => naming.lookup('stock').length === 3);
+    const turns = Array.from({ length: 8 }, () => naming.pick('stock', { strategy: 'round-robin' })?.id);
+    expect(['abababab', 'babababa']).toContain(turns.join(''));
+    const calls = Array.from({ length: 40 }, () => naming.acquire('stock', { strategy: 'least-load' }));
+    const toA = calls.filter((call) => call?.instance.id === 'a');
+    expect(toA).toHaveLength(10);
+    toA[0]?.release();
+    expect(naming.pick('stock', { strategy: 'least-load' })?.id).toBe('a');
+  });
+
+  it('survives two heartbeats that hang, and says in time when all do', async () => {
+    const { runtime, process } = world();
+    const { naming, connection } = await process();
+    const { lost } = await naming.register('stock', { address: 'x', ttlMs: 9_000 });
+    const renew = connection.renew.bind(connection);
+    let hanging = 2;
+    connection.renew = (...call) => (hanging-- > 0 ? new Promise(() => undefined) : renew(...call));
+    await runtime.advance(60_000);
+    expect(lost.aborted).toBe(false);
+    hanging = Number.POSITIVE_INFINITY;
+    await runtime.advance(9_000);
+    expect(lost.aborted).toBe(true);
+    await naming.close();
+  });
+
+  it('goes on beside entries that are no instances, and registers nothing after it was closed', async () => {
+    const { runtime, process } = world();
+    const { naming, connection } = await process();
+    await connection.publish(['{', 'null', '{}'].map((value) => ({ key: `naming/stock/${value}`, value })));
+    await naming.register('stock', { address: 'x' });
+    await runtime.advance(100);
+    expect(naming.lookup('stock')).toMatchObject([{ address: 'x' }]);
+    await naming.close();
+    await expect(naming.register('shop', { address: 'x' })).rejects.toMatchObject({ code: 'CONFIG_CLOSED' });
+    expect((await connection.get('naming/shop')).entries).toEqual([]);
+  });
+
   it('refuses names and times that cannot be', async () => {
     const { process } = world();
     const { naming } = await process();

@@ -16,10 +16,14 @@ export function placeOf(key: string): { readonly service: string; readonly id: s
   return { service, id };
 }
 
-export function instanceOf({ key, value }: Entry): Instance {
-  return Object.freeze({
-    ...(JSON.parse(value) as StoredInstance),
-    id: placeOf(key).id,
-    confirmed: true,
-  });
+/** Undefined for an entry that is no registration. */
+export function instanceOf({ key, value }: Entry): Instance | undefined {
+  try {
+    const stored = JSON.parse(value) as StoredInstance;
+    if (typeof stored.address !== 'string' || !Number.isFinite(stored.weight) || stored.weight < 0)
+      return undefined;
+    return Object.freeze({ ...stored, id: placeOf(key).id, confirmed: true });
+  } catch {
+    return undefined;
+  }
 }

@@ -34,11 +34,14 @@ export class ServiceList {
   readonly #expired = new Map<string, { readonly instance: Instance; readonly atMs: number }>();
   /** Until when the expired ones are shown; Infinity while there are more of them than live ones. */
   #showsExpiredUntilMs = 0;
-  /** The list that callers get, made anew with each change. */
-  #instances: readonly Instance[] = [];
+  /** The list that callers get. Made on demand, so that a fleet which starts does not copy it once for each instance. */
+  #instances: readonly Instance[] | undefined;
 
   get instances(): readonly Instance[] {
-    return this.#instances;
+    return (this.#instances ??= Object.freeze([
+      ...this.#live.values(),
+      ...(this.#showsExpiredUntilMs === 0 ? [] : [...this.#expired.values()].map(({ instance }) => instance)),
+    ]));
   }
 
   /**
@@ -77,10 +80,8 @@ export class ServiceList {
   }
 
   #show(nowMs: number): void {
-    const isOver = nowMs >= this.#showsExpiredUntilMs;
-    if (isOver) this.#showsExpiredUntilMs = 0;
-    const expired = isOver ? [] : [...this.#expired.values()].map(({ instance }) => instance);
-    this.#instances = Object.freeze([...this.#live.values(), ...expired]);
+    if (nowMs >= this.#showsExpiredUntilMs) this.#showsExpiredUntilMs = 0;
+    this.#instances = undefined;
   }
 
   /** Replaces the list by one that was read anew. Whoever is missing has expired. */

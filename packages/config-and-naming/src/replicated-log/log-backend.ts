@@ -1,6 +1,7 @@
-import type { Backend, BackendCapabilities, Snapshot } from '@quorate/config-and-naming';
+import type { Backend, Snapshot } from '@quorate/config-and-naming';
 import type { ReplicatedLog } from '@quorate/replicated-log';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
 import { type ConfigCommand, encode } from '../core/log-format.js';
 import { watchChanges } from '../watch-changes.js';
@@ -8,12 +9,6 @@ import type { ConfigMachine, ConfigQuery, ConfigResult } from './config-machine.
 
 /** A node of the log: what `startNode` of `@quorate/replicated-log` resolves with. */
 export type ConfigLog = Pick<ReplicatedLog<ConfigResult, ConfigQuery, Snapshot>, 'propose' | 'read'>;
-
-const capabilities: BackendCapabilities = Object.freeze({
-  consistency: 'strong',
-  durable: true,
-  watching: 'push',
-});
 
 /**
  * Keeps configuration and registrations in a replicated log (raft, paxos or zab) whose nodes are the services themselves.
@@ -43,7 +38,7 @@ export function logBackend(options: {
   };
   return {
     name: 'replicated log',
-    capabilities,
+    capabilities: backendCapabilities['replicated-log'],
     get: (prefix, { signal } = {}) => log.read({ prefix }, 'linearizable', call(signal)),
     async publish(writes, { signal } = {}) {
       const result = await propose({ type: 'publish', writes: checkWrites(writes) }, signal);

@@ -5,15 +5,22 @@ import { openConfig, openNaming, serviceFetch } from '@quorate/config-and-naming
 import { configMain, namingMain } from '@quorate/config-and-naming/cli';
 import { configHandler, grantAccess, revokeAccess } from '@quorate/config-and-naming/http';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 
 const backend = memoryBackend();
+const schemas = { limit: z.number().default(1), banner: z.string().default('') };
+const secrets = { names: ['banner'] as const, keys: [new Uint8Array(32)] };
+const configs = await Promise.all([
+  openConfig({ backend, namespace: 'shop', schemas }),
+  openConfig({ backend, namespace: 'bank', schemas, secrets }),
+]);
+afterAll(() => Promise.all(configs.map((one) => one.close())));
 let server: Server;
 let url: string;
 
 beforeEach(async () => {
-  server = createServer(configHandler({ backend }));
+  server = createServer(configHandler({ backend, configs }));
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   url = `http://127.0.0.1:${String((server.address() as AddressInfo).port)}`;
@@ -37,7 +44,6 @@ describe('the command line, over HTTP', () => {
     const token = await grantAccess(backend, { name: 'ada', role: 'publisher', namespaces: ['shop'] });
     const config = (...args: string[]): Promise<unknown> =>
       run(configMain, token, ...args, '--namespace', 'shop');
-    const schemas = { limit: z.number().default(1), banner: z.string().default('') };
     await using service = await openConfig({ backend, namespace: 'shop', schemas });
 
     expect(await config('get')).toEqual({});
@@ -76,6 +82,31 @@ describe('the command line, over HTTP', () => {
       expect(await get(wrong, 'stock')).toMatchObject({ code: 'UNAUTHORIZED' });
     await revokeAccess(backend, 'bob');
     expect(await get(reader, 'stock')).toMatchObject({ code: 'UNAUTHORIZED' });
+  });
+
+  it('refuses bad values, encrypts secrets, and keeps an audit log without them', async () => {
+    const token = await grantAccess(
+      backend,
+      { name: 'kim', role: 'publisher', namespaces: ['*'] },
+      { author: 'root' },
+    );
+    const publish = (namespace: string, values: string) =>
+      run(configMain, token, 'publish', '--namespace', namespace, '--values', values);
+    expect(await publish('bank', '{"limit":"many"}')).toMatchObject({ code: 'CONFIG_INVALID' });
+    expect(await publish('bank', '{"constructor":1}')).toMatchObject({ code: 'INVALID_OPTION' });
+    expect(await publish('unknown', '{"limit":1}')).toMatchObject({ code: 'NOT_FOUND' });
+    await publish('bank', '{"banner":"open sesame"}');
+    await publish('bank', '{"limit":2}');
+    expect(JSON.stringify(await backend.get(''))).not.toContain('open sesame');
+    await revokeAccess(backend, 'lee', { author: 'root' });
+    const lines = Object.values((await run(configMain, token, 'audit')) as Record<string, string>);
+    expect(lines.slice(0, 4).map((line) => line.replace(/^\S+ /, ''))).toEqual([
+      'root: revoke lee: all access',
+      'kim: publish bank: version 2 changes limit',
+      'kim: publish bank: version 1 has banner',
+      'root: grant kim: publisher of *',
+    ]);
+    expect(await run(configMain, '', 'audit')).toMatchObject({ code: 'UNAUTHORIZED' });
   });
 
   it('lists services, and streams each change', async () => {

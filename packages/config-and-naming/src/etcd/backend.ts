@@ -1,0 +1,164 @@
+// Publishes and heartbeats in etcd. `keyspace.ts` shows what is stored.
+import { type Backend, ConfigError, type EntryWrite, type PublishResult } from '@quorate/config-and-naming';
+import {
+  abortable,
+  deferred,
+  identifierOption,
+  InvalidOptionError,
+  optionNames,
+  randomId,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import type { ICompare, IRequestOp } from 'etcd3';
+import { backendCapabilities } from '../capabilities.js';
+import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
+import { type EtcdClient, Keyspace } from './keyspace.js';
+import { watchEtcd } from './watch.js';
+
+/** Options of {@link etcdBackend}. */
+export interface EtcdBackendOptions {
+  /**
+   * The beginning of all keys. Nothing else may be stored below it.
+   * @defaultValue `quorate/config/`
+   */
+  readonly prefix?: string | undefined;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime | undefined;
+}
+
+/** Tombstones and receipts stay this long, in milliseconds: far longer than a client repeats a request. */
+const MARKERS_MS = 600_000;
+
+/**
+ * Keeps configuration and registrations in etcd 3.4 or newer. Everything that was acknowledged survives as long as a majority
+ * of its members does. A publish takes effect once, also if the client repeats it after a lost answer. The client stays
+ * yours: close it last.
+ *
+ * A time to live is rounded up to whole seconds and to etcd's minimum (2 s by default), and begins anew when etcd elects a
+ * leader. A renewal never shortens it. With etcd's default `--max-txn-ops`, one publish holds 127 writes; a deletion counts twice.
+ */
+export function etcdBackend(client: EtcdClient, options: EtcdBackendOptions = {}): Backend {
+  optionNames('options', options, { prefix: true, runtime: true });
+  if (typeof (client as Partial<EtcdClient> | undefined)?.kv?.txn !== 'function')
+    throw new InvalidOptionError('client', client, 'an Etcd3 of the package etcd3');
+  const { prefix = 'quorate/config/', runtime = systemRuntime } = options;
+  const keys = new Keyspace(client, identifierOption('prefix', prefix));
+  return {
+    name: 'etcd',
+    capabilities: backendCapabilities.etcd,
+    get: (below, call) => abortable(keys.snapshot(below), call?.signal),
+    publish: async (writes, call) =>
+      abortable(publish(keys, checkWrites(writes), randomId(runtime)), call?.signal),
+    async renew(renewed, ttlMs, call) {
+      checkTtl(ttlMs);
+      const renewals = checkKeys(renewed).map((key) => renew(keys, key, ttlMs, call?.signal));
+      const kept = await abortable(Promise.all(renewals), call?.signal);
+      return renewed.filter((_, at) => kept[at]);
+    },
+    watch: (below, after, call) => watchEtcd({ keys, below, runtime, signal: call?.signal }, after),
+  };
+}
+
+async function publish(keys: Keyspace, writes: readonly EntryWrite[], id: string): Promise<PublishResult> {
+  const lease = await grant(keys.client, MARKERS_MS);
+  const receipt = keys.key(`\0${id}`);
+  const operations = await Promise.all(writes.map((write) => operationsOf(keys, write, lease)));
+  const conditions = writes.filter(({ ifRevision }) => ifRevision !== undefined);
+  let expected = conditions.map(({ key, ifRevision }) => unchanged(keys.key(key), ifRevision));
+  for (;;) {
+    const { succeeded, header, responses } = await keys.client.kv.txn({
+      compare: [unchanged(receipt), ...expected],
+      success: [{ request_put: { key: receipt, lease } }, ...operations.flat()],
+      failure: [receipt, ...conditions.map(({ key }) => keys.key(key))].map((key) => ({
+        request_range: { key },
+      })),
+    });
+    if (succeeded) return { state: 'published', revision: Number(header.revision) };
+    const [earlier, ...found] = responses.map(({ response_range }) => response_range.kvs[0]);
+    if (earlier !== undefined) return { state: 'published', revision: Number(earlier.mod_revision) };
+    for (const [at, { key, ifRevision }] of conditions.entries()) {
+      const revision = found[at] === undefined ? 0 : keys.entry(found[at]).revision;
+      if (revision !== ifRevision) return { state: 'conflict', key, revision };
+    }
+    // An entry has only moved to a longer lease.
+    expected = conditions.map(({ key }, at) => unchanged(keys.key(key), found[at]?.mod_revision));
+  }
+}
+
+async function operationsOf(
+  keys: Keyspace,
+  { key, value, ttlMs }: EntryWrite,
+  markers: string,
+): Promise<IRequestOp[]> {
+  if (value === null)
+    return [
+      { request_delete_range: { key: keys.key(key) } },
+      { request_put: { key: keys.key(`${key}\0`), lease: markers } },
+    ];
+  const lease = ttlMs === undefined ? 0 : await grant(keys.client, ttlMs);
+  return [{ request_put: { key: keys.key(key), value: Buffer.from(value), lease } }];
+}
+
+/** Resolves with whether the entry is still there. */
+async function renew(
+  keys: Keyspace,
+  name: string,
+  ttlMs: number,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const { client } = keys;
+  const key = keys.key(name);
+  for (;;) {
+    const [stored] = (await client.kv.range({ key })).kvs;
+    if (stored === undefined) return false;
+    if (stored.lease === '0') return true;
+    const grantedMs = await keepAlive(client, stored.lease, signal);
+    if (grantedMs <= 0) return false;
+    if (grantedMs >= ttlMs) return true;
+    // The length of a lease is fixed, so the entry moves to a longer one.
+    const { value, revision } = keys.entry(stored);
+    const moved = {
+      key,
+      value: Buffer.from(`${value}\0${String(revision)}`),
+      lease: await grant(client, ttlMs),
+    };
+    const { succeeded } = await client.kv.txn({
+      compare: [unchanged(key, stored.mod_revision)],
+      success: [{ request_put: moved }],
+    });
+    if (succeeded) return true;
+  }
+}
+
+/** Renews a lease. Resolves with its length in milliseconds, or 0 if it is gone. */
+async function keepAlive(
+  client: EtcdClient,
+  lease: string,
+  signal: AbortSignal | undefined,
+): Promise<number> {
+  const stream = await client.leaseClient.leaseKeepAlive();
+  const answer = deferred<{ readonly TTL: string }>();
+  stream
+    .on('data', answer.resolve)
+    .on('error', answer.reject)
+    .on('end', () => {
+      answer.reject(new ConfigError('CONFIG_UNREACHABLE', 'etcd did not answer a heartbeat'));
+    });
+  stream.write({ ID: lease });
+  stream.end();
+  try {
+    return Number((await abortable(answer.promise, signal)).TTL) * 1_000;
+  } catch (error) {
+    stream.cancel();
+    throw error;
+  }
+}
+
+async function grant(client: EtcdClient, ttlMs: number): Promise<string> {
+  return (await client.leaseClient.leaseGrant({ TTL: Math.ceil(ttlMs / 1_000) })).ID;
+}
+
+function unchanged(key: Buffer, revision: number | string = 0): ICompare {
+  return { key, target: 'Mod', result: 'Equal', mod_revision: revision };
+}
