@@ -64,7 +64,13 @@ const noAmbient = {
 };
 
 export default defineConfig(
-  globalIgnores(['**/dist/', '**/coverage/', '**/.turbo/', 'docs/api/', '**/generated/']),
+  globalIgnores([
+    '**/dist/',
+    '**/coverage/',
+    '**/.turbo/',
+    'docs/.vitepress/{cache,.temp}/',
+    '**/generated/',
+  ]),
   {
     files: ['**/*.js', '**/*.mjs'],
     extends: [js.configs.recommended],
@@ -129,7 +135,7 @@ export default defineConfig(
     rules: { 'quorate/floors': 'off', '@typescript-eslint/no-require-imports': 'off' },
   },
   {
-    files: ['packages/runtime/src/system.ts'],
+    files: ['packages/runtime/src/system.ts', 'packages/runtime/src/platform/*.ts'],
     rules: {
       'no-restricted-globals': 'off',
       'no-restricted-properties': 'off',

@@ -5,21 +5,27 @@ import { defineConfig } from 'tsup';
 // `exports` publish, so that a subpath cannot be published without being built.
 const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as {
   name: string;
+  imports?: Record<string, Record<string, { '@quorate/source': string }>>;
   exports: Record<string, string | { '@quorate/source': string }>;
 };
 /** Each import path of this package and the source behind it. */
 const sources = Object.entries(manifest.exports).flatMap(([subpath, target]) =>
   typeof target === 'string' ? [] : [[manifest.name + subpath.slice(1), target['@quorate/source']] as const],
 );
+/** Private modules of which the user's platform chooses one, such as `#platform`. */
+const { imports = {} } = manifest;
+const alternatives = Object.values(imports).flatMap((targets) =>
+  Object.values(targets).map((target) => target['@quorate/source']),
+);
 
 export default defineConfig({
-  entry: sources.map(([, source]) => source),
+  entry: [...sources.map(([, source]) => source), ...alternatives],
   format: ['esm', 'cjs'],
   target: 'node20',
   platform: 'node',
   // Subpaths import the package's own classes by its name. Left external, each class exists once per module
   // system, however many subpaths a service loads.
-  external: [manifest.name],
+  external: [manifest.name, ...Object.keys(imports)],
   // Declarations are made against the built dependencies, and against this package's own sources.
   dts: {
     compilerOptions: {

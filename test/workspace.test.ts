@@ -73,7 +73,7 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
       for (const [, path] of readFileSync(file, 'utf8').matchAll(
         /^(?:import|export) (?!type)[^;]*?from '([^'.][^']*)'/gms,
       )) {
-        if (!framework.includes(path ?? '')) expect(path, file).toMatch(/^(node:|@quorate\/)/);
+        if (!framework.includes(path ?? '')) expect(path, file).toMatch(/^(node:|#platform$|@quorate\/)/);
       }
     }
   });

@@ -108,7 +108,8 @@ async function moleculer(): Promise<Contender> {
 /** Calls `send` for each instance, spread over the time between two heartbeats. Returns the CPU time in milliseconds. */
 async function round(send: (id: string) => unknown): Promise<number> {
   const [beganMs, before] = [runtime.monotonic(), process.cpuUsage()];
-  for (let sent = 0; sent < INSTANCES; await sleep(runtime, 20)) {
+  for (let sent = 0; sent < INSTANCES;) {
+    await sleep(runtime, 20);
     const due = Math.min(1, (runtime.monotonic() - beganMs) / HEARTBEAT_MS) * INSTANCES;
     while (sent < due) send(`stock-${String(sent++)}`);
   }

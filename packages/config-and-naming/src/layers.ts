@@ -16,7 +16,7 @@ export function readingsOf(layers: readonly Layer[], key: string): readonly unkn
   const value = layers.reduce<unknown>((below, layer) => layer(key) ?? below, undefined);
   if (value === undefined) return undefined;
   try {
-    return typeof value === 'string' ? [value, JSON.parse(value)] : [value];
+    return typeof value === 'string' ? [value, JSON.parse(value) as unknown] : [value];
   } catch {
     return [value];
   }

@@ -9,6 +9,7 @@ export class LocalStore {
   readonly #store: RevisionStore;
   readonly #bell = new Bell();
   #timer: Timer | undefined;
+  #timerAtMs = Number.POSITIVE_INFINITY;
 
   constructor(runtime: Runtime, store: RevisionStore = new RevisionStore()) {
     this.#runtime = runtime;
@@ -42,9 +43,10 @@ export class LocalStore {
   /** Changes the store after everything that was due has expired, and notifies watchers. */
   change<T>(work: (nowMs: number) => T): T {
     this.#tidy();
+    const { revision } = this.#store;
     const result = work(this.#runtime.monotonic());
     this.#tidy();
-    this.#bell.ring();
+    if (this.#store.revision !== revision) this.#bell.ring();
     return result;
   }
 
@@ -55,14 +57,16 @@ export class LocalStore {
   /** Removes expired entries, and comes back when the next one expires. */
   #tidy(): void {
     const nowMs = this.#runtime.monotonic();
+    // A timer that comes too early stays, because most heartbeats move the next expiry.
+    if (nowMs < this.#timerAtMs && this.#timerAtMs <= this.#store.earliestExpiryMs) return;
     if (this.#store.expire(nowMs)) this.#bell.ring();
+    const nextMs = this.#store.nextExpiryMs() ?? Number.POSITIVE_INFINITY;
     this.#timer?.cancel();
-    const nextMs = this.#store.nextExpiryMs();
-    this.#timer =
-      nextMs === undefined
-        ? undefined
-        : this.#runtime.setTimer(Math.max(1, nextMs - nowMs), () => {
-            this.#tidy();
-          });
+    this.#timerAtMs = nextMs;
+    if (nextMs === Number.POSITIVE_INFINITY) return;
+    this.#timer = this.#runtime.setTimer(Math.max(1, nextMs - nowMs), () => {
+      this.#timerAtMs = Number.POSITIVE_INFINITY;
+      this.#tidy();
+    });
   }
 }

@@ -1,4 +1,4 @@
-import { abortable, type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import { abortable, type Deferred, deferred, onAbort, type Runtime, type Timer } from '@quorate/runtime';
 import type { WatchEvent } from './contract.js';
 
 /** Wakes everybody who waits for the next change. */
@@ -22,10 +22,10 @@ export interface ChangeSource {
   readonly runtime: Runtime;
   /** Rings when there may be changes. */
   readonly bell: Bell;
-  /** Without a ring, it reads again after this time, in milliseconds. */
+  /** It confirms this often that nothing was missed, in milliseconds. */
   readonly confirmMs: number;
   /**
-   * Reads what changed after a revision, and the revision up to which it has looked. `confirm`: nobody rang, so the
+   * Reads what changed after a revision, and the revision up to which it has looked. `confirm`: the
    * answer has to include everything that was published by now.
    */
   read(
@@ -43,25 +43,32 @@ export async function* watchChanges(
   signal: AbortSignal | undefined,
 ): AsyncGenerator<WatchEvent, void, undefined> {
   const { runtime, bell, confirmMs } = source;
-  let confirm = true;
-  while (!isAborted(signal)) {
-    const rung = bell.next().then(() => false);
-    try {
+  let wake = deferred();
+  /** Undefined when a confirmation is due. Rings do not put it off: they may all be for other keys. */
+  let timer: Timer | undefined;
+  const ignore = onAbort(signal, () => wake.resolve());
+  try {
+    while (!isAborted(signal)) {
+      wake = deferred();
+      void bell.next().then(wake.resolve);
+      const confirm = timer === undefined;
       const { events, revision } = await abortable(source.read(prefix, after, confirm), signal);
-      yield* events;
+      for (const event of events) yield event;
       after = revision;
-      if (confirm) yield { type: 'current', revision };
-      const silence = deferred<boolean>();
-      const timer = runtime.setTimer(confirmMs, () => {
-        silence.resolve(true);
-      });
-      confirm = await abortable(Promise.race([rung, silence.promise]), signal).finally(() => {
-        timer.cancel();
-      });
-    } catch (error) {
-      if (isAborted(signal)) return;
-      throw error;
+      if (confirm) {
+        yield { type: 'current', revision };
+        timer = runtime.setTimer(confirmMs, () => {
+          timer = undefined;
+          wake.resolve();
+        });
+      }
+      await wake.promise;
     }
+  } catch (error) {
+    if (!isAborted(signal)) throw error;
+  } finally {
+    timer?.cancel();
+    ignore();
   }
 }
 

@@ -114,3 +114,12 @@ it('takes published values before the environment, that before files, and those 
   await writeFile(file, '{"pin":');
   await expect(fileLayer(file)).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
 });
+
+it('does not call its values stale while only other keys change', async () => {
+  const { config, backend, runtime } = await world();
+  for (let second = 0; second < 60; second++) {
+    await backend.publish([{ key: 'elsewhere', value: 'x' }]);
+    await runtime.advance(1_000);
+  }
+  expect(config.status.staleMs).toBeLessThanOrEqual(5_000);
+});

@@ -1,4 +1,6 @@
+import { platform } from '#platform';
 import { integerOption, QuorateError } from '@quorate/runtime';
+import type { Bytes } from './platform/contract.js';
 
 /** Malformed bytes from a network or a disk. Code `MALFORMED_BYTES`. */
 export class MalformedBytesError extends QuorateError {
@@ -21,12 +23,12 @@ const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** Writes fixed layouts in network byte order into a buffer that grows. */
 export class ByteWriter {
-  #buffer: Buffer;
+  #buffer: Bytes;
   #length = 0;
 
   /** `capacity` is a guess of the size in bytes that saves growing. */
   constructor(capacity = INITIAL_BYTES) {
-    this.#buffer = Buffer.allocUnsafe(Math.max(1, integerOption('capacity', capacity)));
+    this.#buffer = platform.allocate(Math.max(1, integerOption('capacity', capacity)));
   }
 
   /** Bytes written so far. */
@@ -127,7 +129,7 @@ export class ByteWriter {
     const at = this.#length;
     const needed = at + size;
     if (needed > this.#buffer.length) {
-      const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2));
+      const grown = platform.allocate(Math.max(needed, this.#buffer.length * 2));
       grown.set(this.#buffer.subarray(0, at));
       this.#buffer = grown;
     }
@@ -141,11 +143,11 @@ export class ByteWriter {
  * {@link MalformedBytesError} rather than read past the end, and allocates no more than the bytes that are there.
  */
 export class ByteReader {
-  readonly #bytes: Buffer;
+  readonly #bytes: Bytes;
   #offset = 0;
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#bytes = platform.view(bytes);
   }
 
   /** The offset of the next read. */

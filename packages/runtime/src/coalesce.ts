@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { type Deferred, deferred } from './deferred.js';
 
 /** Options of {@link coalesce}. */
@@ -57,7 +58,7 @@ export function coalesce<Item, Answer>(
     if (!running) {
       running = true;
       // Later calls of the same turn of the event loop join the first batch.
-      setImmediate(() => void runAll());
+      platform.nextTurn(() => void runAll());
     }
     return answer.promise;
   };

@@ -1,4 +1,4 @@
-import { AsyncResource } from 'node:async_hooks';
+import { platform } from '#platform';
 import { popHeap, pushHeap } from './heap.js';
 import type { Runtime, Timer } from './runtime.js';
 
@@ -83,7 +83,7 @@ export class Deadlines {
   #sweepAt = MIN_SWEEP;
   #timer: Timer | undefined;
   #timerDueMs = Infinity;
-  readonly #context = new AsyncResource('quorate.Deadlines');
+  readonly #context = platform.context('quorate.Deadlines');
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;

@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { InvalidOptionError, QuorateError } from './errors.js';
 import { functionOption } from './options.js';
 import type { Runtime } from './runtime.js';
@@ -45,7 +46,7 @@ export function errorReporter(
     if (error.message === lastWarning && nowMs - warnedAtMs < REPEAT_WARNING_MS) return;
     lastWarning = error.message;
     warnedAtMs = nowMs;
-    process.emitWarning(error);
+    platform.warn(error);
   };
   /** An async function catches what a handler throws and what its promise rejects with. */
   const call = async (handle: () => unknown): Promise<void> => {

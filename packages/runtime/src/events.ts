@@ -1,5 +1,6 @@
-import { type Channel, channel, subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { platform } from '#platform';
 import { InvalidOptionError } from './errors.js';
+import type { Channel } from './platform/contract.js';
 
 /**
  * A typed event channel on `node:diagnostics_channel`, so that any tool of the process can listen without the
@@ -69,7 +70,7 @@ class DiagnosticsEventChannel<T> implements EventChannel<T> {
 
   constructor(name: string) {
     this.name = name;
-    this.#channel = channel(name);
+    this.#channel = platform.channel(name);
   }
 
   get active(): boolean {
@@ -84,9 +85,9 @@ class DiagnosticsEventChannel<T> implements EventChannel<T> {
     const listener = (message: unknown): void => {
       listen(message as T);
     };
-    subscribe(this.name, listener);
+    platform.subscribe(this.name, listener);
     return () => {
-      unsubscribe(this.name, listener);
+      platform.unsubscribe(this.name, listener);
     };
   }
 }

@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { describeValue, InvalidOptionError } from './errors.js';
 
 /** The inclusive bounds of a number. */
@@ -116,7 +117,7 @@ export function isIdentifier(value: string): boolean {
     value.length > 0 &&
     value.length <= MAX_IDENTIFIER_BYTES &&
     !CONTROL_OR_LONE_SURROGATE.test(value) &&
-    Buffer.byteLength(value) <= MAX_IDENTIFIER_BYTES
+    platform.utf8Length(value) <= MAX_IDENTIFIER_BYTES
   );
 }
 

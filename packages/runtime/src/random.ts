@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { integerOption } from './options.js';
 import type { Runtime } from './runtime.js';
 
@@ -26,5 +27,5 @@ export function seededRandom(seed: number): () => number {
 
 /** A random identifier of 128 bits as 32 hexadecimal digits. */
 export function randomId(runtime: Pick<Runtime, 'randomBytes'>): string {
-  return Buffer.from(runtime.randomBytes(16)).toString('hex');
+  return platform.view(runtime.randomBytes(16)).toString('hex');
 }

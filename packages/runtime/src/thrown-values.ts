@@ -1,4 +1,4 @@
-import { inspect, types } from 'node:util';
+import { platform } from '#platform';
 
 const MAX_CHARACTERS = 1_000;
 const MAX_CAUSES = 4;
@@ -31,9 +31,8 @@ export function errorCode(thrown: unknown): string | undefined {
 }
 
 function isError(thrown: unknown): thrown is Error {
-  if (types.isNativeError(thrown)) return true;
   try {
-    return !types.isProxy(thrown) && thrown instanceof Error;
+    return platform.isError(thrown);
   } catch {
     return false;
   }
@@ -69,13 +68,7 @@ function describeAlone(thrown: unknown, causesLeft: number): string {
 
 function shown(value: unknown): string {
   try {
-    return inspect(value, {
-      breakLength: Number.POSITIVE_INFINITY,
-      customInspect: false,
-      depth: 1,
-      maxArrayLength: 10,
-      maxStringLength: MAX_CHARACTERS,
-    });
+    return platform.inspect(value, MAX_CHARACTERS);
   } catch {
     return `a value of type ${typeof value} that cannot be shown`;
   }

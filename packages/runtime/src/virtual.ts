@@ -1,3 +1,4 @@
+import { platform } from '#platform';
 import { numberOption, type Runtime, seededRandom, type Timer } from '@quorate/runtime';
 import { popHeap, pushHeap } from './heap.js';
 
@@ -118,7 +119,7 @@ export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): Virtu
 /** Resolves when every promise callback that was ready has run, and all callbacks that these made ready. */
 function settle(): Promise<void> {
   return new Promise((resolve) => {
-    setImmediate(resolve);
+    platform.nextTurn(resolve);
   });
 }
 

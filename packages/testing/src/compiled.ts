@@ -44,7 +44,7 @@ async function compile(program: string): Promise<string> {
       {
         name: 'leave packages out',
         setup(bundler) {
-          bundler.onResolve({ filter: /^[^./]/ }, ({ path, kind }) =>
+          bundler.onResolve({ filter: /^[^./#]/ }, ({ path, kind }) =>
             kind === 'entry-point' || TAKEN_IN.test(path) ? undefined : { path, external: true },
           );
         },

@@ -1,4 +1,5 @@
 export { isolated, service } from './api.js';
+export { chromiumPath } from './chromium.js';
 export { compiled } from './compiled.js';
 export { condaPrograms } from './conda.js';
 export type { ServiceName } from './descriptor.js';

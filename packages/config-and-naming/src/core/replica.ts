@@ -68,11 +68,11 @@ export class Replica {
   /** Equal on nodes with the same lasting entries. Those that expire are left out: heartbeats repeat them anyway. */
   digest(): string {
     const hash = createHash('sha256');
-    for (const key of [...this.#times.keys()].sort()) {
+    const lasting = [...this.#times.keys()].filter((key) => {
       const entry = this.#store.find(key);
-      if (entry !== undefined && entry.expiresAtMs === undefined)
-        hash.update(`${key}\n${String(this.#times.get(key))}\n`);
-    }
+      return entry !== undefined && entry.expiresAtMs === undefined;
+    });
+    for (const key of lasting.sort()) hash.update(`${key}\n${String(this.#times.get(key))}\n`);
     return hash.digest('base64');
   }
 

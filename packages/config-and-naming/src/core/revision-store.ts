@@ -90,6 +90,11 @@ export class RevisionStore {
     return true;
   }
 
+  /** No later than {@link RevisionStore.nextExpiryMs}, and free: it does not look for keys that were renewed. */
+  get earliestExpiryMs(): number {
+    return this.#expiring[0]?.atMs ?? Number.POSITIVE_INFINITY;
+  }
+
   /** The time at which {@link RevisionStore.expire} may have something to do. */
   nextExpiryMs(): number | undefined {
     const next = this.#expiring.findIndex(({ atMs, key }) => this.#entries.get(key)?.expiresAtMs === atMs);

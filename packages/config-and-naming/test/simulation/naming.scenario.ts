@@ -1,7 +1,7 @@
 import { type Backend, type Naming, openNaming } from '@quorate/config-and-naming';
 import { sleep } from '@quorate/runtime';
 import { nemesis, type Scenario, type SimProcess, type Simulation, twoPhases } from '@quorate/simulator';
-import { BACKENDS, FAULTS, FAULTS_MS, NODES, OPTIONS, pause, startNodes } from './nodes.js';
+import { BACKENDS, FAULTS, FAULTS_MS, NODES, OPTIONS, startNodes } from './nodes.js';
 
 /*
  * Every process registers under an id of its own, under faults. A strong backend must hold an instance for a time to live
@@ -38,7 +38,8 @@ class World {
     const naming = await openNaming({ backend: { ...backend, renew }, runtime, onError: () => undefined });
     this.members.set(node, { id, naming });
     await naming.register('stock', { id, address: node, ttlMs: TTL_MS });
-    for (let known = 0; ; await sleep(runtime, 50)) {
+    for (let known = 0; ;) {
+      await sleep(runtime, 50);
       const { length } = naming.lookup('stock');
       if (known > 0 && length === 0) simulation.fail('empty', `the list of ${id} became empty`);
       known = length;
@@ -80,12 +81,14 @@ export const scenarios: readonly Scenario[] = BACKENDS.map(({ name, isStrong, op
       faultsMs: FAULTS_MS,
       withinMs: 30_000,
       async progress() {
-        for (let calmMs = 0; calmMs < 2 * TTL_MS; await pause(simulation, 50))
+        for (let calmMs = 0; calmMs < 2 * TTL_MS;) {
+          await simulation.sleep(50);
           calmMs = world.agree(NODES, 0) ? calmMs + 50 : 0;
+        }
         simulation.nodes.get('c')?.kill();
         for (let passedMs = 0; passedMs < TTL_MS + GRACE_MS; passedMs += 20) {
           if (!world.agree(['a', 'b'], 1)) simulation.fail('live', 'a living instance left a list');
-          await pause(simulation, 20);
+          await simulation.sleep(20);
         }
         if (!world.agree(['a', 'b'], 0)) simulation.fail('dead', 'a dead instance outlived its bound');
       },

@@ -41,12 +41,6 @@ export function startNodes(simulation: Simulation, main: Open<void>): void {
     });
 }
 
-export function pause(simulation: Simulation, delayMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    simulation.after(delayMs, resolve);
-  });
-}
-
 /** Three nodes whose configuration is in a replicated log, with files on their disks. */
 async function openLog(
   protocol: 'raft' | 'paxos' | 'zab',

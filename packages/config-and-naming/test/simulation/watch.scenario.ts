@@ -1,7 +1,7 @@
 import type { Backend, WatchEvent } from '@quorate/config-and-naming';
 import { type Runtime, sleep } from '@quorate/runtime';
 import { nemesis, type Scenario, type SimProcess, type Simulation, twoPhases } from '@quorate/simulator';
-import { BACKENDS, FAULTS, FAULTS_MS, NODES, type Open, OPTIONS, pause, startNodes } from './nodes.js';
+import { BACKENDS, FAULTS, FAULTS_MS, NODES, type Open, OPTIONS, startNodes } from './nodes.js';
 
 /*
  * Every node publishes and watches, under faults. Each publish writes the same text to two keys. A watcher must see each
@@ -46,7 +46,7 @@ class World {
     for (;;) {
       const states = await Promise.all(NODES.map((id) => this.#statesOf(this.watchers.get(id))));
       if (new Set(states.flat()).size === 1) return;
-      await pause(this.simulation, 100);
+      await this.simulation.sleep(100);
     }
   }
 

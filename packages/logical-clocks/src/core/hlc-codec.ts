@@ -3,6 +3,9 @@ import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { type Hlc, hlcOption, MAX_HLC_LOGICAL } from './hlc.js';
 import { header, type NodeId, nodeOption, readHeader, readNode } from './node-id.js';
 
+const encoder = new TextEncoder();
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
 const LOGICAL_RANGE = MAX_HLC_LOGICAL + 1;
 const LOGICAL_BITS = 16n;
 const TEXT = /^([0-9a-f]{12})([0-9a-f]{4})-(.+)$/s;
@@ -51,7 +54,7 @@ export function encodeHlc(time: Hlc): Uint8Array {
   hlcOption('time', time);
   const writer = new ByteWriter(10 + time.node.length).raw(header('hlc'));
   writeTime(writer, time);
-  return writer.raw(Buffer.from(time.node)).finish();
+  return writer.raw(encoder.encode(time.node)).finish();
 }
 
 /**
@@ -64,10 +67,8 @@ export function decodeHlc(bytes: Uint8Array): Hlc {
   const time = readTime(reader, '');
   const start = reader.offset;
   const raw = reader.raw(reader.remaining);
-  const node = Buffer.from(raw).toString();
-  // Malformed UTF-8 decodes to U+FFFD, which does not encode to the same bytes again.
-  if (!isIdentifier(node) || Buffer.compare(Buffer.from(node), raw) !== 0)
-    reader.fail('an invalid node id', start);
+  const node = textOf(raw);
+  if (!isIdentifier(node)) reader.fail('an invalid node id', start);
   return { ...time, node };
 }
 
@@ -121,4 +122,13 @@ function readTime(reader: ByteReader, node: NodeId): Hlc {
   const high = reader.u32();
   const wall = high * LOGICAL_RANGE + reader.u16();
   return { wall, logical: reader.u16(), node };
+}
+
+/** Empty for malformed UTF-8. */
+function textOf(bytes: Uint8Array): string {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    return '';
+  }
 }

@@ -1,7 +1,7 @@
 import { type VoteOutcome, voteOutcome, type Voters, quorumIndex } from '@quorate/replicated-log/core';
 import type { Index } from '@quorate/durable-log';
 import type { NodeId } from '@quorate/transport';
-import { createHash } from 'node:crypto';
+import { sha256 } from './sha256.js';
 
 /**
  * Quorums other than plain majorities. They belong to the log: a node does not start with others than before, and nodes
@@ -25,7 +25,7 @@ function nameOf({ weights = {}, groups = [] }: QuorumOptions): string {
       .sort(),
     groups.map((nodes) => [...nodes].sort()).sort(),
   ];
-  return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 16);
+  return sha256(JSON.stringify(parts)).slice(0, 16);
 }
 
 /**

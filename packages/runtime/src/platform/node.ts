@@ -1,0 +1,32 @@
+// The platform of Node, and of Bun and Deno, which have its modules.
+import { AsyncResource } from 'node:async_hooks';
+import { randomBytes } from 'node:crypto';
+import { channel, subscribe, unsubscribe } from 'node:diagnostics_channel';
+// The global `performance` is a getter, which is too slow for a clock that is read for every message.
+import { performance } from 'node:perf_hooks';
+import { inspect, types } from 'node:util';
+import type { Platform } from './contract.js';
+
+export const platform: Platform = {
+  clock: performance,
+  randomBytes: (size) => new Uint8Array(randomBytes(size)),
+  unref: (timer) => timer.unref(),
+  nextTurn: (run) => setImmediate(run),
+  context: (name) => new AsyncResource(name),
+  allocate: (size) => Buffer.allocUnsafe(size),
+  view: (bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength),
+  utf8Length: (text) => Buffer.byteLength(text),
+  channel,
+  subscribe,
+  unsubscribe,
+  warn: (error) => process.emitWarning(error),
+  isError: (value) => types.isNativeError(value) || (!types.isProxy(value) && value instanceof Error),
+  inspect: (value, maxStringLength) =>
+    inspect(value, {
+      breakLength: Number.POSITIVE_INFINITY,
+      customInspect: false,
+      depth: 1,
+      maxArrayLength: 10,
+      maxStringLength,
+    }),
+};
