@@ -31,4 +31,4 @@ export type {
   TakeOver,
 } from './messages.js';
 export type { PaxosOptions, Quorums } from './options.js';
-export { createPaxos, type MemberProgress, type PaxosCore, type PaxosStatus } from './paxos.js';
+export { createPaxos, paxosClasses, type MemberProgress, type PaxosCore, type PaxosStatus } from './paxos.js';

@@ -24,7 +24,7 @@ import { onForwardRefused } from './core/forwarding.js';
 import { heartbeat, onHeartbeat, onHeartbeatReply, transfer } from './core/leadership.js';
 import { onApplied, onSnapshot } from './core/members.js';
 import { catchUp, onFetch, onFetched, onPrepare, onPromised, prepare } from './core/prepare.js';
-import type { Progress } from './core/progress.js';
+import { Progress } from './core/progress.js';
 import { expireReads, onReadReply, onReadRequest, readBarrier, wantsRound } from './core/reads.js';
 import { onAccept, onAccepted, onForward, ownDurable, propose, replicate } from './core/sequence.js';
 import { type Dropped, PaxosState, type Role } from './core/state.js';
@@ -130,7 +130,7 @@ class Paxos implements PaxosCore {
         onTakeOver(state, from, message);
         break;
       default:
-        this.#stepWithin(from, message);
+        this.stepWithin(from, message);
     }
   }
 
@@ -262,7 +262,7 @@ class Paxos implements PaxosCore {
   }
 
   /** Handles messages that are only valid for the current ballot. */
-  #stepWithin(from: NodeId, message: PaxosMessage): void {
+  private stepWithin(from: NodeId, message: PaxosMessage): void {
     const { state } = this;
     const { leadership } = state;
     if (message.ballot !== state.promised) {
@@ -286,3 +286,10 @@ class Paxos implements PaxosCore {
     }
   }
 }
+
+/** The classes that a paxos core consists of, by which `@quorate/flight-recorder` restores a copy of one. */
+export const paxosClasses: Readonly<Record<string, { readonly prototype: object }>> = {
+  Paxos,
+  PaxosState,
+  PaxosProgress: Progress,
+};

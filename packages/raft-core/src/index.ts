@@ -17,4 +17,4 @@ export type {
   VoteReply,
 } from './messages.js';
 export type { RaftOptions } from './options.js';
-export { createRaft, type PeerProgress, type RaftCore, type RaftStatus } from './raft.js';
+export { createRaft, raftClasses, type PeerProgress, type RaftCore, type RaftStatus } from './raft.js';

@@ -27,7 +27,7 @@ import {
   onVoteReply,
   replyToVote,
 } from './core/election.js';
-import type { Progress } from './core/progress.js';
+import { Progress } from './core/progress.js';
 import { onForward, onForwardRefused, propose } from './core/proposals.js';
 import { expireReads, onReadReply, onReadRequest, readBarrier, wantsRound } from './core/reads.js';
 import {
@@ -111,7 +111,7 @@ class Raft implements RaftCore {
     expireTransfer(state);
     if (state.electionTimer.elapsed >= electionTicks) {
       state.electionTimer.restart();
-      if (checkQuorum && !this.#hearsFromQuorum()) {
+      if (checkQuorum && !this.hearsFromQuorum()) {
         becomeFollower(state, state.term, undefined);
         return;
       }
@@ -123,8 +123,8 @@ class Raft implements RaftCore {
     const { state } = this;
     if (from === state.id) {
       state.dropped.impossible++;
-    } else if (this.#acceptTerm(from, message) && this.#acceptLeader(from, message)) {
-      this.#handle(from, message);
+    } else if (this.acceptTerm(from, message) && this.acceptLeader(from, message)) {
+      this.handle(from, message);
     }
   }
 
@@ -245,7 +245,7 @@ class Raft implements RaftCore {
     };
   }
 
-  #hearsFromQuorum(): boolean {
+  private hearsFromQuorum(): boolean {
     const { state } = this;
     return voteOutcome(state.voters, (voter) => state.hears(voter)) === 'won';
   }
@@ -254,7 +254,7 @@ class Raft implements RaftCore {
    * Figure 2, "All servers", second rule, with the additions of PreVote and CheckQuorum. Returns false if the message
    * needs no further handling.
    */
-  #acceptTerm(from: NodeId, message: RaftMessage): boolean {
+  private acceptTerm(from: NodeId, message: RaftMessage): boolean {
     const { state } = this;
     if (message.term > state.term) {
       if (message.type === 'vote') {
@@ -283,7 +283,7 @@ class Raft implements RaftCore {
   /**
    * A node that sends messages as the leader of the current term is the leader: by Election Safety there is no other.
    */
-  #acceptLeader(from: NodeId, message: RaftMessage): boolean {
+  private acceptLeader(from: NodeId, message: RaftMessage): boolean {
     const { state } = this;
     if (!speaksAsLeader(message)) return true;
     const rival = state.role === 'leader' || (state.leader !== undefined && state.leader !== from);
@@ -296,7 +296,7 @@ class Raft implements RaftCore {
     return true;
   }
 
-  #handle(from: NodeId, message: RaftMessage): void {
+  private handle(from: NodeId, message: RaftMessage): void {
     const { state } = this;
     switch (message.type) {
       case 'append':
@@ -345,3 +345,10 @@ class Raft implements RaftCore {
 function speaksAsLeader(message: RaftMessage): message is Append | Heartbeat | Snapshot {
   return message.type === 'append' || message.type === 'heartbeat' || message.type === 'snapshot';
 }
+
+/** The classes that a raft core consists of, by which `@quorate/flight-recorder` restores a copy of one. */
+export const raftClasses: Readonly<Record<string, { readonly prototype: object }>> = {
+  Raft,
+  RaftState,
+  RaftProgress: Progress,
+};

@@ -24,8 +24,16 @@ export interface TroubleEvent {
   readonly failures: number;
 }
 
+/** A node has learned of another leader, or has lost its leader. */
+export interface LeaderEvent {
+  readonly node: NodeId;
+  readonly leader: NodeId | undefined;
+  readonly term: number;
+}
+
 /** The events of replicated logs, on `quorate:replicated-log:<name>`. */
 export const nodeEvents = Object.freeze({
+  leader: eventChannel<LeaderEvent>('replicated-log', 'leader'),
   refused: eventChannel<RefusedEvent>('replicated-log', 'refused'),
   failed: eventChannel<FailedEvent>('replicated-log', 'failed'),
   trouble: eventChannel<TroubleEvent>('replicated-log', 'trouble'),

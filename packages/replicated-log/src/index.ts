@@ -16,7 +16,13 @@ export type {
   StateMachine,
 } from './contract.js';
 export { ReplicatedLogError, type ReplicatedLogErrorCode, type ReplicatedLogErrorDetails } from './errors.js';
-export { type FailedEvent, nodeEvents, type RefusedEvent, type TroubleEvent } from './events.js';
+export {
+  type FailedEvent,
+  type LeaderEvent,
+  nodeEvents,
+  type RefusedEvent,
+  type TroubleEvent,
+} from './events.js';
 export { startNode } from './node.js';
 export type { NodeOptions } from './options.js';
 export type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';

@@ -439,7 +439,8 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   }
 
   #askAgain(): void {
-    const { leader } = this.#core.status();
+    const { leader, term } = this.#core.status();
+    if (leader !== this.#askedOf) nodeEvents.leader.publish({ node: this.id, leader, term });
     this.#askedOf = leader;
     // A call that was refused while the node closes certainly had no effect, so it is not retried.
     if (leader === undefined || this.#closes) return;

@@ -12,7 +12,7 @@ function start(options: { maxApplyingBytes?: number; savesCommit?: boolean } = {
   const log = new EntryLog(undefined, [], START);
   const effects = new EffectBuffer<string>(log, {
     maxApplyingBytes: 1_000,
-    encodeState: () => Uint8Array.of(log.commit),
+    owner: { encodeHardState: () => Uint8Array.of(log.commit) },
     ...options,
   });
   const append = (...entries: Entry[]): void => {

@@ -48,7 +48,7 @@ export {
   optionNames,
 } from './options.js';
 export { type Place, Places, type PlacesOptions } from './places.js';
-export { randomId, seededRandom } from './random.js';
+export { randomId, SeededRandom, seededRandom } from './random.js';
 export type { Runtime, Timer, TimerOptions } from './runtime.js';
 export { systemRuntime } from './system.js';
 export { asError, describeError, errorCode } from './thrown-values.js';

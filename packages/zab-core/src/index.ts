@@ -24,4 +24,4 @@ export type {
   Zxid,
 } from './messages.js';
 export type { ZabOptions } from './options.js';
-export { createZab, type PeerStatus, type ZabCore, type ZabStatus } from './zab.js';
+export { createZab, zabClasses, type PeerStatus, type ZabCore, type ZabStatus } from './zab.js';

@@ -21,7 +21,9 @@ import { changeMembership, reviewLeadership, transferLeadership } from './core/c
 import { chooseEpoch, onAckEpoch, onFollowerInfo, onHandOver, onNewEpoch, onPing } from './core/discovery.js';
 import { onNotification, tickElection } from './core/election.js';
 import { forward, onForward, onForwardRefused } from './core/forwarding.js';
-import type { Leadership } from './core/leadership.js';
+import { Leadership, Peer } from './core/leadership.js';
+import { MemberHistory } from './core/member-history.js';
+import { Quorums } from './core/quorums.js';
 import { confirmReads, onReadReply, onReadRequest, ping, readBarrier, wantsPing } from './core/reads.js';
 import { askToFollow, look } from './core/roles.js';
 import { type Dropped, type Phase, type Role, ZabState } from './core/state.js';
@@ -84,7 +86,7 @@ class Zab implements ZabCore {
     if (state.role === 'looking') {
       if (isDue || state.election.round === 0) tickElection(state);
     } else if (state.led !== undefined) {
-      this.#tickLeader(state.led, isDue);
+      this.tickLeader(state.led, isDue);
     } else if (state.ticks - state.heardAt >= electionTicks) {
       look(state);
     } else if (state.phase === 'discovery' && isDue && state.leader !== undefined) {
@@ -116,14 +118,14 @@ class Zab implements ZabCore {
       case 'hand-over':
       case 'forward-refused':
       case 'read-reply':
-        this.#fromLeader(from, message);
+        this.fromLeader(from, message);
         break;
       case 'ack-epoch':
       case 'ack':
       case 'pong':
       case 'forward':
       case 'read-request':
-        this.#fromFollower(from, message);
+        this.fromFollower(from, message);
     }
   }
 
@@ -238,7 +240,7 @@ class Zab implements ZabCore {
     };
   }
 
-  #tickLeader(led: Leadership, isDue: boolean): void {
+  private tickLeader(led: Leadership, isDue: boolean): void {
     const { state } = this;
     const { electionTicks } = state.options;
     if (led.transfer !== undefined && state.ticks - led.transfer.since >= electionTicks)
@@ -257,7 +259,7 @@ class Zab implements ZabCore {
   }
 
   /** A leader's messages only count for its followers and, after discovery, only in the epoch that they promised it. */
-  #fromLeader(from: NodeId, message: FromLeader): void {
+  private fromLeader(from: NodeId, message: FromLeader): void {
     const { state } = this;
     const { promise } = state;
     const isEpoch = message.epoch === promise.epoch && promise.leader === from;
@@ -295,7 +297,7 @@ class Zab implements ZabCore {
   }
 
   /** A follower's messages only count for the leader of their epoch. */
-  #fromFollower(from: NodeId, message: FromFollower): void {
+  private fromFollower(from: NodeId, message: FromFollower): void {
     const { state } = this;
     const { led } = state;
     const peer = led?.peers.get(from);
@@ -357,3 +359,13 @@ function isPlausible({ epoch, previous, commit: committed, entries }: Proposal):
   }
   return newest <= epoch && committed <= previous.counter + entries.length;
 }
+
+/** The classes that a zab core consists of, by which `@quorate/flight-recorder` restores a copy of one. */
+export const zabClasses: Readonly<Record<string, { readonly prototype: object }>> = {
+  Zab,
+  ZabState,
+  Leadership,
+  Peer,
+  MemberHistory,
+  Quorums,
+};

@@ -126,7 +126,8 @@ export class PaxosState {
   forwards = 0;
 
   /** The beginning of the last hard state that was written. */
-  #encoded: { readonly promised: Ballot; readonly accepted: Ballot; readonly bytes: Uint8Array } | undefined;
+  private encoded:
+    { readonly promised: Ballot; readonly accepted: Ballot; readonly bytes: Uint8Array } | undefined;
 
   constructor(readonly options: CheckedOptions) {
     const { recovered, membership, maxApplyingBytes } = options;
@@ -140,7 +141,8 @@ export class PaxosState {
     const snapshot = recovered?.loaded.snapshot;
     if (snapshot !== undefined) this.configuration = decodeConfiguration(snapshot.membership);
     else this.configuration = membership.voters.length > 0 ? fromMembership(membership) : NO_MEMBERS;
-    if (recovered !== undefined && recovered.loaded.state.length > 0) this.#decode(recovered.loaded.state);
+    if (recovered !== undefined && recovered.loaded.state.length > 0)
+      this.decodeHardState(recovered.loaded.state);
     // After a crash between installing a snapshot and the next write, the stored promise may be older than the
     // snapshot.
     if (this.log.lastTerm > this.promised) {
@@ -150,7 +152,7 @@ export class PaxosState {
     this.findStopSign();
     this.effects = new EffectBuffer(this.log, {
       maxApplyingBytes,
-      encodeState: () => this.#encode(),
+      owner: this,
       savesCommit: true,
     });
   }
@@ -253,10 +255,10 @@ export class PaxosState {
     this.effects.refuse(id, reason, this.leader === this.id ? undefined : this.leader, detail);
   }
 
-  #encode(): Uint8Array {
+  encodeHardState(): Uint8Array {
     const { promised, accepted, log } = this;
     // Everything but the commit index stays the same while a leader leads.
-    if (this.#encoded?.promised !== promised || this.#encoded.accepted !== accepted) {
+    if (this.encoded?.promised !== promised || this.encoded.accepted !== accepted) {
       const bytes = new ByteWriter(32)
         .u8(PROTOCOL)
         .u8(VERSION)
@@ -265,13 +267,13 @@ export class PaxosState {
         .varint(accepted)
         .string(this.quorumName ?? '')
         .finish();
-      this.#encoded = { promised, accepted, bytes };
+      this.encoded = { promised, accepted, bytes };
     }
-    const { bytes } = this.#encoded;
+    const { bytes } = this.encoded;
     return new ByteWriter(bytes.length + 8).raw(bytes).varint(log.commit).finish();
   }
 
-  #decode(bytes: Uint8Array): void {
+  private decodeHardState(bytes: Uint8Array): void {
     const reader = new ByteReader(bytes);
     if (reader.u8() !== PROTOCOL) reader.fail('the log of another core than paxos', 0);
     const version = reader.u8();

@@ -15,7 +15,7 @@ import {
   ReadRounds,
   type Voters,
 } from '@quorate/replicated-log/core';
-import { seededRandom } from '@quorate/runtime';
+import { SeededRandom } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { NodeId } from '@quorate/transport';
 import type { RaftMessage } from '../messages.js';
@@ -103,20 +103,20 @@ export class RaftState {
   replicationPending = false;
 
   /** The beginning of the last hard state that was encoded. */
-  #encoded:
+  private encoded:
     { readonly term: Term; readonly vote: NodeId | undefined; readonly bytes: Uint8Array } | undefined;
 
   constructor(options: CheckedOptions) {
     const { recovered, membership } = options;
     this.options = options;
     this.id = options.id;
-    this.electionTimer = new ElectionTimer(options.electionTicks, seededRandom(options.seed));
+    this.electionTimer = new ElectionTimer(options.electionTicks, new SeededRandom(options.seed));
     this.log = EntryLog.recover(recovered);
     if (recovered !== undefined && recovered.loaded.state.length > 0)
-      this.#decodeHardState(recovered.loaded.state);
+      this.decodeHardState(recovered.loaded.state);
     this.effects = new EffectBuffer(this.log, {
       maxApplyingBytes: options.maxApplyingBytes,
-      encodeState: () => this.#encodeHardState(),
+      owner: this,
       // A configuration is proposed only once the previous one is applied, so a node that holds it has been told that
       // the previous one is committed. If a restart forgot this, the node could campaign with a configuration from two
       // changes ago, whose majority need not overlap the current one.
@@ -221,8 +221,8 @@ export class RaftState {
     this.effects.send(to, { type: 'timeout-now', term: this.term });
   }
 
-  #encodeHardState(): Uint8Array {
-    let encoded = this.#encoded;
+  encodeHardState(): Uint8Array {
+    let encoded = this.encoded;
     // Everything but the commit index stays the same while a leader leads.
     if (encoded?.term !== this.term || encoded.vote !== this.vote) {
       const bytes = new ByteWriter(32)
@@ -230,12 +230,12 @@ export class RaftState {
         .varint(this.term)
         .string(this.vote ?? '')
         .finish();
-      encoded = this.#encoded = { term: this.term, vote: this.vote, bytes };
+      encoded = this.encoded = { term: this.term, vote: this.vote, bytes };
     }
     return new ByteWriter(encoded.bytes.length + 8).raw(encoded.bytes).varint(this.log.commit).finish();
   }
 
-  #decodeHardState(bytes: Uint8Array): void {
+  private decodeHardState(bytes: Uint8Array): void {
     const reader = new ByteReader(bytes);
     if (reader.u8() !== STATE_VERSION) reader.fail('a hard state of an unknown version', 0);
     this.term = reader.varint();

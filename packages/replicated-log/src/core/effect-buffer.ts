@@ -16,8 +16,8 @@ interface Write {
 export interface EffectBufferOptions {
   /** The most bytes of commands that are handed out and not applied yet; one command always fits. */
   readonly maxApplyingBytes: number;
-  /** The hard state as it is now. */
-  readonly encodeState: () => Uint8Array;
+  /** Encodes the hard state as it is now. An object and no closure, so that a flight recorder can copy the core. */
+  readonly owner: { encodeHardState(): Uint8Array };
   /** Whether the hard state holds the commit index. If so, it is written along with entries when it has moved. */
   readonly savesCommit?: boolean;
 }
@@ -35,61 +35,61 @@ export interface EffectBufferOptions {
  * fewer entries.
  */
 export class EffectBuffer<M> {
-  #seq = 0;
-  #sendNow: Envelope<M>[] = [];
-  #sendAfterPersist: Envelope<M>[] = [];
-  #sendSnapshots: NodeId[] = [];
-  #results: Result[] = [];
-  #stateChanged = false;
+  private seq = 0;
+  private sendNow: Envelope<M>[] = [];
+  private sendAfterPersist: Envelope<M>[] = [];
+  private sendSnapshots: NodeId[] = [];
+  private results: Result[] = [];
+  private stateChanged = false;
   /** The commit index when the hard state was last written. */
-  #savedCommit: Index;
-  #then: (() => void)[] = [];
-  #truncateFrom: Index | undefined;
-  #snapshot: SnapshotMeta | undefined;
+  private savedCommit: Index;
+  private callbacks: (() => void)[] = [];
+  private truncateFrom: Index | undefined;
+  private snapshot: SnapshotMeta | undefined;
   /**
    * The index of the snapshot that is replacing the state machine. No later entries are handed out until that is done.
    */
-  #installing: Index = 0;
+  private installing: Index = 0;
   /** Entries up to here were handed out to be written. */
-  #toDisk: Index;
+  private toDisk: Index;
   /** Entries up to here were handed out to be applied. */
-  #toApply: Index;
+  private toApply: Index;
   /** Batches that were handed out to be applied. */
-  readonly #applying: { readonly last: Index; readonly bytes: number }[] = [];
-  #applyingBytes = 0;
-  readonly #writes: Write[] = [];
+  private readonly applying: { readonly last: Index; readonly bytes: number }[] = [];
+  private applyingBytes = 0;
+  private readonly writes: Write[] = [];
 
   constructor(
     private readonly log: EntryLog,
     private readonly options: EffectBufferOptions,
   ) {
-    this.#savedCommit = log.commit;
-    this.#toDisk = log.last;
-    this.#toApply = log.applied;
+    this.savedCommit = log.commit;
+    this.toDisk = log.last;
+    this.toApply = log.applied;
   }
 
   /** Sends at once, in parallel with the disk. */
   send(to: NodeId, message: M): void {
-    this.#sendNow.push({ to, message });
+    this.sendNow.push({ to, message });
   }
 
   /** Sends a message that depends on the node's current state, once that state is durable. */
   promise(to: NodeId, message: M): void {
-    this.#sendAfterPersist.push({ to, message });
+    this.sendAfterPersist.push({ to, message });
   }
 
   /** Calls back once the node's current state is durable. If the node crashes before, the callback is lost. */
   whenDurable(run: () => void): void {
-    this.#then.push(run);
+    this.callbacks.push(run);
   }
 
   /** Asks the driver to stream the newest snapshot to a peer. */
   sendSnapshot(to: NodeId): void {
-    this.#sendSnapshots.push(to);
+    this.sendSnapshots.push(to);
   }
 
   settle(result: Result): void {
-    this.#results.push(result);
+    this.results.push(result);
   }
 
   /** Tells a caller on this node that its proposal or read did not happen. It may ask `leader` instead. */
@@ -110,50 +110,50 @@ export class EffectBuffer<M> {
 
   /** The hard state changed: the next take writes the latest version. */
   saveState(): void {
-    this.#stateChanged = true;
+    this.stateChanged = true;
   }
 
   /** Removes `from` and all later entries from the log. They must not be committed. */
   truncate(from: Index): void {
     this.log.truncate(from);
     // An earlier write no longer makes these entries durable: the truncation reaches the disk after it.
-    for (const write of this.#writes) write.last = Math.min(write.last, from - 1);
-    if (from > this.#toDisk) return;
-    this.#truncateFrom = Math.min(this.#truncateFrom ?? from, from);
-    this.#toDisk = from - 1;
+    for (const write of this.writes) write.last = Math.min(write.last, from - 1);
+    if (from > this.toDisk) return;
+    this.truncateFrom = Math.min(this.truncateFrom ?? from, from);
+    this.toDisk = from - 1;
   }
 
   /** Replaces the whole log by a snapshot whose chunks have arrived. */
   installSnapshot(meta: SnapshotMeta): void {
     this.log.restore(meta);
-    for (const write of this.#writes) write.last = Math.min(write.last, meta.index);
-    this.#toDisk = meta.index;
-    this.#toApply = meta.index;
-    this.#truncateFrom = undefined;
-    this.#snapshot = meta;
-    this.#installing = meta.index;
+    for (const write of this.writes) write.last = Math.min(write.last, meta.index);
+    this.toDisk = meta.index;
+    this.toApply = meta.index;
+    this.truncateFrom = undefined;
+    this.snapshot = meta;
+    this.installing = meta.index;
   }
 
   /** Whether {@link EffectBuffer.take} would return anything. */
   hasEffects(): boolean {
     return (
-      this.#sendNow.length > 0 ||
-      this.#toDisk < this.log.last ||
-      this.#sendAfterPersist.length > 0 ||
-      this.#results.length > 0 ||
-      this.#sendSnapshots.length > 0 ||
-      this.#stateChanged ||
-      this.#truncateFrom !== undefined ||
-      this.#snapshot !== undefined ||
-      this.#then.length > 0 ||
-      this.#mayApply
+      this.sendNow.length > 0 ||
+      this.toDisk < this.log.last ||
+      this.sendAfterPersist.length > 0 ||
+      this.results.length > 0 ||
+      this.sendSnapshots.length > 0 ||
+      this.stateChanged ||
+      this.truncateFrom !== undefined ||
+      this.snapshot !== undefined ||
+      this.callbacks.length > 0 ||
+      this.mayApply
     );
   }
 
   /** Hands out everything that was collected. */
   take(): Effects<M> {
-    const seq = ++this.#seq;
-    const persist = this.#takeWrite(seq);
+    const seq = ++this.seq;
+    const persist = this.takeWrite(seq);
     // Written out for speed: this runs for every message, and allocating an array that stays empty costs as much as
     // everything else.
     const effects: Writable<Effects<M>> = {
@@ -162,35 +162,35 @@ export class EffectBuffer<M> {
       sendNow: NONE,
       sendAfterPersist: NONE,
       sendSnapshots: NONE,
-      committed: this.#takeCommitted(),
+      committed: this.takeCommitted(),
       results: NONE,
     };
     if (persist !== undefined) effects.persist = persist;
-    if (this.#snapshot !== undefined) effects.installSnapshot = this.#snapshot;
-    this.#snapshot = undefined;
-    if (this.#sendNow.length > 0) {
-      effects.sendNow = this.#sendNow;
-      this.#sendNow = [];
+    if (this.snapshot !== undefined) effects.installSnapshot = this.snapshot;
+    this.snapshot = undefined;
+    if (this.sendNow.length > 0) {
+      effects.sendNow = this.sendNow;
+      this.sendNow = [];
     }
-    if (this.#sendAfterPersist.length > 0) {
-      effects.sendAfterPersist = this.#sendAfterPersist;
-      this.#sendAfterPersist = [];
+    if (this.sendAfterPersist.length > 0) {
+      effects.sendAfterPersist = this.sendAfterPersist;
+      this.sendAfterPersist = [];
     }
-    if (this.#sendSnapshots.length > 0) {
-      effects.sendSnapshots = this.#sendSnapshots;
-      this.#sendSnapshots = [];
+    if (this.sendSnapshots.length > 0) {
+      effects.sendSnapshots = this.sendSnapshots;
+      this.sendSnapshots = [];
     }
-    if (this.#results.length > 0) {
-      effects.results = this.#results;
-      this.#results = [];
+    if (this.results.length > 0) {
+      effects.results = this.results;
+      this.results = [];
     }
     return effects;
   }
 
   /** Everything up to the take `seq` is durable: moves `log.stable`, and runs the callbacks that waited for it. */
   persisted(seq: number): void {
-    for (let write = this.#writes[0]; write !== undefined && write.seq <= seq; write = this.#writes[0]) {
-      this.#writes.shift();
+    for (let write = this.writes[0]; write !== undefined && write.seq <= seq; write = this.writes[0]) {
+      this.writes.shift();
       this.log.stable = Math.max(this.log.stable, write.last);
       for (const run of write.then) run();
     }
@@ -199,59 +199,55 @@ export class EffectBuffer<M> {
   /** The state machine has applied everything up to `index`: moves `log.applied`. */
   applied(index: Index): void {
     const { log } = this;
-    if (index < log.applied || index > this.#toApply) {
-      throw new InvalidOptionError('index', index, `from ${String(log.applied)} to ${String(this.#toApply)}`);
+    if (index < log.applied || index > this.toApply) {
+      throw new InvalidOptionError('index', index, `from ${String(log.applied)} to ${String(this.toApply)}`);
     }
     log.applied = index;
-    for (
-      let batch = this.#applying[0];
-      batch !== undefined && batch.last <= index;
-      batch = this.#applying[0]
-    ) {
-      this.#applying.shift();
-      this.#applyingBytes -= batch.bytes;
+    for (let batch = this.applying[0]; batch !== undefined && batch.last <= index; batch = this.applying[0]) {
+      this.applying.shift();
+      this.applyingBytes -= batch.bytes;
     }
   }
 
-  #takeWrite(seq: number): PersistBatch | undefined {
+  private takeWrite(seq: number): PersistBatch | undefined {
     const { log, options } = this;
-    const truncateFrom = this.#truncateFrom;
+    const truncateFrom = this.truncateFrom;
     const entries =
-      this.#toDisk < log.last ? log.slice(this.#toDisk + 1, log.last + 1, Number.MAX_SAFE_INTEGER) : NONE;
-    const commitMoved = options.savesCommit === true && log.commit > this.#savedCommit;
-    const savesState = this.#stateChanged || (entries.length > 0 && commitMoved);
+      this.toDisk < log.last ? log.slice(this.toDisk + 1, log.last + 1, Number.MAX_SAFE_INTEGER) : NONE;
+    const commitMoved = options.savesCommit === true && log.commit > this.savedCommit;
+    const savesState = this.stateChanged || (entries.length > 0 && commitMoved);
     const idle = entries.length === 0 && !savesState && truncateFrom === undefined;
-    if (!idle || this.#then.length > 0) {
-      this.#writes.push({ seq, last: log.last, then: this.#then });
-      this.#then = [];
+    if (!idle || this.callbacks.length > 0) {
+      this.writes.push({ seq, last: log.last, then: this.callbacks });
+      this.callbacks = [];
     }
     if (idle) return undefined;
-    this.#toDisk = log.last;
-    this.#truncateFrom = undefined;
+    this.toDisk = log.last;
+    this.truncateFrom = undefined;
     const batch: Writable<PersistBatch> = { entries };
     if (savesState) {
-      batch.state = options.encodeState();
-      this.#stateChanged = false;
-      this.#savedCommit = log.commit;
+      batch.state = options.owner.encodeHardState();
+      this.stateChanged = false;
+      this.savedCommit = log.commit;
     }
     if (truncateFrom !== undefined) batch.truncateFrom = truncateFrom;
     return batch;
   }
 
-  get #mayApply(): boolean {
-    if (this.#toApply >= this.log.commit || this.#installing > this.log.applied) return false;
-    return this.#applying.length === 0 || this.#applyingBytes < this.options.maxApplyingBytes;
+  private get mayApply(): boolean {
+    if (this.toApply >= this.log.commit || this.installing > this.log.applied) return false;
+    return this.applying.length === 0 || this.applyingBytes < this.options.maxApplyingBytes;
   }
 
-  #takeCommitted(): readonly Entry[] {
-    if (!this.#mayApply) return NONE;
-    const room = Math.max(1, this.options.maxApplyingBytes - this.#applyingBytes);
-    const entries = this.log.slice(this.#toApply + 1, this.log.commit + 1, room);
+  private takeCommitted(): readonly Entry[] {
+    if (!this.mayApply) return NONE;
+    const room = Math.max(1, this.options.maxApplyingBytes - this.applyingBytes);
+    const entries = this.log.slice(this.toApply + 1, this.log.commit + 1, room);
     let bytes = 0;
     for (const { data } of entries) bytes += data.length;
-    this.#toApply += entries.length;
-    this.#applying.push({ last: this.#toApply, bytes });
-    this.#applyingBytes += bytes;
+    this.toApply += entries.length;
+    this.applying.push({ last: this.toApply, bytes });
+    this.applyingBytes += bytes;
     return entries;
   }
 }

@@ -1,3 +1,5 @@
+import type { SeededRandom } from '@quorate/runtime';
+
 /**
  * Counts the ticks since a node last had reason to trust its leader, and says when to stand for election. Each wait is
  * random, between `electionTicks` and twice as long, so that two nodes seldom campaign at the same moment.
@@ -8,12 +10,12 @@ export class ElectionTimer {
   /** The length of the current wait in ticks. */
   timeout: number;
 
-  /** `random` returns numbers from 0 up to 1, from a seed that only this node uses. */
+  /** `random` has a seed that only this node uses. */
   constructor(
     private readonly electionTicks: number,
-    private readonly random: () => number,
+    private readonly random: SeededRandom,
   ) {
-    this.timeout = this.#draw();
+    this.timeout = this.draw();
   }
 
   get expired(): boolean {
@@ -32,10 +34,10 @@ export class ElectionTimer {
   /** Begins a wait of a new length: an election begins, or its outcome is known. */
   redraw(): void {
     this.elapsed = 0;
-    this.timeout = this.#draw();
+    this.timeout = this.draw();
   }
 
-  #draw(): number {
-    return this.electionTicks + Math.floor(this.random() * this.electionTicks);
+  private draw(): number {
+    return this.electionTicks + Math.floor(this.random.next() * this.electionTicks);
   }
 }

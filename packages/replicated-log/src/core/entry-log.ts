@@ -15,11 +15,11 @@ import type { Recovered } from '../contract.js';
  * term of `first - 1` is known.
  */
 export class EntryLog {
-  #entries: Entry[];
+  private entries: Entry[];
   /** How many entries at the head of the array were compacted; they are cut off in large steps. */
-  #dead = 0;
-  #base: Index;
-  #baseTerm: Term;
+  private dead = 0;
+  private base: Index;
+  private baseTerm: Term;
   /** Entries up to here are durable on this node. */
   stable: Index;
   commit: Index;
@@ -34,9 +34,9 @@ export class EntryLog {
     base: { readonly index: Index; readonly term: Term },
   ) {
     this.snapshot = snapshot;
-    this.#base = base.index;
-    this.#baseTerm = base.term;
-    this.#entries = [...entries];
+    this.base = base.index;
+    this.baseTerm = base.term;
+    this.entries = [...entries];
     this.stable = this.last;
     this.commit = snapshot?.index ?? 0;
     this.applied = this.commit;
@@ -58,11 +58,11 @@ export class EntryLog {
 
   /** The index of the first entry that is held, or would be. */
   get first(): Index {
-    return this.#base + 1;
+    return this.base + 1;
   }
 
   get last(): Index {
-    return this.#base + this.#entries.length - this.#dead;
+    return this.base + this.entries.length - this.dead;
   }
 
   get lastTerm(): Term {
@@ -71,12 +71,12 @@ export class EntryLog {
 
   /** The term of an entry; undefined if it is compacted or does not exist. */
   term(index: Index): Term | undefined {
-    if (index === this.#base) return this.#baseTerm;
+    if (index === this.base) return this.baseTerm;
     return this.entry(index)?.term;
   }
 
   entry(index: Index): Entry | undefined {
-    return index <= this.#base ? undefined : this.#entries[index - this.#base - 1 + this.#dead];
+    return index <= this.base ? undefined : this.entries[index - this.base - 1 + this.dead];
   }
 
   has(index: Index, term: Term): boolean {
@@ -93,58 +93,58 @@ export class EntryLog {
   }
 
   append(entry: Entry): void {
-    this.#entries.push(entry);
+    this.entries.push(entry);
   }
 
   /** Removes `from` and all later entries. */
   truncate(from: Index): void {
     if (from <= this.commit)
       throw new Error(`invariant: entry ${String(from)} is committed and would be truncated`);
-    this.#entries.length = from - this.#base - 1 + this.#dead;
+    this.entries.length = from - this.base - 1 + this.dead;
     this.stable = Math.min(this.stable, from - 1);
   }
 
   /** Entries from `from` below `to`, as many as fit into `maxBytes` but at least one. */
   slice(from: Index, to: Index, maxBytes: number): Entry[] {
-    const start = from - this.#base - 1 + this.#dead;
-    const end = Math.min(to, this.last + 1) - this.#base - 1 + this.#dead;
+    const start = from - this.base - 1 + this.dead;
+    const end = Math.min(to, this.last + 1) - this.base - 1 + this.dead;
     let bytes = 0;
     let at = start;
     for (; at < end; at++) {
-      const entry = this.#entries[at];
+      const entry = this.entries[at];
       // Small commands consist mostly of overhead. If it were not counted, one message would hold thousands of them.
       if (entry !== undefined)
         bytes += entry.data.length + 3 * (entry.id?.length ?? 0) + ENTRY_OVERHEAD_BYTES;
       if (bytes > maxBytes && at > start) break;
     }
-    return this.#entries.slice(start, at);
+    return this.entries.slice(start, at);
   }
 
   /** Forgets entries up to `to`, which the snapshot `meta` of the storage covers. */
   compact(meta: SnapshotMeta, to: Index): void {
     if (this.snapshot === undefined || meta.index >= this.snapshot.index) this.snapshot = meta;
     const cut = Math.min(to, meta.index, this.applied, this.stable);
-    if (cut <= this.#base) return;
-    const count = cut - this.#base;
-    this.#baseTerm = this.term(cut) ?? meta.term;
-    this.#dead += count;
-    this.#base = cut;
+    if (cut <= this.base) return;
+    const count = cut - this.base;
+    this.baseTerm = this.term(cut) ?? meta.term;
+    this.dead += count;
+    this.base = cut;
     // Cutting the array copies the entries that remain. Waiting until half of it is dead makes that cost constant per
     // entry.
-    if (this.#dead > 1_024 && this.#dead * 2 > this.#entries.length) {
-      this.#entries = this.#entries.slice(this.#dead);
-      this.#dead = 0;
+    if (this.dead > 1_024 && this.dead * 2 > this.entries.length) {
+      this.entries = this.entries.slice(this.dead);
+      this.dead = 0;
     } else {
-      this.#entries.fill(RELEASED, this.#dead - count, this.#dead);
+      this.entries.fill(RELEASED, this.dead - count, this.dead);
     }
   }
 
   /** Replaces everything by a snapshot that a leader sent. */
   restore(meta: SnapshotMeta): void {
-    this.#entries = [];
-    this.#dead = 0;
-    this.#base = meta.index;
-    this.#baseTerm = meta.term;
+    this.entries = [];
+    this.dead = 0;
+    this.base = meta.index;
+    this.baseTerm = meta.term;
     this.snapshot = meta;
     this.stable = meta.index;
     this.commit = meta.index;

@@ -16,20 +16,20 @@ interface Origin {
  * run of a node (its `incarnation`) numbers its forwards upwards. A number far below the highest counts as seen.
  */
 export class ForwardFilter {
-  #term: Term = 0;
-  readonly #origins = new Map<string, Origin>();
+  private term: Term = 0;
+  private readonly origins = new Map<string, Origin>();
 
   /** Whether the leader of `term` has had this message before. It is remembered from now on. */
   isDuplicate(term: Term, from: NodeId, incarnation: number, sequence: number): boolean {
-    if (this.#term !== term) {
-      this.#term = term;
-      this.#origins.clear();
+    if (this.term !== term) {
+      this.term = term;
+      this.origins.clear();
     }
     const life = `${String(incarnation)} ${from}`;
-    let origin = this.#origins.get(life);
+    let origin = this.origins.get(life);
     if (origin === undefined) {
       origin = { highest: 0, seen: new Set() };
-      this.#origins.set(life, origin);
+      this.origins.set(life, origin);
     }
     const { seen } = origin;
     if (seen.has(sequence) || sequence <= origin.highest - REMEMBERED) return true;

@@ -5,56 +5,56 @@ import type { Index } from '@quorate/durable-log';
  * sends ahead of the answers while the window is not `full`.
  */
 export class InflightWindow {
-  readonly #last: Float64Array;
-  readonly #bytes: Float64Array;
-  #start = 0;
-  #count = 0;
-  #sum = 0;
+  private readonly last: Float64Array;
+  private readonly sizes: Float64Array;
+  private start = 0;
+  private length = 0;
+  private sum = 0;
 
   constructor(
     readonly maxMessages: number,
     readonly maxBytes: number,
   ) {
-    this.#last = new Float64Array(maxMessages);
-    this.#bytes = new Float64Array(maxMessages);
+    this.last = new Float64Array(maxMessages);
+    this.sizes = new Float64Array(maxMessages);
   }
 
   get full(): boolean {
-    return this.#count >= this.maxMessages || this.#sum >= this.maxBytes;
+    return this.length >= this.maxMessages || this.sum >= this.maxBytes;
   }
 
   get count(): number {
-    return this.#count;
+    return this.length;
   }
 
   get bytes(): number {
-    return this.#sum;
+    return this.sum;
   }
 
   add(last: Index, bytes: number): void {
-    const at = (this.#start + this.#count) % this.maxMessages;
-    this.#last[at] = last;
-    this.#bytes[at] = bytes;
-    this.#count++;
-    this.#sum += bytes;
+    const at = (this.start + this.length) % this.maxMessages;
+    this.last[at] = last;
+    this.sizes[at] = bytes;
+    this.length++;
+    this.sum += bytes;
   }
 
   /** An answer for `index` answers every message up to it. */
   freeUpTo(index: Index): void {
-    while (this.#count > 0 && (this.#last[this.#start] ?? 0) <= index) this.freeFirst();
+    while (this.length > 0 && (this.last[this.start] ?? 0) <= index) this.freeFirst();
   }
 
   /** Makes room for one message: a heartbeat came back, so the oldest answer may have been lost. */
   freeFirst(): void {
-    if (this.#count === 0) return;
-    this.#sum -= this.#bytes[this.#start] ?? 0;
-    this.#start = (this.#start + 1) % this.maxMessages;
-    this.#count--;
+    if (this.length === 0) return;
+    this.sum -= this.sizes[this.start] ?? 0;
+    this.start = (this.start + 1) % this.maxMessages;
+    this.length--;
   }
 
   clear(): void {
-    this.#start = 0;
-    this.#count = 0;
-    this.#sum = 0;
+    this.start = 0;
+    this.length = 0;
+    this.sum = 0;
   }
 }

@@ -40,28 +40,28 @@ interface LeaseOptions {
 export class ReadRounds {
   /** The number of the latest round. */
   latest = 0;
-  #waiting: Barrier[] = [];
+  private queued: Barrier[] = [];
   /** Rounds with barriers that no quorum has answered, oldest first. */
-  #rounds: Round[] = [];
+  private rounds: Round[] = [];
   /** The tick at which each round began, from the newest confirmed one on. */
-  #begun: { readonly number: number; readonly tick: number }[] = [];
+  private begun: { readonly number: number; readonly tick: number }[] = [];
   /** Barriers that this node asked its leader for, with the tick at which it did, oldest first. */
-  readonly #asked = new Map<ReadId, number>();
-  #size = 0;
+  private readonly asked = new Map<ReadId, number>();
+  private count = 0;
 
   /** How many barriers wait here or at the leader. */
   get size(): number {
-    return this.#size + this.#asked.size;
+    return this.count + this.asked.size;
   }
 
   /** Whether a barrier waits for a round to begin. */
   get waiting(): boolean {
-    return this.#waiting.length > 0;
+    return this.queued.length > 0;
   }
 
   add(barrier: Barrier): void {
-    this.#waiting.push(barrier);
-    this.#size++;
+    this.queued.push(barrier);
+    this.count++;
   }
 
   /**
@@ -70,10 +70,10 @@ export class ReadRounds {
    */
   begin(tick: number, commit: Index | undefined): number {
     const number = ++this.latest;
-    this.#begun.push({ number, tick });
-    if (commit !== undefined && this.#waiting.length > 0) {
-      this.#rounds.push({ number, index: commit, barriers: this.#waiting });
-      this.#waiting = [];
+    this.begun.push({ number, tick });
+    if (commit !== undefined && this.queued.length > 0) {
+      this.rounds.push({ number, index: commit, barriers: this.queued });
+      this.queued = [];
     }
     return number;
   }
@@ -81,15 +81,15 @@ export class ReadRounds {
   /** A quorum has answered every round up to `number`: returns the barriers that this confirms. */
   confirm(number: number): ConfirmedBarrier[] {
     const confirmed: ConfirmedBarrier[] = [];
-    let round = this.#rounds[0];
-    for (; round !== undefined && round.number <= number; round = this.#rounds[0]) {
-      this.#rounds.shift();
-      this.#size -= round.barriers.length;
+    let round = this.rounds[0];
+    for (; round !== undefined && round.number <= number; round = this.rounds[0]) {
+      this.rounds.shift();
+      this.count -= round.barriers.length;
       for (const barrier of round.barriers) confirmed.push({ ...barrier, index: round.index });
     }
     let stale = 0;
-    while ((this.#begun[stale + 1]?.number ?? Number.POSITIVE_INFINITY) <= number) stale++;
-    if (stale > 0) this.#begun.splice(0, stale);
+    while ((this.begun[stale + 1]?.number ?? Number.POSITIVE_INFINITY) <= number) stale++;
+    if (stale > 0) this.begun.splice(0, stale);
     return confirmed;
   }
 
@@ -104,32 +104,32 @@ export class ReadRounds {
    * begun just after one, and this call may come just before the next.
    */
   holdsLease(confirmed: number, tick: number, { leaseDriftBound, electionTicks }: LeaseOptions): boolean {
-    const [round] = this.#begun;
+    const [round] = this.begun;
     if (leaseDriftBound === undefined || round === undefined || round.number > confirmed) return false;
     return (tick - round.tick + 1) * leaseDriftBound < electionTicks - 2;
   }
 
   /** Time has passed without ticks: earlier rounds can no longer support a lease. */
   forgetTime(): void {
-    this.#begun = [];
+    this.begun = [];
   }
 
   /** Remembers a barrier that this node requested from the leader. */
   ask(id: ReadId, tick: number): void {
-    this.#asked.set(id, tick);
+    this.asked.set(id, tick);
   }
 
   /** The leader has answered. Returns false if nothing was asked, or if it was answered already. */
   answered(id: ReadId): boolean {
-    return this.#asked.delete(id);
+    return this.asked.delete(id);
   }
 
   /** Removes and returns the barriers that were requested from the leader before `tick`. */
   expire(tick: number): ReadId[] {
     const expired: ReadId[] = [];
-    for (const [id, since] of this.#asked) {
+    for (const [id, since] of this.asked) {
       if (since >= tick) break;
-      this.#asked.delete(id);
+      this.asked.delete(id);
       expired.push(id);
     }
     return expired;
@@ -137,16 +137,16 @@ export class ReadRounds {
 
   /** Leadership changed, so no answer will come: returns the barriers of this node, which may be requested again. */
   clear(): ReadId[] {
-    const own = [...this.#rounds.flatMap(({ barriers }) => barriers), ...this.#waiting]
+    const own = [...this.rounds.flatMap(({ barriers }) => barriers), ...this.queued]
       .filter(({ origin }) => origin === undefined)
       .map(({ id }) => id);
-    const ids = [...own, ...this.#asked.keys()];
-    this.#asked.clear();
-    this.#rounds = [];
-    this.#waiting = [];
-    this.#begun = [];
+    const ids = [...own, ...this.asked.keys()];
+    this.asked.clear();
+    this.rounds = [];
+    this.queued = [];
+    this.begun = [];
     this.latest = 0;
-    this.#size = 0;
+    this.count = 0;
     return ids;
   }
 }

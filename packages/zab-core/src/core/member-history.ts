@@ -12,69 +12,69 @@ interface Change {
  */
 export class MemberHistory {
   /** Sorted by index; each one applies up to the next. */
-  #changes: Change[];
+  private changes: Change[];
   voters: Voters = { incoming: [], outgoing: [] };
 
   /** `first` applies from `index` on; the configurations in `entries` replace it. */
   constructor(index: Index, first: Configuration, entries: readonly Entry[]) {
-    this.#changes = [{ index, configuration: first }];
-    this.#refresh();
+    this.changes = [{ index, configuration: first }];
+    this.refresh();
     for (const entry of entries) if (entry.index > index) this.append(entry);
   }
 
   get newest(): Configuration {
-    return this.#last.configuration;
+    return this.last.configuration;
   }
 
   /** The index of the entry that {@link MemberHistory.newest} came from. */
   get newestIndex(): Index {
-    return this.#last.index;
+    return this.last.index;
   }
 
   /** The configuration as of `index`, which is not below the one of the last {@link MemberHistory.forget}. */
   at(index: Index): Configuration {
-    const change = this.#changes.findLast((one) => one.index <= index) ?? this.#changes[0];
+    const change = this.changes.findLast((one) => one.index <= index) ?? this.changes[0];
     return change?.configuration ?? this.newest;
   }
 
   /** The configuration as of `index`, and all later ones. */
   since(index: Index): readonly Configuration[] {
-    const later = this.#changes.filter((one) => one.index > index);
+    const later = this.changes.filter((one) => one.index > index);
     return [this.at(index), ...later.map(({ configuration }) => configuration)];
   }
 
   /** An entry was appended to the log. */
   append(entry: Entry): void {
     if (entry.kind !== 'config') return;
-    this.#changes.push({ index: entry.index, configuration: decodeConfiguration(entry.data) });
-    this.#refresh();
+    this.changes.push({ index: entry.index, configuration: decodeConfiguration(entry.data) });
+    this.refresh();
   }
 
   /** Entries from `from` on were removed. */
   truncate(from: Index): void {
     if (this.newestIndex < from) return;
-    this.#changes = this.#changes.filter(({ index }, at) => at === 0 || index < from);
-    this.#refresh();
+    this.changes = this.changes.filter(({ index }, at) => at === 0 || index < from);
+    this.refresh();
   }
 
   /** A snapshot replaced the log; `configuration` applies from its index on. */
   restart(index: Index, configuration: Configuration): void {
-    this.#changes = [{ index, configuration }];
-    this.#refresh();
+    this.changes = [{ index, configuration }];
+    this.refresh();
   }
 
   /** Removes configurations that are no longer needed, from before `index`. */
   forget(index: Index): void {
-    while ((this.#changes[1]?.index ?? Number.POSITIVE_INFINITY) <= index) this.#changes.shift();
+    while ((this.changes[1]?.index ?? Number.POSITIVE_INFINITY) <= index) this.changes.shift();
   }
 
-  get #last(): Change {
-    const last = this.#changes.at(-1);
+  private get last(): Change {
+    const last = this.changes.at(-1);
     if (last === undefined) throw new Error('invariant: there is a first configuration');
     return last;
   }
 
-  #refresh(): void {
+  private refresh(): void {
     const { voters, outgoing } = this.newest;
     this.voters = { incoming: voters, outgoing };
   }

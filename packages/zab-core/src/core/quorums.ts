@@ -35,45 +35,45 @@ function nameOf({ weights = {}, groups = [] }: QuorumOptions): string {
 export class Quorums {
   /** Names the weights and groups in messages and in the hard state; undefined for plain majorities. */
   readonly name: string | undefined;
-  readonly #plain: boolean;
+  private readonly plain: boolean;
   /** The group of each node that is named. */
-  readonly #groupOf = new Map<NodeId, number>();
+  private readonly groupOf = new Map<NodeId, number>();
 
   constructor(private readonly options: QuorumOptions) {
-    this.#plain = options.weights === undefined && options.groups === undefined;
-    this.name = this.#plain ? undefined : nameOf(options);
+    this.plain = options.weights === undefined && options.groups === undefined;
+    this.name = this.plain ? undefined : nameOf(options);
     for (const [group, nodes] of (options.groups ?? []).entries()) {
-      for (const id of nodes) this.#groupOf.set(id, group);
+      for (const id of nodes) this.groupOf.set(id, group);
     }
   }
 
   /** Whether old and new quorums always overlap when a single voter is added or removed. */
   get overlapOnSingleChange(): boolean {
-    return this.#plain;
+    return this.plain;
   }
 
   /**
    * The outcome of a vote so far, given who granted (true), who refused (false) and who has not answered (undefined).
    */
   outcome(voters: Voters, granted: (voter: NodeId) => boolean | undefined): VoteOutcome {
-    if (this.#plain) return voteOutcome(voters, granted);
+    if (this.plain) return voteOutcome(voters, granted);
     const both = [voters.incoming, voters.outgoing].filter(({ length }) => length > 0);
-    if (both.every((set) => this.#isQuorum(set, (id) => granted(id) === true))) return 'won';
-    return both.every((set) => this.#isQuorum(set, (id) => granted(id) !== false)) ? 'pending' : 'lost';
+    if (both.every((set) => this.isQuorum(set, (id) => granted(id) === true))) return 'won';
+    return both.every((set) => this.isQuorum(set, (id) => granted(id) !== false)) ? 'pending' : 'lost';
   }
 
   /** The highest index that a quorum has reached. */
   reachedIndex(voters: Voters, reached: (voter: NodeId) => Index): Index {
-    if (this.#plain) return quorumIndex(voters, reached);
+    if (this.plain) return quorumIndex(voters, reached);
     const indices = [...voters.incoming, ...voters.outgoing].map(reached).sort((one, other) => other - one);
     const isReached = (index: Index): boolean => this.outcome(voters, (id) => reached(id) >= index) === 'won';
     return indices.find(isReached) ?? 0;
   }
 
-  #isQuorum(voters: readonly NodeId[], has: (voter: NodeId) => boolean): boolean {
+  private isQuorum(voters: readonly NodeId[], has: (voter: NodeId) => boolean): boolean {
     const groups = new Map<number, { total: number; held: number }>();
     for (const id of voters) {
-      const name = this.#groupOf.get(id) ?? -1;
+      const name = this.groupOf.get(id) ?? -1;
       const group = groups.get(name) ?? { total: 0, held: 0 };
       groups.set(name, group);
       const weight = this.options.weights?.[id] ?? 1;

@@ -116,12 +116,13 @@ export class ZabState {
       snapshot === undefined ? first : decodeConfiguration(snapshot.membership),
       recovered?.entries ?? [],
     );
-    if (recovered !== undefined && recovered.loaded.state.length > 0) this.#decode(recovered.loaded.state);
+    if (recovered !== undefined && recovered.loaded.state.length > 0)
+      this.decodeHardState(recovered.loaded.state);
     if (this.log.lastTerm > this.promise.epoch)
       this.promise = { epoch: this.log.lastTerm, leader: undefined };
     this.effects = new EffectBuffer(this.log, {
       maxApplyingBytes: options.maxApplyingBytes,
-      encodeState: () => this.#encode(),
+      owner: this,
     });
   }
 
@@ -188,7 +189,7 @@ export class ZabState {
     this.effects.refuse(id, reason, this.primary === this.id ? undefined : this.primary, detail);
   }
 
-  #encode(): Uint8Array {
+  encodeHardState(): Uint8Array {
     const { epoch, leader = '' } = this.promise;
     return new ByteWriter(32)
       .u8(STATE_OF_ZAB)
@@ -199,7 +200,7 @@ export class ZabState {
       .finish();
   }
 
-  #decode(bytes: Uint8Array): void {
+  private decodeHardState(bytes: Uint8Array): void {
     const reader = new ByteReader(bytes);
     if (reader.u8() !== STATE_OF_ZAB) reader.fail('a hard state of another core than zab', 0);
     const version = reader.u8();
