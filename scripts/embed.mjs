@@ -59,6 +59,22 @@ for (const place of ['packages', 'examples'].filter((one) => existsSync(join(roo
   }
 }
 
+// The libraries of the inspector's page, as modules with their licences: it needs neither a CDN nor dependencies.
+const installed = (path) => readFileSync(join(root, 'node_modules', path), 'utf8');
+const library = (name, file) =>
+  `/*! ${name}\n${installed(`${name}/LICENSE`)}*/\n${installed(`${name}/dist/${file}`).replace(/^\/\/# sourceMappingURL.*/m, '')}`;
+const libraries = {
+  'preact.js': library('preact', 'preact.mjs'),
+  'htm.js': library('htm', 'htm.mjs'),
+  'uplot.js': `${library('uplot', 'uPlot.iife.min.js')}export default uPlot;`,
+  'uplot.css': library('uplot', 'uPlot.min.css'),
+};
+keep(
+  'packages/inspector/src/libraries.gen.ts',
+  `// Written by \`npm run embed\` from the installed packages.\nexport const libraries = ${JSON.stringify(libraries, null, 2)};\n`,
+  'libraries',
+);
+
 // The differences between two programs, which READMEs of examples show: `<!-- diff: BEFORE AFTER -->` … `<!-- /diff -->`.
 for (const name of readdirSync(join(root, 'examples'))) {
   const readme = `examples/${name}/README.md`;

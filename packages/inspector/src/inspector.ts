@@ -1,6 +1,7 @@
-import { once } from 'node:events';
+import { once, setMaxListeners } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
 import {
   describeError,
   integerOption,
@@ -10,8 +11,9 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { Access } from './access.js';
+import { libraries } from './libraries.gen.js';
 import { web } from './web.gen.js';
-import type { Panel, PanelAction } from './panel.js';
+import type { PageRequest, Panel, PanelAction, PanelPage } from './panel.js';
 import { writePage } from './page-json.js';
 
 /** Options of {@link createInspector}. */
@@ -42,6 +44,13 @@ export interface Inspector {
    * is in the query. It reads no body, and never throws.
    */
   readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
+  /** The same for Fastify: `app.all('/inspector', inspector.fastify)`. */
+  readonly fastify: (
+    request: { readonly raw: IncomingMessage },
+    reply: { readonly raw: ServerResponse; hijack(): unknown },
+  ) => void;
+  /** The same for Hono on `@hono/node-server`: `app.all('/inspector', inspector.hono)`. */
+  readonly hono: (context: { readonly env: unknown }) => Response;
   /**
    * Opens a port on 127.0.0.1, 0 for any free one, and resolves with the page's address without its token; with undefined if the
    * inspector is not enabled.
@@ -52,10 +61,13 @@ export interface Inspector {
 }
 
 const PAGE_ROWS = 100;
+/** The most rows of a page, and of an action on all that a search finds. */
+const MAX_ROWS = 10_000;
 const REFRESH_MS = 1000;
 /** A panel that takes long to read is read less often, so that looking at it takes at most 3 % of the time. */
 const READ_SHARE = 0.03;
 
+const FILES = new Map<string, string>(Object.entries({ ...web, ...libraries }));
 const TYPES = { html: 'text/html', css: 'text/css', js: 'text/javascript' } as const;
 /** Lets the page load and run the package's own files only, whatever a row contains, and lets no other page frame it. */
 const HEADERS = {
@@ -84,7 +96,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     const handler: Inspector['handler'] = (_, response) => {
       reply(response, 404, 'not found');
     };
-    return { handler, listen: () => Promise.resolve(undefined), close: () => Promise.resolve() };
+    return { ...mounts(handler), listen: () => Promise.resolve(undefined), close: () => Promise.resolve() };
   }
   const access = new Access(options.token);
   const panels = new Map(options.panels.map((panel) => [panel.name, panel]));
@@ -92,6 +104,8 @@ export function createInspector(options: InspectorOptions): Inspector {
     throw new InvalidOptionError('panels', options.panels, 'panels of different names');
   const stops = options.panels.map((panel) => panel.start?.());
   const closing = new AbortController();
+  // Every viewer listens.
+  setMaxListeners(0, closing.signal);
   const servers: Server[] = [];
   const mayRun = ({ right }: PanelAction): boolean => rights.includes(right);
 
@@ -118,13 +132,25 @@ export function createInspector(options: InspectorOptions): Inspector {
     else serveFile(query.get('file') ?? 'index.html', response);
   }
 
-  const describe = ({ name, columns, find, actions = {} }: Panel): object => ({
+  const describe = ({
     name,
     columns,
+    description,
+    bars = [],
+    charts = [],
+    find,
+    actions = {},
+  }: Panel): object => ({
+    name,
+    columns,
+    description,
+    bars,
+    charts,
     searchable: find !== undefined,
     actions: Object.entries(actions).map(([label, action]) => ({
       label,
       right: action.right,
+      inRow: action.inRow === true,
       allowed: mayRun(action),
     })),
   });
@@ -144,12 +170,13 @@ export function createInspector(options: InspectorOptions): Inspector {
       while (!signal.aborted) {
         const begunAt = runtime.monotonic();
         const rows = await readRows(panel, query);
-        // A comment in between finds out whether the viewer is still there.
-        const flushed = response.write(rows === sent ? ':\n\n' : `data: ${rows}\n\n`);
+        // An empty message tells the viewer that the rows are still true.
+        const flushed = response.write(rows === sent ? 'data:\n\n' : `data: ${rows}\n\n`);
         sent = rows;
         const tookMs = runtime.monotonic() - begunAt;
         if (!flushed) await once(response, 'drain', { signal });
-        await sleep(runtime, Math.max(REFRESH_MS, tookMs / READ_SHARE), { signal, keepAlive: false });
+        const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, tookMs / READ_SHARE);
+        await sleep(runtime, pauseMs, { signal, keepAlive: false });
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -159,7 +186,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     }
   }
 
-  /** Runs an action on each of the rows that `query` lists. One that fails does not stop the others. */
+  /** Runs an action on each of the rows that `query` lists or finds. One that fails does not stop the others. */
   async function act(
     panel: Panel | undefined,
     query: URLSearchParams,
@@ -174,19 +201,21 @@ export function createInspector(options: InspectorOptions): Inspector {
     const label = query.get('action') ?? '';
     const { actions = {} } = panel ?? {};
     const action = Object.hasOwn(actions, label) ? actions[label] : undefined;
-    if (action === undefined) reply(response, 404, 'no such action');
+    if (panel === undefined || action === undefined) reply(response, 404, 'no such action');
     else if (!mayRun(action)) reply(response, 403, `this takes the right ${action.right}`);
     else {
       const failures: { id: string; error: string }[] = [];
-      const ids = query.getAll('id');
+      const { ids, more } = await selection(panel, query);
       for (const id of ids) {
+        // Actions on memory or SQLite never leave the thread by themselves.
+        await setImmediate();
         try {
           await action.run(id);
         } catch (error) {
           failures.push({ id, error: describeError(error) });
         }
       }
-      reply(response, 200, JSON.stringify({ done: ids.length - failures.length, failures }));
+      reply(response, 200, JSON.stringify({ done: ids.length - failures.length, failures, more }));
     }
   }
 
@@ -197,7 +226,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     });
   };
   return {
-    handler,
+    ...mounts(handler),
     listen: async (port) => {
       integerOption('port', port, { max: 65_535 });
       const server = createServer(handler);
@@ -221,26 +250,61 @@ export function createInspector(options: InspectorOptions): Inspector {
   };
 }
 
+function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fastify' | 'hono'> {
+  return {
+    handler,
+    fastify(request, answer) {
+      answer.hijack();
+      handler(request.raw, answer.raw);
+    },
+    hono({ env }) {
+      const { incoming, outgoing } = env as { incoming: IncomingMessage; outgoing: ServerResponse };
+      handler(incoming, outgoing);
+      // Tells Hono's server that the response is not its to write. That server replaces the global `Response` by one for
+      // which it ignores this header; a clone is a native one.
+      return new Response(null, { headers: { 'x-hono-already-sent': 'true' } }).clone();
+    },
+  };
+}
+
+function readPage(panel: Panel, text: string, request: PageRequest): PanelPage | Promise<PanelPage> {
+  return text === '' || panel.find === undefined ? panel.read(request) : panel.find(text, request);
+}
+
+/** The rows of an action: those that `query` lists, or all that its search finds. They are read first, since acting moves them. */
+async function selection(panel: Panel, query: URLSearchParams): Promise<{ ids: string[]; more?: boolean }> {
+  const text = query.get('matching');
+  if (text === null) return { ids: query.getAll('id') };
+  if (text !== '' && panel.find === undefined) return { ids: [] };
+  const { rows, next } = await readPage(panel, text, { after: undefined, limit: MAX_ROWS });
+  return {
+    ids: rows.slice(0, MAX_ROWS).map(({ id }) => id),
+    more: next !== undefined || rows.length >= MAX_ROWS,
+  };
+}
+
 /** The rows as JSON; a failure to read them is shown in their place. */
 async function readRows(panel: Panel, query: URLSearchParams): Promise<string> {
-  const text = query.get('text') ?? '';
-  const request = { after: query.get('after') ?? undefined, limit: PAGE_ROWS };
   try {
-    const found =
-      text === '' || panel.find === undefined ? await panel.read(request) : await panel.find(text, request);
-    return writePage(panel, found, PAGE_ROWS);
+    const limit = integerOption('limit', Number(query.get('limit') ?? PAGE_ROWS), { min: 1, max: MAX_ROWS });
+    const found = await readPage(panel, query.get('text') ?? '', {
+      after: query.get('after') ?? undefined,
+      limit,
+    });
+    return await writePage(panel, found, limit);
   } catch (error) {
     return JSON.stringify({ error: describeError(error) });
   }
 }
 
 function serveFile(name: string, response: ServerResponse): void {
-  if (!Object.hasOwn(web, name)) {
+  const text = FILES.get(name);
+  if (text === undefined) {
     reply(response, 404, 'no such file');
     return;
   }
   const type = TYPES[name.slice(name.lastIndexOf('.') + 1) as keyof typeof TYPES];
-  reply(response, 200, web[name as keyof typeof web], type);
+  reply(response, 200, text, type);
 }
 
 function reply(response: ServerResponse, status: number, text: string, type = 'text/plain'): void {

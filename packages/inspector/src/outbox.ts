@@ -9,8 +9,9 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { type Panel, pageFromStart, type PanelRow } from '@quorate/inspector';
 import { InvalidOptionError } from '@quorate/runtime';
+import { mapInTurns } from './turns.js';
 
-/** The most that `findMessages` returns. */
+/** The most that `findMessages` and `listDead` return. */
 const MAX_FOUND = 10_000;
 
 /**
@@ -23,14 +24,17 @@ export function outboxPanel(db: Parameters<typeof listDead>[0]): Panel {
   return {
     name: 'Outbox',
     columns: ['id', 'state', 'topic', 'key', 'attempts', 'reason', 'published'],
-    read: async ({ after, limit }) => {
+    charts: ['pending', 'oldest, s'],
+    read: async ({ after, limit: wanted }) => {
+      // One more is read, to learn whether there is a next page.
+      const limit = Math.min(wanted, MAX_FOUND - 1);
       const { relays, oldestMs, ...counts } = await outbox.status(db);
       const place = after === undefined ? {} : { after: JSON.parse(after) as DeadMessage };
       const found = await listDead(db, { ...place, limit: limit + 1 });
       const rows = found.slice(0, limit);
       const last = rows.at(-1);
       return {
-        rows: rows.map((message) => rowOf({ ...message, state: 'dead' })),
+        rows: await mapInTurns(rows, (message) => rowOf({ ...message, state: 'dead' })),
         next:
           found.length > limit && last !== undefined
             ? JSON.stringify({ partition: last.partition, seq: last.seq, id: last.id })
@@ -48,7 +52,7 @@ export function outboxPanel(db: Parameters<typeof listDead>[0]): Panel {
     find: async (content, request) => {
       const read = (limit: number): Promise<FoundMessage[]> => findMessages(db, { content, limit });
       const { items, next } = await pageFromStart(request, read, MAX_FOUND);
-      return { rows: items.map(rowOf), next };
+      return { rows: await mapInTurns(items, rowOf), next };
     },
     actions: {
       retry: { right: 'outbox.retry', run: async (id) => refuseNone(id, await redrive(db, [id])) },

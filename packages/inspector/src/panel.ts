@@ -9,6 +9,16 @@ export interface PageRequest {
   readonly limit: number;
 }
 
+/** A bar of a timeline. Times are in milliseconds since the timeline's beginning. */
+export interface TimelineSpan {
+  readonly label: string;
+  readonly startMs: number;
+  /** Undefined while it lasts. */
+  readonly endMs?: number | undefined;
+  /** The cause, if it failed. */
+  readonly error?: string | undefined;
+}
+
 /** A row of a panel. */
 export interface PanelRow {
   /** Identifies the row to the panel's actions. */
@@ -17,6 +27,8 @@ export interface PanelRow {
   readonly cells: Readonly<Record<string, unknown>>;
   /** Text that is shown when somebody opens the row: a payload, a timeline, a cause. At most 10,000 characters are shown. */
   readonly detail?: string | undefined;
+  /** Drawn above the detail; at most 100 spans. */
+  readonly timeline?: readonly TimelineSpan[] | undefined;
   /** Whether somebody should look at it. */
   readonly alert?: boolean | undefined;
 }
@@ -36,6 +48,8 @@ export interface PanelAction {
   readonly right: string;
   /** Does it with one row. A rejection is shown beside the row's id, and the other selected rows go on. */
   readonly run: (id: string) => Promise<unknown>;
+  /** Gives each row a button of its own, instead of one for the selection. @defaultValue false */
+  readonly inRow?: boolean;
 }
 
 /** A table of the page. */
@@ -44,6 +58,17 @@ export interface Panel {
   readonly name: string;
   /** The columns, in order. */
   readonly columns: readonly string[];
+  /** A sentence above the rows. */
+  readonly description?: string;
+  /** Columns whose numbers from 0 to 1 are drawn as bars. */
+  readonly bars?: readonly string[];
+  /** Figures of the summary that are plotted while somebody looks. */
+  readonly charts?: readonly string[];
+  /**
+   * The pause between two reads, in milliseconds, for a panel whose slow reads are waits and not work.
+   * @defaultValue a second, or longer so that reading takes at most 3 % of the time
+   */
+  readonly refreshMs?: number;
   /** Reads some rows. While somebody looks at the panel it is called about once a second, less often if it is slow. */
   readonly read: (request: PageRequest) => PanelPage | Promise<PanelPage>;
   /** Reads rows whose content contains `text`. Without it the panel has no search. */

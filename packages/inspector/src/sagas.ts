@@ -4,8 +4,10 @@ import {
   type PageRequest,
   type PanelPage,
   type PanelRow,
+  type TimelineSpan,
 } from '@quorate/inspector';
 import { type Coordinator, describeInstance, type Instance, type ListFilter } from '@quorate/tcc-saga';
+import { mapInTurns } from './turns.js';
 
 /** The most that a coordinator lists. */
 const MAX_LISTED = 100_000;
@@ -20,7 +22,7 @@ export function sagaPanel(coordinator: Pick<Coordinator, 'list' | 'retry' | 'can
   const list = async (filter: ListFilter, request: PageRequest): Promise<PanelPage> => {
     const read = (limit: number): Promise<Instance[]> => coordinator.list({ ...filter, limit });
     const { items, next } = await pageFromStart(request, read, MAX_LISTED);
-    return { rows: items.map(rowOf), next };
+    return { rows: await mapInTurns(items, rowOf), next };
   };
   const by = { by: 'inspector' };
   return {
@@ -54,8 +56,38 @@ function rowOf(instance: Instance): PanelRow {
       error,
     },
     detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, null, 2)}`,
+    timeline: timelineOf(instance),
     alert: error !== undefined,
   };
+}
+
+/** The whole, and each step. The branches of a TCC have no times of their own. */
+function timelineOf({ definition, createdAt, endedAt, steps, error }: Instance): TimelineSpan[] {
+  // The first steps begin at 0, which means with the saga.
+  const since = (atMs: number): number => Math.max(0, atMs - createdAt.getTime());
+  const span = (
+    label: string,
+    fromMs: number,
+    toMs: number | undefined,
+    cause: string | undefined,
+  ): TimelineSpan => ({
+    label,
+    startMs: since(fromMs),
+    endMs: toMs === undefined ? undefined : since(toMs),
+    error: cause,
+  });
+  const entries = Object.entries(steps);
+  return [
+    span(definition, 0, endedAt?.getTime(), error),
+    ...entries.map(([name, step]) =>
+      span(name, step.begunMs, step.endedMs, step.compensationError ?? step.error),
+    ),
+    ...entries
+      .toReversed()
+      .flatMap(([name, { compensatedMs: atMs }]) =>
+        atMs === undefined ? [] : [span(`${name} compensated`, atMs, atMs, undefined)],
+      ),
+  ];
 }
 
 /** The cause of the present trouble: the latest error of a step or branch, or that of the whole. */

@@ -1,8 +1,9 @@
-import { accessSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
 import { createInspector, type Panel } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import { sagaPanel } from '@quorate/inspector/sagas';
+import { BranchRefused, createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
+import { launchChromium } from '@quorate/testing/chromium';
+import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { databaseWithDead } from './dead-letters.js';
 
@@ -11,31 +12,11 @@ const HOSTILE = `<img src=x onerror="document.title='owned'"><script>document.ti
 
 let browser: Browser;
 beforeAll(async () => {
-  browser = await chromium.launch({
-    executablePath: chromiumOnPath(),
-    // Chromium's sandbox does not start as root, as in a container.
-    args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
-  });
+  browser = await launchChromium();
 });
 afterAll(async () => {
   await browser.close();
 });
-
-function chromiumOnPath(): string {
-  const found = (process.env['PATH'] ?? '')
-    .split(delimiter)
-    .map((folder) => join(folder, 'chromium'))
-    .find((file) => {
-      try {
-        accessSync(file);
-        return true;
-      } catch {
-        return false;
-      }
-    });
-  if (found === undefined) throw new Error('this test needs chromium: apt-get install chromium');
-  return found;
-}
 
 /** Opens the page as somebody does who was given its address; collects what the browser complains about. */
 async function enter(address: string | undefined): Promise<{ page: Page; complaints: string[] }> {
@@ -77,6 +58,57 @@ describe('the page', () => {
     await expect.poll(() => page.locator('#connection').textContent()).toContain('does not answer');
     expect(await rows.count()).toBe(1);
     await page.close();
+  });
+
+  it('acts on all that a search finds, beyond the page, and on nothing else', async () => {
+    const db = await databaseWithDead(
+      Array.from({ length: 130 }, (_, n) => ({ to: n < 10 ? 'ada' : 'spam' })),
+    );
+    const panel = outboxPanel(db);
+    const inspector = createInspector({ token: TOKEN, panels: [panel], rights: ['outbox.skip'] });
+    const { page, complaints } = await enter(await inspector.listen(0));
+    await expect.poll(() => page.locator('figure canvas').count()).toBe(2);
+    await page.getByRole('searchbox').fill('spam');
+    await page.keyboard.press('Enter');
+    await page.getByLabel('all that match').press('Space');
+    page.once('dialog', (dialog) => void dialog.accept());
+    await page.getByRole('button', { name: 'skip' }).press('Enter');
+    await expect.poll(() => page.locator('#result').textContent()).toBe('skip: 120 done');
+    expect((await panel.read({ after: undefined, limit: 10_000 })).rows).toHaveLength(10);
+    expect(complaints).toEqual([]);
+    await page.close();
+    await inspector.close();
+  });
+
+  it('shows ten thousand sagas at once, and one as a timeline with the cause at its step', async () => {
+    const order = saga<string>('order')
+      .step('reserve', { run: () => 'reserved', compensate: () => undefined })
+      .step('pay', { run: () => Promise.reject(new BranchRefused(HOSTILE)), compensate: () => undefined });
+    const db = memoryStore();
+    const worker = createCoordinator({ db, definitions: [order] });
+    worker.start();
+    await worker.begin(order, { id: 'refused', input: 'a kettle' });
+    await worker.wait('refused');
+    await worker.close();
+    await using coordinator = createCoordinator({ db, definitions: [order] });
+    for (let n = 10_000; n < 20_000; n++) await coordinator.begin(order, { id: `saga-${n}`, input: '' });
+    const inspector = createInspector({ token: TOKEN, panels: [sagaPanel(coordinator)] });
+    const { page, complaints } = await enter(await inspector.listen(0));
+    await page.getByLabel('Rows of a page').selectOption('10000');
+    await expect.poll(() => page.locator('#range').textContent()).toBe('page 1, 10000 rows');
+    await page.getByRole('region').press('End');
+    await expect.poll(() => page.getByRole('button', { name: 'saga-19999' }).count()).toBe(1);
+
+    await page.getByRole('searchbox').fill('kettle');
+    await page.keyboard.press('Enter');
+    await page.getByRole('button', { name: 'refused' }).click();
+    expect(await page.locator('.timeline').textContent()).toMatch(
+      /^order.*reserve.*pay.*onerror.*reserve compensated/,
+    );
+    expect(await page.locator('.timeline .failed').count()).toBe(1);
+    expect(complaints).toEqual([]);
+    await page.close();
+    await inspector.close();
   });
 
   it('follows changes, and turns the pages of many rows', async () => {

@@ -1,3 +1,10 @@
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { getRequestListener } from '@hono/node-server';
+import { Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { ExpressAdapter } from '@nestjs/platform-express';
 import { createLocks } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import {
@@ -10,7 +17,9 @@ import {
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
+import express from 'express';
 import Fastify from 'fastify';
+import { Hono } from 'hono';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { databaseWithDead } from './dead-letters.js';
 
@@ -83,6 +92,9 @@ describe('access', () => {
         expect((await fetch(address + query, { headers: { cookie } })).status).toBe(401);
     }
     expect((await act(address, `panel=P&action=run&id=1`, { 'x-quorate-inspector': '1' })).status).toBe(401);
+    expect((await act(address, `panel=P&action=run&matching=`, { 'x-quorate-inspector': '1' })).status).toBe(
+      401,
+    );
     // The token is no way to act: a link must not be able to.
     expect((await act(address, `panel=P&action=run&id=1&token=${TOKEN}`, {})).status).toBe(401);
     expect(read).not.toHaveBeenCalled();
@@ -196,16 +208,37 @@ describe('panels', () => {
   });
 });
 
-it('is mounted in Fastify at one path', async () => {
+const frameworks: Record<string, (inspector: Inspector) => RequestListener | Promise<RequestListener>> = {
+  Express: (inspector) => express().use('/inspector', inspector.handler),
+  async Fastify(inspector) {
+    const app = Fastify().all('/inspector', inspector.fastify);
+    await app.ready();
+    return (request, response) => app.routing(request, response);
+  },
+  async NestJS(inspector) {
+    // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- a module of Nest
+    class AppModule {}
+    Module({})(AppModule);
+    const listener = express();
+    const app = await NestFactory.create(AppModule, new ExpressAdapter(listener), { logger: false });
+    await app.use('/inspector', inspector.handler).init();
+    return listener;
+  },
+  Hono(inspector) {
+    const listener = getRequestListener(new Hono().all('/inspector', inspector.hono).fetch);
+    return (request, response) => void listener(request, response);
+  },
+};
+
+it.each(Object.entries(frameworks))('is mounted in %s with one line', async (_, mount) => {
   const inspector = createInspector({ token: TOKEN, panels: [failing], rights: ['fix'] });
   open.push(inspector);
-  const app = Fastify();
-  app.all('/inspector', (request, reply) => {
-    reply.hijack();
-    inspector.handler(request.raw, reply.raw);
-  });
-  const address = `${await app.listen({ port: 0, host: '127.0.0.1' })}/inspector`;
+  const server = createServer(await mount(inspector)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}/inspector`;
+  expect((await fetch(address)).status).toBe(401);
   expect(await (await fetch(address, { headers })).text()).toContain('?file=page.js');
-  expect((await act(address, 'panel=Failing&action=fix&id=1')).status).toBe(200);
-  await app.close();
+  expect(await look(address, { panel: 'Failing' })).toEqual({ error: 'the database is away' });
+  expect(await (await act(address, 'panel=Failing&action=fix&id=1')).json()).toMatchObject({ done: 1 });
+  server.close().closeAllConnections();
 });

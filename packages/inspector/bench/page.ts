@@ -1,0 +1,73 @@
+// How long the page takes to show 10,000 sagas from PostgreSQL in Chromium, beside only reading them.
+import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { createInspector } from '@quorate/inspector';
+import { sagaPanel } from '@quorate/inspector/sagas';
+import { systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import { startPostgres } from '@quorate/testing';
+import { median, ratio, readable } from '@quorate/testing/bench';
+import { launchChromium } from '@quorate/testing/chromium';
+import pg from 'pg';
+
+const SAGAS = 10_000;
+const ROUNDS = 5;
+const TOKEN = 'only-for-this-benchmark';
+
+const server = await startPostgres({ databases: ['sagas'] });
+const pool = new pg.Pool({ connectionString: server.database('sagas') }).on('error', () => undefined);
+const db = pgDatabase(pool);
+await migrate(db, tccSagaSchema);
+const step = { run: () => 'done', compensate: () => undefined };
+const order = saga<{ email: string }>('order').step('reserve', step).step('pay', step);
+const coordinator = createCoordinator({ db, definitions: [order] });
+await db.transaction(async (tx) => {
+  for (let n = 0; n < SAGAS; n++)
+    await coordinator.begin(order, { tx, input: { email: `customer-${n}@example.org` } });
+});
+const inspector = createInspector({ token: TOKEN, panels: [sagaPanel(coordinator)] });
+const address = `${String(await inspector.listen(0))}?token=${TOKEN}`;
+const browser = await launchChromium();
+const page = await browser.newPage();
+
+const shows = (rows: number): Promise<unknown> =>
+  page.evaluate(`(async () => {
+    while (document.getElementById('range')?.textContent !== 'page 1, ${rows} rows') await new Promise(requestAnimationFrame);
+    await new Promise(requestAnimationFrame);
+  })()`);
+const cases = Object.entries<() => Promise<unknown>>({
+  'only reading all (the limit)': () => coordinator.list({ unfinished: true, limit: SAGAS }),
+  'opening the page, first 100': () => page.goto(address).then(() => shows(100)),
+  'all on one page': () => page.selectOption('select', String(SAGAS)).then(() => shows(SAGAS)),
+  'finding one by its content': async () => {
+    await page.fill('#search', 'customer-7777@');
+    await page.keyboard.press('Enter');
+    await shows(1);
+  },
+}).map(([name, run]) => ({ name, run, times: [] as number[], stalls: [] as number[] }));
+
+for (let round = 0; round < ROUNDS; round++) {
+  for (const { run, times, stalls } of cases) {
+    const delays = monitorEventLoopDelay({ resolution: 2 });
+    delays.enable();
+    const startedMs = systemRuntime.monotonic();
+    await run();
+    times.push(systemRuntime.monotonic() - startedMs);
+    delays.disable();
+    stalls.push(delays.max / 1e6);
+  }
+}
+console.log(
+  `${SAGAS} sagas, PostgreSQL ${server.version}, Chromium ${browser.version()}, medians of ${ROUNDS} rounds`,
+);
+for (const { name, times, stalls } of cases)
+  console.log(
+    `${name.padEnd(30)} ${readable(median(times)).padStart(5)} ms (worst ${readable(Math.max(...times))}), ${ratio(times, cases[0]?.times ?? []).toFixed(2)} × the limit, longest stall of the service ${readable(median(stalls))} ms`,
+  );
+
+await browser.close();
+await inspector.close();
+await coordinator.close();
+await pool.end();
+await server.stop();

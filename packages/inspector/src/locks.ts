@@ -1,0 +1,66 @@
+import { type LockEvent, lockEvents, type Locks } from '@quorate/distributed-lock';
+import { listPanel, type Panel, type PanelRow, type SourceOptions } from '@quorate/inspector';
+import { askAll, byId } from './sources.js';
+
+/** Options of {@link lockPanel}. */
+export interface LockPanelOptions extends SourceOptions {
+  /** Keys that are always shown, whoever holds them. @defaultValue none */
+  readonly keys?: readonly string[];
+}
+
+/** Each key costs a call of the backend at each read. */
+const MAX_KEYS = 50;
+
+/**
+ * A panel of locks with their holders, fences and waiters, as the backend tells them. Backends cannot list their keys, so it shows
+ * `keys` and those that this process has acquired since the inspector began, the 50 that are held longest. The search also finds
+ * any other lock by its whole key.
+ */
+export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptions = {}): Panel {
+  const { keys = [] } = options;
+  const held = new Map<string, string>();
+  const claimOf = ({ key, owner }: LockEvent): string => `${owner} ${key}`;
+  let lost = 0;
+  return listPanel({
+    name: 'Locks',
+    columns: ['key', 'holders', 'mode', 'fence', 'waiting', 'trouble'],
+    refreshMs: 1_000,
+    start() {
+      const stops = [
+        lockEvents.acquired.subscribe((event) => held.set(claimOf(event), event.key)),
+        lockEvents.released.subscribe((event) => held.delete(claimOf(event))),
+        lockEvents.lost.subscribe((event) => {
+          held.delete(claimOf(event));
+          lost++;
+        }),
+      ];
+      return () => {
+        for (const stop of stops) stop();
+      };
+    },
+    async list(text) {
+      const own = [...held.values()]
+        .filter((key) => key.toLowerCase().includes(text.toLowerCase()))
+        .slice(0, MAX_KEYS);
+      const wanted = [...keys, ...own, ...(text === '' ? [] : [text])];
+      const sources = Object.fromEntries(
+        wanted.map((key) => [key, (signal: AbortSignal) => locks.inspect(key, { signal })]),
+      );
+      const { answers, failures } = await askAll(sources, 'key', options);
+      const rows = answers
+        .filter(([key, { holders, waiting }]) => holders.length + waiting > 0 || keys.includes(key))
+        .map(([key, { holders, waiting }]): PanelRow => ({
+          id: key,
+          cells: {
+            key,
+            holders: holders.map(({ owner }) => owner).join(', '),
+            mode: holders[0]?.mode ?? 'free',
+            fence: holders.map(({ fence }) => fence).join(', '),
+            waiting,
+          },
+          detail: JSON.stringify(holders, null, 2),
+        }));
+      return { rows: [...rows, ...failures].sort(byId), summary: { 'lost while held': lost } };
+    },
+  });
+}
