@@ -1,5 +1,5 @@
 // Publishes the packages whose version is not on npm yet: `npm run release`. With `--dry-run` it packs all of them and lists what a
-// user would get: sizes, and the packages of ours that an install brings along.
+// user would get: sizes, and the packages of ours that an install brings along. Then it checks the tarballs as `check:packages` does.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,14 +9,18 @@ import { manifestOf, packed, root } from './packed.mjs';
 /** The most kilobytes that one install may bring, unpacked. Half of it is source maps. */
 const MAX_INSTALL_KB = 9_000;
 
-function npx(...args) {
-  const { status } = spawnSync('npx', ['--no-install', ...args], { cwd: root, stdio: 'inherit' });
+function run(program, ...args) {
+  const { status } = spawnSync(program, args, { cwd: root, stdio: 'inherit' });
   if (status !== 0) process.exit(status ?? 1);
 }
 
+const npx = (...args) => run('npx', '--no-install', ...args);
+
 npx('turbo', 'run', 'build', '--output-logs=errors-only');
-if (process.argv.includes('--dry-run')) await list();
-else npx('changeset', 'publish');
+if (process.argv.includes('--dry-run')) {
+  await list();
+  run(process.execPath, '--conditions=@quorate/source', '--import', 'tsx', 'scripts/check-packages.mjs');
+} else npx('changeset', 'publish');
 
 async function list() {
   const names = readdirSync(join(root, 'packages')).filter((name) => manifestOf(name).private !== true);

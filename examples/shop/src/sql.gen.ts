@@ -8,6 +8,10 @@ from account a
 order by a.id`,
   'audit-captures': `-- Payment: how often and how much was taken for each order.
 select order_id as "order", count(*) as times, sum(amount) as amount from capture group by order_id order by order_id`,
+  'audit-fences': `-- Office: how many writes were accepted and refused, and those that were accepted after one with a higher fence.
+select count(*) as accepted, (select count(*) from refused_status) as refused,
+  coalesce(array_agg(format('%s wrote with fence %s after %s', writer, fence, highest)) filter (where fence < highest), '{}') as late
+from (select writer, fence, max(fence) over (order by id) as highest from status_page) w`,
   'audit-held': `-- Payment: money that is still set aside.
 select order_id as "order", account_id as holder, amount from payment where state = 'frozen' order by order_id`,
   'audit-notifications': `-- Notification: how often the customer was told of each order.
@@ -101,12 +105,27 @@ taken as (
   from shipped r where s.sku = r.sku
 )
 insert into shipment (order_id, sku, quantity) select $1, sku, quantity from shipped`,
+  'notification-insert.mysql': `insert into notification (order_id, message_id, recipient, text) values (?, ?, ?, ?)`,
   'notification-insert': `insert into notification (order_id, message_id, recipient, text) values ($1, $2, $3, $4)`,
+  'notification-list.mysql': `select order_id as "order", recipient, text, sent_at as "sentAt"
+from notification
+where order_id = coalesce(?, order_id)
+order by id desc
+limit ?`,
   'notification-list': `select order_id as "order", recipient, text, sent_at as "sentAt"
 from notification
 where $1::text is null or order_id = $1
 order by id desc
 limit $2`,
+  'notification-schema.mysql': `-- The same table as in notification-schema.sql, for MariaDB and MySQL.
+create table notification (
+  id bigint auto_increment primary key,
+  order_id varchar(255) not null,
+  message_id varchar(255) not null,
+  recipient varchar(255) not null,
+  text text not null,
+  sent_at datetime(3) not null default (utc_timestamp(3))
+) character set utf8mb4;`,
   'notification-schema': `-- Mails that were sent to customers. No key forbids two for one order: the inbox does, and the audit counts.
 create table notification (
   id bigint generated always as identity primary key,
@@ -116,6 +135,23 @@ create table notification (
   text text not null,
   sent_at timestamptz not null default clock_timestamp()
 );`,
+  'office-schema': `-- What customers see of the shop's health; the newest row counts. The table is fenced.
+create table status_page (
+  id bigint generated always as identity primary key,
+  writer text not null,
+  fence bigint not null,
+  text text not null,
+  written_at timestamptz not null default clock_timestamp()
+);
+
+-- Writes of former holders that the fence has refused, kept to be shown.
+create table refused_status (like status_page including all);`,
+  'office-writes': `-- The writes of each holder of the lock, accepted and refused apart, the latest first.
+select writer, fence, outcome, count(*) as writes, max(written_at) as last, (array_agg(text order by id desc))[1] as text
+from (select *, 'accepted' as outcome from status_page union all select *, 'refused' from refused_status) w
+group by writer, fence, outcome
+order by last desc
+limit 100`,
   'order-end': `update customer_order set state = $2, reason = $3, ended_at = clock_timestamp()
 where id = $1 and state = 'pending'`,
   'order-find': `-- Parameters: id, idempotency key; one of them is null.

@@ -10,6 +10,7 @@ describe('the flags of the demo', () => {
       killEvery: DEFAULTS.killEvery,
       seed: 77,
       postgres: undefined,
+      infra: 'embedded',
       keep: false,
       simulate: false,
     });
@@ -23,6 +24,7 @@ describe('the flags of the demo', () => {
       killEvery: 0.5,
       seed: 0,
       postgres: 'postgres://u@h/d',
+      infra: 'embedded',
       keep: true,
       simulate: false,
     });
@@ -40,6 +42,7 @@ describe('the flags of the demo', () => {
     [['--seed', 'x'], '--seed must be an integer from 0 to 4294967295, got "x"'],
     [['--postgres', 'localhost'], '--postgres must be an address such as postgres://'],
     [['--postgres', 'mysql://root:hunter2@h/d'], '--postgres must be an address such as postgres://'],
+    [['--infra', 'cloud'], '--infra must be embedded or real, got "cloud"'],
     [['--ordres', '5'], "Unknown option '--ordres'"],
     [['--orders'], "Option '--orders <value>' argument missing"],
     [['--keep=yes'], "Option '--keep' does not take an argument"],

@@ -10,6 +10,12 @@ export interface DemoOptions {
   readonly seed: number;
   /** A server to use instead of the embedded one. */
   readonly postgres: string | undefined;
+  /** `real`: PostgreSQL, MariaDB, Redis and RabbitMQ that somebody else has started. */
+  readonly infra: 'embedded' | 'real';
+  /** For how long orders keep coming; by default until each service was killed once. */
+  readonly seconds: number | undefined;
+  /** A folder for flight recordings. */
+  readonly record: string | undefined;
   /** Keep everything running after the audit. */
   readonly keep: boolean;
   /** Break a simulated copy of the shop instead. */
@@ -30,6 +36,10 @@ export const USAGE = `Places orders through four services, kills the services wh
   --kill-every S    seconds between two SIGKILLs, 0 for none (default ${String(DEFAULTS.killEvery)})
   --seed S          an integer that decides the orders, who is killed and when (default: a new one, which is printed)
   --postgres URL    use this PostgreSQL server: four databases are created on it, and dropped at the end
+  --infra real      use PostgreSQL, MariaDB, Redis and RabbitMQ: those of "docker compose up --wait", or those in
+                    DATABASE_URL, MYSQL_URL, REDIS_URL and AMQP_URL (default: embedded)
+  --seconds S       spread the orders over this time, to play with the inspector (default: four SIGKILLs long)
+  --record FOLDER   keep a flight recording of each service's Raft node there, for quorate-replay
   --keep            leave everything running after the audit, until Ctrl-C
   --simulate        break a copy of the shop with planted mistakes instead, in virtual time, and show how
   --help            print this
@@ -52,6 +62,9 @@ export function parseDemoArgs(argv: readonly string[], newSeed: () => number): D
         'kill-every': { type: 'string' },
         seed: { type: 'string' },
         postgres: { type: 'string' },
+        infra: { type: 'string', default: 'embedded' },
+        seconds: { type: 'string' },
+        record: { type: 'string' },
         keep: { type: 'boolean' },
         simulate: { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },
@@ -62,11 +75,17 @@ export function parseDemoArgs(argv: readonly string[], newSeed: () => number): D
     throw new ArgumentError((error as Error).message.split('. ')[0] ?? 'unknown flag', { cause: error });
   }
   if (values.help === true) return 'help';
+  const { infra, record } = values;
+  if (infra !== 'embedded' && infra !== 'real')
+    throw new ArgumentError(`--infra must be embedded or real, got ${JSON.stringify(infra)}`);
   return {
     orders: number('--orders', values.orders, DEFAULTS.orders, { min: 1, max: 100_000, integer: true }),
     killEvery: number('--kill-every', values['kill-every'], DEFAULTS.killEvery, { min: 0, max: 3600 }),
     seed: number('--seed', values.seed, undefined, { min: 0, max: 2 ** 32 - 1, integer: true }) ?? newSeed(),
     postgres: values.postgres === undefined ? undefined : postgresUrl(values.postgres),
+    infra,
+    seconds: number('--seconds', values.seconds, undefined, { min: 0, max: 86_400 }),
+    record,
     keep: values.keep === true,
     simulate: values.simulate === true,
   };

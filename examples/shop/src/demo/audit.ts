@@ -123,6 +123,19 @@ export function audit(facts: Facts, promised: readonly Promised[] = []): readonl
   ];
 }
 
+/** The status page took no write from a holder whose successor had written already. */
+export async function auditFences(office: SqlConnection): Promise<Check> {
+  const { rows } = await office.query<{ accepted: string; refused: string; late: string[] }>(
+    sql['audit-fences'],
+  );
+  const { accepted = '0', refused = '0', late = [] } = rows[0] ?? {};
+  return {
+    name: 'The fenced table took no late write',
+    figures: `${accepted} accepted, ${refused} refused`,
+    problems: late,
+  };
+}
+
 function money({ accounts }: Facts): Check {
   const sum = (of: (account: Account) => number): string => formatCents(total(accounts, of));
   return {

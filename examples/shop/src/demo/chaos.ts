@@ -36,10 +36,11 @@ export function startChaos(shop: ShopProcesses, everyMs: number, seed: number, s
       if (finishing && killed.size === SERVICES.length) return;
       if (round.length === 0) round = shuffle(SERVICES, below);
       const victim = round.pop() ?? 'order';
-      await shop.kill(victim);
+      // A viewer who has frozen it or cut it off wants to see how that ends.
+      while (shop.faultOf(victim) !== undefined) await sleep(systemRuntime, MAX_DOWN_MS, { signal });
+      await shop.restart(victim, below(MAX_DOWN_MS));
+      signal.throwIfAborted();
       killed.add(victim);
-      await sleep(systemRuntime, below(MAX_DOWN_MS), { signal });
-      await shop.start(victim);
     }
   };
   const done = everyMs > 0 ? run() : Promise.resolve();

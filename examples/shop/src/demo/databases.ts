@@ -6,6 +6,8 @@ import { type ServiceName, SERVICES } from '../lib/names.js';
 /** One database per service, on a server that may be ours or somebody's. */
 export interface Databases extends AsyncDisposable {
   readonly urls: Readonly<Record<ServiceName, string>>;
+  /** Variables that tell the services of other servers. */
+  readonly env?: NodeJS.ProcessEnv;
   /** Their address, for people to read: never with a password. */
   readonly description: string;
 }
@@ -20,9 +22,17 @@ export async function embeddedDatabases(): Promise<Databases> {
   };
 }
 
-/** Four new databases on the server at `url`. Disposing drops these four and touches nothing else. */
-export async function databasesOn(url: string): Promise<Databases> {
-  const prefix = `quorate_shop_${randomId(systemRuntime).slice(0, 8)}`;
+/** The beginning of all names of one run on a server that others use too. */
+export function newPrefix(): string {
+  return `quorate_shop_${randomId(systemRuntime).slice(0, 8)}`;
+}
+
+/** New databases on the server at `url`. Disposing drops these and touches nothing else. */
+export async function databasesOn(
+  url: string,
+  prefix = newPrefix(),
+  services: readonly ServiceName[] = SERVICES,
+): Promise<Databases> {
   const nameOf = (service: ServiceName): string => `${prefix}_${service}`;
   const created: string[] = [];
   const drop = async (): Promise<void> => {
@@ -34,7 +44,7 @@ export async function databasesOn(url: string): Promise<Databases> {
   };
   try {
     await onServer(url, async (client) => {
-      for (const service of SERVICES) {
+      for (const service of services) {
         await client.query(`create database ${pg.escapeIdentifier(nameOf(service))}`);
         created.push(nameOf(service));
       }

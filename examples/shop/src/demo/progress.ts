@@ -74,12 +74,14 @@ export class Progress {
   service({ service, type, pid, afterMs }: ServiceEvent): void {
     const state = this.services[service];
     state.pid = pid;
-    state.up = type === 'up';
+    const isFault = type === 'frozen' || type === 'cut off';
+    state.up = type === 'up' || isFault;
     if (type === 'killed') state.kills++;
     const { paint } = this;
     const at = paint('dim', clock(this.elapsed()));
     const who = `${pad(service, 12)} pid ${String(pid)}`;
     if (type === 'killed') this.say(`${at}  ${paint('red', 'SIGKILL')}  ${who}`);
+    else if (isFault) this.say(`${at}  ${paint('yellow', pad(type, 7))}  ${who}`);
     else if (type === 'crashed') this.say(`${at}  ${paint('red', 'CRASHED')}  ${who}`);
     else if (type === 'up' && state.kills > 0) {
       this.say(`${at}  ${paint('green', 'up     ')}  ${who}  after ${seconds(afterMs)}`);

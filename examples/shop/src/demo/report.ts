@@ -55,8 +55,9 @@ export function summary(options: DemoOptions, progress: Progress, elapsedMs: num
   ];
 }
 
-function commandOf({ orders, killEvery, seed }: DemoOptions): string {
-  return `npm run demo -- --seed ${String(seed)} --orders ${String(orders)} --kill-every ${String(killEvery)}`;
+function commandOf({ orders, killEvery, seed, infra, seconds: spread }: DemoOptions): string {
+  const more = `${infra === 'real' ? ' --infra real' : ''}${spread === undefined ? '' : ` --seconds ${String(spread)}`}`;
+  return `npm run demo -- --seed ${String(seed)} --orders ${String(orders)} --kill-every ${String(killEvery)}${more}`;
 }
 
 /** Suggestions for a shop that was left running. */
@@ -71,7 +72,9 @@ export function playground({ http }: Addresses, { urls }: Databases): string[] {
     `    -d '{"account":"me","email":"me@example.org","lines":[{"sku":"kettle","quantity":1}]}'`,
     `  curl -s ${http.notification}/notifications?limit=3`,
     '',
-    ...SERVICES.map((name) => `  psql '${urls[name]}'`),
+    ...SERVICES.map((name) => urls[name])
+      .filter((url) => !url.startsWith('mysql:'))
+      .map((url) => `  psql '${Object.assign(new URL(url), { password: '' }).href}'`),
     '',
   ];
 }

@@ -1,14 +1,16 @@
 import { setMaxListeners } from 'node:events';
+import { mkdir } from 'node:fs/promises';
 import { abortable, deadline, DeadlineError, linkSignals, sleep, systemRuntime } from '@quorate/runtime';
-import { pgDatabase } from '@quorate/sql/pg';
-import pg from 'pg';
 import { SERVICES } from '../lib/names.js';
+import { openDatabase, openDirectory } from '../lib/servers.js';
+import { migrateOffice } from '../lib/status-page.js';
 import { sql } from '../sql.gen.js';
 import type { DemoOptions } from './args.js';
-import { audit, type Check, readFacts } from './audit.js';
+import { audit, auditFences, type Check, readFacts } from './audit.js';
 import { startChaos } from './chaos.js';
 import { type Databases, databasesOn, eachService, embeddedDatabases } from './databases.js';
 import { type PlacedOrder, placeOrders, stockUp } from './drive.js';
+import { openInspector } from './inspector.js';
 import { pictureOfAnOrder } from './picture.js';
 import { makePlan } from './plan.js';
 import { ShopProcesses } from './processes.js';
@@ -20,6 +22,7 @@ import { type Output, pad } from './terminal.js';
 const END_WITHIN_MS = 240_000;
 const PER_ORDER_MS = 100;
 const DRAW_EVERY_MS = 120;
+const PLAY = 'npm run demo -- --seconds 300 --orders 2000 --kill-every 0';
 const LOOK_EVERY_MS = 100;
 
 /**
@@ -42,9 +45,7 @@ export async function runDemo(
   );
   progress.say('');
 
-  const databases = await (options.postgres === undefined
-    ? embeddedDatabases()
-    : databasesOn(options.postgres));
+  const databases = await openServers(options, env);
   let passed = false;
   // Aborts on Ctrl-C, and when a service ends that nobody killed.
   const running = linkSignals(signal);
@@ -54,21 +55,38 @@ export async function runDemo(
       `  ${pad('databases', 13)} ${databases.description} ${paint('dim', `(${seconds(elapsed())})`)}`,
     );
     progress.say(`  ${pad('services', 13)} ${paint('dim', 'are starting ...')}`);
-    await using shop = await ShopProcesses.start(databases.urls, (event) => {
-      progress.service(event);
-      if (event.type !== 'crashed') return;
-      running.abort(new Error(`The ${event.service} service crashed. It printed:\n${event.log}`));
+    await using office = await openDatabase(databases.urls.order, 3);
+    const { db } = office;
+    await migrateOffice(db);
+    if (options.record !== undefined) await mkdir(options.record, { recursive: true });
+    await using shop = await ShopProcesses.start(databases.urls, {
+      env: { ...databases.env, SHOP_OFFICE_URL: databases.urls.order, SHOP_RECORD: options.record },
+      onEvent(event) {
+        progress.service(event);
+        if (event.type !== 'crashed') return;
+        running.abort(new Error(`The ${event.service} service crashed. It printed:\n${event.log}`));
+      },
+    });
+    using directory = await openDirectory(db, databases.env ?? {});
+    await using inspector = await openInspector({
+      shop,
+      db,
+      backend: directory.backend,
+      hasBroker: options.infra === 'real',
+      progress,
     });
     for (const name of SERVICES) {
       const address = shop.addresses.http[name];
       progress.say(`  ${pad(name, 13)} ${address}  ${paint('dim', `${address}/docs`)}`);
     }
+    progress.say(`  ${pad('inspector', 13)} ${paint('bold', inspector.address)}`);
+    progress.say(`  ${pad('', 13)} ${paint('dim', `Kill, freeze and cut there. For more time: ${PLAY}`)}`);
     progress.say('');
 
     const ticker = startTicker(progress);
     let checks: readonly Check[];
     try {
-      checks = await drive(options, shop, databases, progress, running.signal);
+      checks = [...(await drive(options, shop, databases, progress, running.signal)), await auditFences(db)];
     } finally {
       ticker.cancel();
       progress.finish();
@@ -87,6 +105,8 @@ export async function runDemo(
     );
     progress.say('');
     for (const line of await pictureOfAnOrder(databases.urls.order)) progress.say(`  ${line}`.trimEnd());
+    if (options.record !== undefined)
+      progress.say(`\nReplay a node: npx quorate-replay ${options.record}/order.flight`);
     if (options.keep) {
       for (const line of playground(shop.addresses, databases)) progress.say(line);
       await abortable(new Promise<never>(() => {}), signal).catch(() => {});
@@ -96,14 +116,15 @@ export async function runDemo(
     // Requests that are still open are given up.
     running.abort(new Error('The demo is over'));
     // If the audit fails on a server of the user's own, the databases are kept, so that the user can look at them.
-    if (passed || options.postgres === undefined || signal.aborted) await databases[Symbol.asyncDispose]();
+    const isOurs = options.postgres === undefined && options.infra === 'embedded';
+    if (passed || isOurs || signal.aborted) await databases[Symbol.asyncDispose]();
     else progress.say(`Kept for you to look at: ${databases.description}`);
   }
 }
 
 /** Stocks up, places the orders while services are killed, waits until everything has ended, and audits. */
 async function drive(
-  { orders, killEvery, seed }: DemoOptions,
+  { orders, killEvery, seed, seconds: spread }: DemoOptions,
   shop: ShopProcesses,
   databases: Databases,
   progress: Progress,
@@ -112,7 +133,7 @@ async function drive(
   const plan = makePlan(orders, seed);
   const killEveryMs = killEvery * 1_000;
   // Orders keep coming while each service is killed once.
-  const spreadMs = killEveryMs * SERVICES.length;
+  const spreadMs = spread === undefined ? killEveryMs * SERVICES.length : spread * 1_000;
   const endWithinMs = END_WITHIN_MS + orders * PER_ORDER_MS;
   using limit = deadline(systemRuntime, spreadMs + endWithinMs, { signal, what: 'the demo' });
   // Every order under way listens.
@@ -138,7 +159,7 @@ async function drive(
     progress.phase = 'waiting for the last services to come back';
     await chaos.finish();
     progress.phase = 'waiting for the last notifications';
-    await allSent(databases, limit.signal);
+    await allSent(databases, progress.confirmed, limit.signal);
   } catch (error) {
     if (!(error instanceof DeadlineError) || signal.aborted) throw error;
     overdue.push(
@@ -162,15 +183,16 @@ async function drive(
   return [inTime, ...(await auditDatabases(databases, promised))];
 }
 
-/** Resolves when no event waits to be sent. */
-async function allSent(databases: Databases, signal: AbortSignal): Promise<void> {
-  await withClient(databases.urls.order, async (client) => {
-    while (
-      (await client.query(sql['audit-outbox'])).rows.some((row: { state: string }) => row.state === 'waiting')
-    ) {
-      await sleep(systemRuntime, LOOK_EVERY_MS, { signal });
-    }
-  });
+/** Resolves when no event waits to be sent, and none is still in the broker. */
+async function allSent({ urls }: Databases, confirmed: number, signal: AbortSignal): Promise<void> {
+  await using order = await openDatabase(urls.order, 1);
+  await using notification = await openDatabase(urls.notification, 1);
+  while (
+    (await order.db.query(sql['audit-outbox'])).rows.some((row) => row['state'] === 'waiting') ||
+    (await notification.db.query(sql['audit-notifications'])).rows.length < confirmed
+  ) {
+    await sleep(systemRuntime, LOOK_EVERY_MS, { signal });
+  }
 }
 
 /** Reads the four databases and audits them. */
@@ -178,23 +200,18 @@ export async function auditDatabases(
   { urls }: Pick<Databases, 'urls'>,
   promised: Parameters<typeof audit>[1] = [],
 ): Promise<readonly Check[]> {
-  const clients = eachService((name) => new pg.Client({ connectionString: urls[name] }));
-  try {
-    await Promise.all(SERVICES.map((name) => clients[name].connect()));
-    return audit(await readFacts(eachService((name) => pgDatabase(clients[name]))), promised);
-  } finally {
-    await Promise.allSettled(SERVICES.map((name) => clients[name].end()));
-  }
+  await using order = await openDatabase(urls.order, 1);
+  await using inventory = await openDatabase(urls.inventory, 1);
+  await using payment = await openDatabase(urls.payment, 1);
+  await using notification = await openDatabase(urls.notification, 1);
+  const opened = { order, inventory, payment, notification };
+  return audit(await readFacts(eachService((name) => opened[name].db)), promised);
 }
 
-async function withClient(url: string, work: (client: pg.Client) => Promise<void>): Promise<void> {
-  const client = new pg.Client({ connectionString: url });
-  await client.connect();
-  try {
-    await work(client);
-  } finally {
-    await client.end();
-  }
+async function openServers({ infra, postgres }: DemoOptions, env: NodeJS.ProcessEnv): Promise<Databases> {
+  if (infra === 'embedded') return postgres === undefined ? embeddedDatabases() : databasesOn(postgres);
+  const { realServers } = await import('./real-servers.js');
+  return realServers({ ...env, DATABASE_URL: postgres ?? env['DATABASE_URL'] });
 }
 
 function startTicker(progress: Progress): { cancel(): void } {

@@ -39,3 +39,9 @@ export const orderConfirmed = defineCall<Static<typeof OrderConfirmed>, object>(
   OrderConfirmed,
   Type.Object({}),
 );
+
+/** The events that the order service publishes, by topic. */
+// eslint-disable-next-line @typescript-eslint/consistent-type-definitions -- an interface is not a record of topics
+export type Topics = {
+  'order.confirmed': { readonly order: string; readonly email: string; readonly total: number };
+};

@@ -1,11 +1,12 @@
 import { identifierOption, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
-import { pgDatabase } from '@quorate/sql/pg';
 import { createTransport, type Transport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import pg from 'pg';
 import { createHttp, type Http } from './http.js';
 import { type ServiceName, SERVICES } from './names.js';
+import { runOffice } from './office.js';
+import { remoteControlled } from './remote-control.js';
+import { openDatabase } from './servers.js';
 
 const CLOSE_WITHIN_MS = 5_000;
 
@@ -25,6 +26,8 @@ export interface Service {
  * - `SHOP_HTTP_PORT`: where its HTTP API listens
  * - `SHOP_NODES`: where the four services listen for each other, `order=127.0.0.1:4201,inventory=...`
  * - `SHOP_SECRET`: the secret that the services share, to recognise each other
+ * - `SHOP_OFFICE_URL`, optional: the database of the back office; with it the service joins that, and obeys the demo
+ * - `SHOP_AMQP_URL`, `SHOP_REDIS_URL`, `SHOP_PREFIX`, optional: see `servers.ts`
  */
 export async function runService(
   name: ServiceName,
@@ -32,9 +35,10 @@ export async function runService(
   setUp: (service: Service) => Promise<void>,
 ): Promise<void> {
   const nodes = nodesOf(variable('SHOP_NODES'));
-  const pool = new pg.Pool({ connectionString: variable('SHOP_DATABASE_URL'), max: 12 });
-  // An idle connection that breaks is replaced by the pool; a caller that was using one gets the error itself.
-  pool.on('error', () => {});
+  const databaseUrl = variable('SHOP_DATABASE_URL');
+  const officeUrl = process.env['SHOP_OFFICE_URL'];
+  const database = await openDatabase(databaseUrl, 12);
+  const { db } = database;
   const link = createTcpLink({
     self: name,
     clusterId: 'quorate-shop',
@@ -44,24 +48,26 @@ export async function runService(
     reconnect: { maxMs: 500 },
     auth: { secret: variable('SHOP_SECRET') },
   });
-  const transport = createTransport(link);
+  const transport = createTransport(officeUrl === undefined ? link : remoteControlled(link));
   const http = await createHttp(`${name} service`, description, async () => {
-    await pool.query('select 1');
+    await db.query('select 1');
   });
 
   // Torn down in the reverse order: first no new requests, then the ones under way finish, then the database closes.
   const closers: (() => Promise<void>)[] = [
-    () => pool.end(),
+    async () => database[Symbol.asyncDispose](),
     () => transport.close({ drainMs: 1_000 }),
     () => http.close(),
   ];
   stopWhenTold(closers);
 
-  await setUp({ db: pgDatabase(pool), http, transport, onClose: (close) => void closers.push(close) });
+  const onClose: Service['onClose'] = (close) => void closers.push(close);
+  await setUp({ db, http, transport, onClose });
   await transport.start();
-  await http.listen({ host: '127.0.0.1', port: Number(variable('SHOP_HTTP_PORT')) });
+  const address = await http.listen({ host: '127.0.0.1', port: Number(variable('SHOP_HTTP_PORT')) });
   // The parent process waits for this message.
   process.send?.('ready');
+  if (officeUrl !== undefined) await runOffice({ name, address, databaseUrl, officeUrl, transport, onClose });
 }
 
 /** Stops on a signal, and when the process that started this one is gone, however it went. */

@@ -1,31 +1,53 @@
+import { consumerPanel } from '@quorate/inspector/consumers';
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { Type } from 'typebox';
 import { formatCents } from '../catalogue.js';
 import { answer } from '../lib/calls.js';
-import { orderConfirmed } from '../lib/contracts.js';
+import { orderConfirmed, type Topics } from '../lib/contracts.js';
+import { offer } from '../lib/remote-control.js';
+import { openBroker } from '../lib/servers.js';
 import { runService } from '../lib/service.js';
 import { sql } from '../sql.gen.js';
 
-await runService('notification', 'What customers were told.', async ({ db, http, transport }) => {
+await runService('notification', 'What customers were told.', async (service) => {
+  const { db, http, transport } = service;
+  const dialect = db.dialect === 'mysql' ? '.mysql' : '';
   await migrate(db, {
     name: 'notification',
-    migrations: [{ id: 1, name: 'notifications', sql: { postgres: sql['notification-schema'] } }],
+    migrations: [
+      {
+        id: 1,
+        name: 'notifications',
+        sql: { postgres: sql['notification-schema'], mysql: sql['notification-schema.mysql'] },
+      },
+    ],
   });
   await migrate(db, inboxSchema);
   const inbox = createInbox({ consumer: 'notification' });
 
   // The relay sends a message again until it has an answer. The inbox remembers the message in the transaction
   // that writes the notification: both are there or neither, and the second time nothing happens.
-  answer(transport, orderConfirmed, async ({ messageId, order, email, total }) => {
+  async function notify(
+    messageId: string,
+    { order, email, total }: Topics['order.confirmed'],
+  ): Promise<void> {
     await db.transaction((tx) =>
       inbox.once(tx, messageId, async () => {
         const text = `Thank you! Your order ${order} over ${formatCents(total)} is on its way.`;
-        await tx.query(sql['notification-insert'], [order, messageId, email, text]);
+        await tx.query(sql[`notification-insert${dialect}`], [order, messageId, email, text]);
       }),
     );
-    return {};
-  });
+  }
+  const rabbitmq = await openBroker();
+  if (rabbitmq === undefined) {
+    answer(transport, orderConfirmed, (event) => notify(event.messageId, event).then(() => ({})));
+  } else {
+    const consumers = consumerPanel(rabbitmq.broker);
+    await consumers.subscribe(['order.confirmed'], rabbitmq.group, ({ id, payload }) => notify(id, payload));
+    offer('consumers', (request) => consumers.find?.(request.text, request));
+    service.onClose(() => rabbitmq.broker.close());
+  }
 
   const Notification = Type.Object({
     order: Type.String(),
@@ -47,7 +69,7 @@ await runService('notification', 'What customers were told.', async ({ db, http,
     },
     async ({ query: { order = null, limit } }) => {
       const { rows } = await db.query<{ order: string; recipient: string; text: string; sentAt: Date }>(
-        sql['notification-list'],
+        sql[`notification-list${dialect}`],
         [order, limit],
       );
       return rows.map((row) => ({ ...row, sentAt: row.sentAt.toISOString() }));

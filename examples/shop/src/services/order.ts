@@ -4,9 +4,10 @@ import { migrate } from '@quorate/sql';
 import { createCoordinator, defineTcc, tccSagaSchema } from '@quorate/tcc-saga';
 import { Type } from 'typebox';
 import { ask } from '../lib/calls.js';
-import { inventoryBranch, orderConfirmed, paymentBranch } from '../lib/contracts.js';
+import { inventoryBranch, orderConfirmed, paymentBranch, type Topics } from '../lib/contracts.js';
 import { HttpProblem, Problem } from '../lib/http.js';
 import { OPERATION_TIMEOUT_MS, ORDER_DEADLINE_MS } from '../lib/limits.js';
+import { openBroker } from '../lib/servers.js';
 import { runService } from '../lib/service.js';
 import { viaTransport } from '../lib/tcc-participant.js';
 import { sql } from '../sql.gen.js';
@@ -27,12 +28,6 @@ import {
 interface Checkout extends NewOrder {
   readonly total: number;
 }
-
-/** The events that this service publishes, by topic. */
-// eslint-disable-next-line @typescript-eslint/consistent-type-definitions -- an interface is not a record of topics
-type Topics = {
-  'order.confirmed': { readonly order: string; readonly email: string; readonly total: number };
-};
 
 await runService('order', 'Takes orders, and sees each of them through or undone.', async (service) => {
   const { db, http, transport } = service;
@@ -77,6 +72,9 @@ await runService('order', 'Takes orders, and sees each of them through or undone
   });
   service.onClose(() => coordinator.close({ drainMs: 2_000 }));
 
+  // Events go through RabbitMQ if there is one, and otherwise straight to the service that wants them.
+  const { broker } = (await openBroker()) ?? {};
+  if (broker !== undefined) service.onClose(() => broker.close());
   const notify = ask(transport, 'notification', orderConfirmed);
   const relay = createRelay<Topics>({
     db,
@@ -85,7 +83,7 @@ await runService('order', 'Takes orders, and sees each of them through or undone
     // The other end is a service of ours: it comes back however long it is down, and gets the event within a second.
     backoff: { maxMs: 1_000 },
     maxAttempts: Number.POSITIVE_INFINITY,
-    publish: {
+    publish: broker?.publish ?? {
       'order.confirmed': ({ id, payload }, signal) =>
         notify({ messageId: id, ...payload }, { timeoutMs: OPERATION_TIMEOUT_MS, signal }),
     },

@@ -16,7 +16,10 @@ export async function openShop(nodeFlags: readonly string[] = []): Promise<TestS
   const databases = await databasesOn(await service('postgres'));
   const events: ServiceEvent[] = [];
   try {
-    const processes = await ShopProcesses.start(databases.urls, (event) => events.push(event), nodeFlags);
+    const processes = await ShopProcesses.start(databases.urls, {
+      onEvent: (event) => events.push(event),
+      nodeFlags,
+    });
     return {
       ...{ processes, databases, events },
       async stop() {

@@ -1,0 +1,1 @@
+insert into notification (order_id, message_id, recipient, text) values (?, ?, ?, ?)
