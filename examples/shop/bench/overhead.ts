@@ -2,6 +2,7 @@
 // shuffled rounds of one run. The viewer is a client that follows the sagas; a browser would be on another machine.
 import { once, setMaxListeners } from 'node:events';
 import { get } from 'node:http';
+import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
@@ -20,8 +21,12 @@ const ROUNDS = Number(values.rounds);
 const WARM_UP_ROUNDS = 2;
 /** The inspector reads once in this time. */
 const WINDOW_MS = 1_000;
+/** Enough to keep the machine busy: with time to spare, any overhead would hide. */
+const CLIENTS = 96;
 const token = 'only-for-this-benchmark';
 
+const mean = (numbers: readonly number[]): number =>
+  numbers.reduce((sum, one) => sum + one, 0) / numbers.length;
 const variant = (name: string, observer: Observer, isWatched = false) => ({
   name,
   observer,
@@ -57,7 +62,7 @@ const switchTo = (observer: Observer) =>
 
 const stop = new AbortController();
 setMaxListeners(0, stop.signal);
-const plan = makePlan(200_000, 1);
+const plan = makePlan(100_000, 1);
 await stockUp(plan, shop.addresses, stop.signal);
 let [confirmed, viewedBytes] = [0, 0];
 const load = placeOrders(
@@ -66,6 +71,7 @@ const load = placeOrders(
   0,
   { placed: () => {}, ended: ({ order }) => (confirmed += Number(order.state === 'confirmed')) },
   stop.signal,
+  CLIENTS,
 ).then(
   () => Promise.reject(new Error('the orders ran out: take fewer rounds')),
   (error: unknown) => {
@@ -73,6 +79,8 @@ const load = placeOrders(
   },
 );
 
+const idleMs = (): number => mean(cpus().map(({ times }) => times.idle));
+const [idleBefore, beganMs] = [idleMs(), systemRuntime.monotonic()];
 const random = seededRandom(1);
 for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
   for (const { observer, isWatched, rates } of shuffle(variants, (bound) => Math.floor(random() * bound))) {
@@ -90,12 +98,11 @@ for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
     if (round >= 0) rates.push((1_000 * (confirmed - before)) / (systemRuntime.monotonic() - startedMs));
   }
 }
+const busy = 100 * (1 - (idleMs() - idleBefore) / (systemRuntime.monotonic() - beganMs));
 const spans = (await switchTo('none')).reduce((sum, one) => sum + one.spans, 0);
 stop.abort();
 await load;
 
-const mean = (numbers: readonly number[]): number =>
-  numbers.reduce((sum, one) => sum + one, 0) / numbers.length;
 /** The ratio of the means, with two standard errors from the differences within rounds. */
 function compared(own: readonly number[], base: readonly number[]): string {
   const differences = own.map((rate, round) => (rate - (base[round] ?? 0)) / mean(base));
@@ -103,7 +110,7 @@ function compared(own: readonly number[], base: readonly number[]): string {
   return `${(1 + mean(differences)).toFixed(3)} ± ${(2 * error).toFixed(3)}`;
 }
 console.log(
-  `${databases.description.replace(/ \(.*/, '')}, ${ROUNDS} rounds, ${spans} spans, ${viewedBytes} bytes viewed; ± is two standard errors`,
+  `${databases.description.replace(/ \(.*/, '')}, ${ROUNDS} rounds, CPUs ${busy.toFixed(0)} % busy, ${spans} spans, ${viewedBytes} bytes viewed; ± is two standard errors`,
 );
 for (const { name, rates } of variants)
   console.log(

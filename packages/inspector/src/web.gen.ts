@@ -166,7 +166,9 @@ th {
   padding-left: 16px;
   min-width: 0;
 }
-td.number {
+td.short,
+td.short button {
+  white-space: nowrap;
   font-variant-numeric: tabular-nums;
 }
 tr.alert {
@@ -219,7 +221,14 @@ figcaption {
 figure {
   margin: 0;
 }
-td.buttons {
+#tools {
+  min-height: 38px;
+}
+#scroll th:last-child,
+#scroll td.buttons {
+  width: 1px;
+  min-width: 0;
+  padding-right: 8px;
   white-space: nowrap;
 }
 td.buttons button {
@@ -473,7 +482,7 @@ function Rows({ panel, page, text, selected, all, scrolled }) {
   const line = (row) =>
     html\`<tr key=\${row.id} class=\${row.alert ? 'alert' : ''}>
       <td>\${box(\`Select \${row.id}\`, [row])}</td>
-      \${row.cells.map((value, index) => html\`<td class=\${typeof value}>\${content(row, value, index)}</td>\`)}
+      \${row.cells.map((value, index) => html\`<td class=\${String(value).length < 25 ? 'short' : ''}>\${content(row, value, index)}</td>\`)}
       <td class="buttons">
         \${buttons.map((action) => h(Action, { ...action, ids: [row.id], name: \`\${action.label} \${row.id}\` }))}
       </td>

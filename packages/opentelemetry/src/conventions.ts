@@ -7,7 +7,12 @@ export type Naming = (name: string) => string;
  * other names of today changes its meaning. See https://opentelemetry.io/docs/specs/semconv/messaging/.
  */
 export function namingOf(env: NodeJS.ProcessEnv): Naming {
-  const optIn = (env['OTEL_SEMCONV_STABILITY_OPT_IN'] ?? '').split(',').map((one) => one.trim());
-  const isStable = optIn.includes('messaging') || optIn.includes('messaging/dup');
+  const isStable = hasOptedIn(env, 'messaging');
   return (name) => (isStable || !name.startsWith('messaging.') ? name : `quorate.${name}`);
+}
+
+/** Whether `OTEL_SEMCONV_STABILITY_OPT_IN` lists these conventions. */
+export function hasOptedIn(env: NodeJS.ProcessEnv, area: 'messaging' | 'database'): boolean {
+  const optIn = (env['OTEL_SEMCONV_STABILITY_OPT_IN'] ?? '').split(',').map((one) => one.trim());
+  return optIn.includes(area) || optIn.includes(`${area}/dup`);
 }

@@ -1,6 +1,6 @@
 import { type MeterProvider, metrics, trace, type TracerProvider } from '@opentelemetry/api';
 import { choiceOption, functionOption, optionNames, setTracer } from '@quorate/runtime';
-import { namingOf } from './conventions.js';
+import { hasOptedIn, namingOf } from './conventions.js';
 import { observeOutbox, type OutboxReading, recordMetrics } from './metrics.js';
 import { createTracer, type MessageRelation } from './tracer.js';
 
@@ -55,7 +55,7 @@ export class QuorateInstrumentation {
     const tracer = (this.#tracers ?? trace.getTracerProvider()).getTracer(NAME);
     const meter = (this.#meters ?? metrics.getMeterProvider()).getMeter(NAME);
     this.#stop = [
-      setTracer(createTracer(tracer, meter, messages, naming)),
+      setTracer(createTracer(tracer, meter, messages, naming, hasOptedIn(process.env, 'database'))),
       recordMetrics(meter, naming),
       ...(outbox === undefined ? [] : [observeOutbox(meter, outbox)]),
     ];

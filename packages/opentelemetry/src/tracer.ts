@@ -36,36 +36,46 @@ const KINDS: Readonly<Record<SpanKind, Kind>> = {
 /** The relation of a message's handling to its publication. */
 export type MessageRelation = 'parent' | 'link';
 
-/** The attributes of a message's span that its metric has too. */
-const COUNTED = ['messaging.system', 'messaging.operation.name', 'messaging.destination.name'];
+/** The attributes of a span that its metric has too. */
+const COUNTED = [
+  'messaging.system',
+  'messaging.operation.name',
+  'messaging.destination.name',
+  'db.system.name',
+  'db.operation.name',
+];
 
-/** Turns the operations of Quorate's packages into spans of `tracer`, and those on messages into metrics as well. */
+/** Turns the operations of Quorate's packages into spans of `tracer`, and those on messages and databases into metrics as well. */
 export function createTracer(
   tracer: OtelTracer,
   meter: Meter,
   messages: MessageRelation,
   naming: Naming,
+  withDatabases: boolean,
 ): Tracer {
   const histograms: Partial<Record<SpanKind, ReturnType<typeof durations>>> = {
     producer: durations(meter, naming('messaging.client.operation.duration'), 'Publishing of messages'),
     consumer: durations(meter, naming('messaging.process.duration'), 'Handling of messages'),
   };
+  const transactions = durations(meter, 'db.client.operation.duration', 'Attempts of transactions');
   return {
     span(options, work) {
-      const { parent, links } = causesOf(options, messages);
       const { name, kind, attributes = {} } = options;
-      const named = Object.entries(attributes).map(([key, value]) => [naming(key), value] as const);
-      const span = tracer.startSpan(
-        name,
-        { kind: KINDS[kind], attributes: Object.fromEntries(named), links },
-        parent,
-      );
+      const isDatabase = 'db.system.name' in attributes;
+      // Loops that poll would begin a trace with each transaction.
+      if (isDatabase && (!withDatabases || trace.getActiveSpan() === undefined)) return work();
+      const { parent, links } = causesOf(options, messages);
+      const named: Attributes = {};
+      for (const key in attributes) named[naming(key)] = attributes[key];
+      const span = tracer.startSpan(name, { kind: KINDS[kind], attributes: named, links }, parent);
+      const histogram = isDatabase ? transactions : histograms[kind];
       const startedMs = systemRuntime.monotonic();
       const end = (failure: Attributes): void => {
+        span.end();
+        if (histogram === undefined) return;
         const counted: Attributes = { ...failure };
         for (const key of COUNTED) if (key in attributes) counted[naming(key)] = attributes[key];
-        histograms[kind]?.record((systemRuntime.monotonic() - startedMs) / 1_000, counted);
-        span.end();
+        histogram.record((systemRuntime.monotonic() - startedMs) / 1_000, counted);
       };
       return context.with(trace.setSpan(parent, span), () => settle(span, work, end));
     },

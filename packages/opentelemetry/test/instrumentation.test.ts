@@ -110,6 +110,23 @@ it('an event of the outbox belongs to the trace of the transaction that publishe
   expect(parentOf('send order.placed')).toBe(recorder.span('POST /orders').spanContext().spanId);
 });
 
+it.each([
+  ['database', 1],
+  ['', 0],
+])('with the opt-in %j, a transaction within a trace is %i span and duration', async (optIn, count) => {
+  vi.stubEnv('OTEL_SEMCONV_STABILITY_OPT_IN', optIn);
+  instrumentation.setConfig({});
+  vi.unstubAllEnvs();
+  const db = sqliteDatabase(new Database(':memory:'));
+  const read = () => db.transaction((tx) => tx.query('select 1'));
+  await read();
+  await recorder.tracers.getTracer('test').startActiveSpan('request', read);
+  const attributes = { 'db.system.name': 'sqlite', 'db.operation.name': 'TRANSACTION' };
+  const expected = Array.from({ length: count }, () => ({ attributes }));
+  expect(recorder.spans).toMatchObject(expected);
+  expect(await recorder.metric('db.client.operation.duration')).toMatchObject(expected);
+});
+
 it('the steps of a saga are one trace, whose id is that of the saga', async () => {
   const file = new Database(':memory:');
   const db = sqliteDatabase(file);

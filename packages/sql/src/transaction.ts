@@ -8,6 +8,8 @@ import {
   numberOption,
   retry,
   type Runtime,
+  type SpanOptions,
+  withSpan,
 } from '@quorate/runtime';
 import type {
   Dialect,
@@ -33,13 +35,23 @@ export async function runTransaction<T>(
   options: TransactionOptions,
 ): Promise<T> {
   const { retries, minMs, maxMs } = checkOptions(work, options);
-  return retry(runtime, () => attempt(source, work, options), {
+  const span = (): SpanOptions => transactionSpan(source.dialect);
+  return retry(runtime, () => withSpan(span, () => attempt(source, work, options)), {
     attempts: retries + 1,
     minMs,
     maxMs,
     retryable: (error) => isRetryable(error) && !(error instanceof UnknownOutcomeError),
     signal: options.signal,
   });
+}
+
+function transactionSpan(dialect: Dialect): SpanOptions {
+  const system = dialect === 'postgres' ? 'postgresql' : dialect;
+  return {
+    name: 'TRANSACTION',
+    kind: 'client',
+    attributes: { 'db.system.name': system, 'db.operation.name': 'TRANSACTION' },
+  };
 }
 
 /** Runs `work` on a connection that it shares with nobody; ends the connection when `work` fails. */

@@ -38,9 +38,10 @@ export async function placeOrders(
   spreadMs: number,
   events: DriveEvents,
   signal: AbortSignal,
+  clients = CONCURRENCY,
 ): Promise<PlacedOrder[]> {
   const startedAt = systemRuntime.monotonic();
-  return inParallel(orders, CONCURRENCY, async (planned, index) => {
+  return inParallel(orders, clients, async (planned, index) => {
     const startAt = startedAt + (spreadMs * index) / orders.length;
     await sleep(systemRuntime, startAt - systemRuntime.monotonic(), { signal });
     const place = (): Promise<Order> =>

@@ -202,7 +202,7 @@ function Rows({ panel, page, text, selected, all, scrolled }) {
   const line = (row) =>
     html`<tr key=${row.id} class=${row.alert ? 'alert' : ''}>
       <td>${box(`Select ${row.id}`, [row])}</td>
-      ${row.cells.map((value, index) => html`<td class=${typeof value}>${content(row, value, index)}</td>`)}
+      ${row.cells.map((value, index) => html`<td class=${String(value).length < 25 ? 'short' : ''}>${content(row, value, index)}</td>`)}
       <td class="buttons">
         ${buttons.map((action) => h(Action, { ...action, ids: [row.id], name: `${action.label} ${row.id}` }))}
       </td>
