@@ -1,8 +1,9 @@
-// How long the page takes to show 10,000 sagas from PostgreSQL in Chromium, beside only reading them.
+// How long the page takes to show 10,000 sagas from PostgreSQL in Chromium, beside only reading them; and the work that an
+// inspector causes while it is open and closed.
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { createInspector } from '@quorate/inspector';
+import { createInspector, eventFeed } from '@quorate/inspector';
 import { sagaPanel } from '@quorate/inspector/sagas';
-import { systemRuntime } from '@quorate/runtime';
+import { eventChannel, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
@@ -67,6 +68,30 @@ for (const { name, times, stalls } of cases)
   );
 
 await browser.close();
+
+const refreshes: number[] = [];
+for (let round = 0; round < 21; round++) {
+  const startedMs = systemRuntime.monotonic();
+  const { body } = await fetch(new URL('?panel=Sagas', address), {
+    headers: { authorization: `Bearer ${TOKEN}` },
+  });
+  for await (const chunk of body ?? []) if (Buffer.from(chunk as Uint8Array).includes('\n\n')) break;
+  refreshes.push(systemRuntime.monotonic() - startedMs);
+}
+console.log(
+  `open: one refresh of 100 rows takes ${readable(median(refreshes))} ms, with database and client`,
+);
+
+const EVENTS = 1_000_000;
+const channel = eventChannel('inspector', 'bench');
+const stopFeed = eventFeed().start?.();
+const startedMs = systemRuntime.monotonic();
+for (let n = 0; n < EVENTS; n++) channel.publish({ n });
+console.log(
+  `closed: the feed takes ${readable(((systemRuntime.monotonic() - startedMs) * 1e6) / EVENTS)} ns for each event`,
+);
+stopFeed?.();
+
 await inspector.close();
 await coordinator.close();
 await pool.end();

@@ -50,7 +50,7 @@ export async function runOffice(options: OfficeOptions): Promise<void> {
 
   const compose = (): string => {
     const away = SERVICES.filter((one) => !naming.lookup(one).some(({ confirmed }) => confirmed));
-    return `${String(config.get('banner'))} ${away.length === 0 ? 'All services work.' : `Away: ${away.join(', ')}.`}`;
+    return `${config.get('banner')} ${away.length === 0 ? 'All services work.' : `Away: ${away.join(', ')}.`}`;
   };
   await insist(() => writeStatusPage(name, locks, db, compose));
 }

@@ -10,8 +10,8 @@ export interface Questions {
   member: [undefined, CoreStatus & NodeStatus];
   lock: [key: string, status: LockStatus];
   consumers: [PageRequest & { readonly text: string }, PanelPage | undefined];
-  freeze: [ms: number, answer: unknown];
-  cut: [ms: number, answer: unknown];
+  freeze: [ms: number, outcome: string];
+  cut: [ms: number, untilMs: number];
 }
 
 /** A message of a service to the demo: the answer to the question `id`, or an event. */

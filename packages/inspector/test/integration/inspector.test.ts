@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { getRequestListener } from '@hono/node-server';
-import { Module } from '@nestjs/common';
+import { Logger, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { createLocks } from '@quorate/distributed-lock';
@@ -218,9 +218,10 @@ const frameworks: Record<string, (inspector: Inspector) => RequestListener | Pro
   async NestJS(inspector) {
     // eslint-disable-next-line @typescript-eslint/no-extraneous-class -- a module of Nest
     class AppModule {}
+    Logger.overrideLogger(false);
     Module({})(AppModule);
     const listener = express();
-    const app = await NestFactory.create(AppModule, new ExpressAdapter(listener), { logger: false });
+    const app = await NestFactory.create(AppModule, new ExpressAdapter(listener));
     await app.use('/inspector', inspector.handler).init();
     return listener;
   },
