@@ -29,6 +29,10 @@ export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptio
       const stops = [
         lockEvents.acquired.subscribe((event) => held.set(claimOf(event), event.key)),
         lockEvents.released.subscribe((event) => held.delete(claimOf(event))),
+        // A release that fails is the last that is heard of its lock.
+        lockEvents.backendFailed.subscribe(
+          (event) => event.call === 'release' && held.delete(claimOf(event)),
+        ),
         lockEvents.lost.subscribe((event) => {
           held.delete(claimOf(event));
           lost++;

@@ -134,6 +134,15 @@ it('runs on PostgreSQL, MariaDB, Redis and RabbitMQ while services are killed, a
   const latest = `${await addressOf(run, 'notification')}/notifications?limit=1`;
   await expect.poll(async () => (await request(latest)).body).toMatchObject([{ recipient: order.email }]);
 
+  const { origin, searchParams } = new URL(await addressOf(run, 'inspector'));
+  const headers = { authorization: `Bearer ${searchParams.get('token') ?? ''}` };
+  let consumers = '';
+  for await (const chunk of (await fetch(`${origin}?panel=Consumers`, { headers })).body ?? []) {
+    consumers += Buffer.from(chunk as Uint8Array).toString();
+    if (/"[1-9]\d* handled|"error"/.test(consumers)) break;
+  }
+  expect(consumers).toContain('handled, 0 dead');
+
   await using mariadb = await openDatabase(MYSQL_URL, 1);
   const [redis, rabbitmq] = [new Redis(REDIS_URL), await connect(AMQP_URL)];
   const inUse = async () => ({
