@@ -16,10 +16,10 @@ const FAULTS = {
 type Fault = (typeof FAULTS)[keyof typeof FAULTS] | undefined;
 
 /** Places orders in a copy of the shop, in memory, with one of each article in stock. */
-function copyOfTheShop({ barrier, delay }: WorldTools, fault: Fault) {
+function copyOfTheShop({ participant, delay }: WorldTools, fault: Fault) {
   const { sku, price } = CATALOGUE[0];
   const shop = { stock: 1, shipped: 0, money: 0 };
-  const [inventory, payment, shipping] = [barrier(), barrier(), barrier()];
+  const [inventory, payment, shipping] = [participant(), participant(), participant()];
   const order = saga<Order>('order')
     .step('inventory', {
       run: async (call) => {
@@ -59,7 +59,7 @@ function copyOfTheShop({ barrier, delay }: WorldTools, fault: Fault) {
       pivot: true,
     });
   const check = (): string | undefined => {
-    if (shop.stock + shop.shipped !== 1)
+    if (shop.stock < 0 || shop.stock + shop.shipped !== 1)
       return `there was one ${sku}; ${String(shop.shipped)} were shipped, and ${String(shop.stock)} are left`;
     if (shop.money !== shop.shipped * price)
       return `${String(shop.shipped)} were shipped for ${String(price)} cents each, and the shop has ${String(shop.money)}`;
