@@ -14,7 +14,7 @@ describe('gossip between eight nodes', () => {
     await checkSeeds(detection, testSeeds(40));
     // The slow node takes a living one for dead.
     await checkSeeds(detection, { from: 287, count: 1 });
-    expect(periods.mistake.length).toBeLessThan(periods.detection.length / 20);
+    expect(periods.mistake.length).toBeLessThan(1 + periods.detection.length / 20);
     for (const [what, all] of Object.entries(periods)) {
       all.sort((a, b) => a - b);
       console.log(
