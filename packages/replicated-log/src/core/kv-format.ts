@@ -53,7 +53,7 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
   if (command.ifVersion !== undefined) writer.varint(command.ifVersion);
   if (ttlMs !== undefined) writer.varint(ttlMs);
   if (command.type === 'put') writer.raw(command.value);
-  return writer.view();
+  return writer.finish();
 }
 
 /** Throws `MalformedBytesError` for anything that {@link encodeKvCommand} does not write. */

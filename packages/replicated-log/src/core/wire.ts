@@ -47,7 +47,7 @@ export function createCodec<M extends { readonly type: string }>(
       if (protocol !== undefined) writer.u8(protocol);
       writer.u8(VERSION).u8(types.indexOf(message.type)).string(group);
       format.encode(writer, message);
-      return writer.view();
+      return writer.finish();
     },
     decode(bytes) {
       const reader = new ByteReader(bytes);

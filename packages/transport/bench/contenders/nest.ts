@@ -17,16 +17,19 @@ import {
   type TcpOptions,
   Transport,
 } from '@nestjs/microservices';
-import { firstValueFrom } from 'rxjs';
+import { firstValueFrom, NEVER } from 'rxjs';
 import type { BrokerName } from '../../test/integration/brokers.js';
 import { type Client, type Contender, TEXT } from './contender.js';
+
+/** A request that is never answered. */
+const HOLD = 'hold';
 
 let count = (): void => {};
 
 /** Decorators are applied by hand: the benchmark's compiler does not emit the legacy ones. */
 class EchoController {
-  echo(text: string): string {
-    return text;
+  echo(text: string): string | typeof NEVER {
+    return text === HOLD ? NEVER : text;
   }
 
   count(): void {
@@ -59,6 +62,10 @@ async function serve(options: MicroserviceOptions, received: () => void): Promis
 async function connect(options: ClientOptions): Promise<Client> {
   const client = ClientProxyFactory.create(options);
   await client.connect();
+  if (options.transport === Transport.MQTT) {
+    // The client unsubscribes from its answers whenever no request is open; without this one, runs stalled under load.
+    client.send('echo', HOLD).subscribe();
+  }
   let batch = 0;
   let last: Promise<unknown> = Promise.resolve();
   return {
