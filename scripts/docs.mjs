@@ -1,56 +1,31 @@
-// The API reference of all published packages, from their doc comments: `npm run docs` writes docs/api. An export
-// without a comment, or a broken link in one, fails the run.
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+// `npm run docs` builds the site in docs/.vitepress/dist from the READMEs, docs/ and the doc comments, and checks it: the types
+// of code blocks, every link, and every page in Chromium. `npm run docs:preview` serves it; DOCS_BASE is its path on a server.
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import { Application, Converter, ReflectionKind } from 'typedoc';
+import { build } from 'vitepress';
+import { root } from '../docs/.vitepress/pages.mjs';
+import { browserProblems } from './docs/browser.mjs';
+import { linkProblems } from './docs/links.mjs';
+import { drawTraces } from './docs/traces.mjs';
 
-const root = join(import.meta.dirname, '..');
-process.chdir(root);
-rmSync('docs/api', { recursive: true, force: true });
+const docs = join(root, 'docs');
+const [site, generated] = ['dist', 'generated'].map((name) => join(docs, '.vitepress', name));
 
-/** Entry file to the name under which it is imported. */
-const entries = new Map();
-for (const folder of readdirSync('packages')) {
-  const manifest = JSON.parse(readFileSync(join('packages', folder, 'package.json'), 'utf8'));
-  if (manifest.private === true) continue;
-  for (const [subpath, target] of Object.entries(manifest.exports)) {
-    if (typeof target === 'string') continue;
-    entries.set(join('packages', folder, target['@quorate/source']), join(manifest.name, subpath));
-  }
+/** Runs a script on another core. It prints its own problems. */
+async function beside(script) {
+  const [code] = await once(fork(join(import.meta.dirname, 'docs', script), { execArgv: [] }), 'exit');
+  return code === 0 ? [] : [`scripts/docs/${script} failed; see above`];
 }
 
-const app = await Application.bootstrapWithPlugins({
-  name: 'Quorate',
-  entryPoints: [...entries.keys()],
-  readme: 'README.md',
-  out: 'docs/api',
-  tsconfig: 'tsconfig.json',
-  skipErrorChecking: true, // `npm run typecheck` has done it
-  excludePrivate: true,
-  excludeInternal: true,
-  disableGit: true,
-  sourceLinkTemplate: 'https://github.com/quorate/quorate/blob/main/{path}#L{line}',
-  basePath: '.',
-  treatWarningsAsErrors: true,
-  validation: { notExported: false, invalidLink: true, notDocumented: true, invalidPath: false },
-  requiredToBeDocumented: ['Class', 'Interface', 'Function', 'TypeAlias', 'Variable', 'Method', 'Enum'],
-  logLevel: 'Warn',
-});
-
-// Modules are shown under the names by which they are imported.
-app.converter.on(Converter.EVENT_RESOLVE_BEGIN, (context) => {
-  for (const module of context.project.getReflectionsByKind(ReflectionKind.Module)) {
-    const file = module.sources?.[0]?.fullFileName;
-    const name = [...entries].find(([path]) => file === join(root, path))?.[1];
-    if (name) module.name = name;
-  }
-});
-
-const project = await app.convert();
-if (project) {
-  app.validate(project);
-  await app.generateOutputs(project);
-}
-const failed = !project || app.logger.hasErrors() || app.logger.hasWarnings();
-console.log(failed ? 'docs/api: the documentation has gaps' : `docs/api: ${entries.size} entry points`);
-process.exitCode = failed ? 1 : 0;
+const api = beside('api.mjs');
+const blocks = api.then(() => beside('code-blocks.mjs'));
+await drawTraces(generated);
+await build(docs);
+const problems = [...(await api)];
+renameSync(join(generated, 'api'), join(site, 'api'));
+cpSync(join(docs, 'three-phase-commit.html'), join(site, 'docs/three-phase-commit.html'));
+problems.push(...linkProblems(site), ...(await browserProblems(docs)), ...(await blocks));
+console.log(problems.join('\n') || 'The site is in docs/.vitepress/dist: `npm run docs:preview` serves it.');
+process.exitCode = problems.length > 0 ? 1 : 0;

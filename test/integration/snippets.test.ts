@@ -13,6 +13,8 @@ afterAll(() => {
 
 const pages = [
   'README.md',
+  'docs/start.md',
+  ...readdirSync(join(root, 'docs/guides')).map((name) => `docs/guides/${name}`),
   ...readdirSync(join(root, 'packages')).map((name) => `packages/${name}/README.md`),
 ]
   .filter((page) => existsSync(join(root, page)))

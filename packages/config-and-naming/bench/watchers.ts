@@ -25,7 +25,7 @@ import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
 
 const WATCHERS = [1, 100, 1_000];
-const ROUNDS = 60;
+const ROUNDS = 200;
 const KEY = 'k';
 
 /** Somebody who publishes, and watchers that call back for each change. */
@@ -135,7 +135,8 @@ const subjects = {
 for (const [name, call] of Object.entries(subjects)) {
   const rates = Array.from({ length: 7 }, () => {
     const began = systemRuntime.monotonic();
-    for (let count = 0; count < 1_000_000; count++) call();
+    for (let count = 0; count < 1_000_000; count++)
+      if (call() === undefined) throw new Error(`${name} found nothing`);
     return 1_000_000 / ((systemRuntime.monotonic() - began) / 1_000);
   });
   console.log(`${name}: ${readable(median(rates))} a second`);

@@ -45,7 +45,6 @@ export {
   LamportJumpError,
 } from './errors.js';
 export { hlcPersistFailed, type HlcPersistFailed } from './events.js';
-export { fileBoundStore } from './file-bound-store.js';
 export { createHlc, type HlcClock, type HlcOptions } from './hlc.js';
 export {
   type HlcBoundStore,

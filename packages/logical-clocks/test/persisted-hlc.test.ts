@@ -5,7 +5,6 @@ import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import {
-  fileBoundStore,
   type Hlc,
   HlcBoundError,
   type HlcBoundStore,
@@ -15,6 +14,7 @@ import {
   type HlcPersistFailed,
   openHlc,
 } from '@quorate/logical-clocks';
+import { fileBoundStore } from '@quorate/logical-clocks/file';
 
 /** A store whose saves can be held back or made to fail. */
 class MemoryStore implements HlcBoundStore {

@@ -118,7 +118,13 @@ export class CheckContext {
   async locks(options: LocksOptions = {}, backend?: LockBackend): Promise<Locks> {
     const over = backend ?? (await this.world.client());
     this.#raw.delete(over);
-    const locks = createLocks(over, { leaseMs: this.longLeaseMs, runtime: this.runtime, ...options });
+    // The checks lose locks on purpose, which is no reason for a warning of the process.
+    const locks = createLocks(over, {
+      onError: () => undefined,
+      leaseMs: this.longLeaseMs,
+      runtime: this.runtime,
+      ...options,
+    });
     this.#locks.push(locks);
     return locks;
   }
