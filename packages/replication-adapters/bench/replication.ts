@@ -2,12 +2,16 @@
 //
 // Three nodes in this process, each with a copy of its own on one private server, beside the same writes into the bare
 // server; on Redis also beside its own replication with WAIT. All writers share the process, so the figures are ratios at
-// the cost of one core. Then: how fast a new node copies, what anti-entropy compares, and backups beside pg_dump.
+// the cost of one core. Then: how fast a new node copies, and backups beside pg_dump.
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { createFileLog } from '@quorate/durable-log/file';
+import { createRaft, raftCodec } from '@quorate/raft-core';
+import { startNode } from '@quorate/replicated-log';
+import { KvMachine } from '@quorate/replicated-log/kv';
 import {
   type GroupOptions,
   memoryStore,
@@ -29,7 +33,7 @@ import pg from 'pg';
 
 const WRITERS = 64;
 const KEYS = 10_000;
-const ROUND_MS = 1_200;
+const ROUND_MS = 700;
 const ROUNDS = 3;
 const VALUE = 'x'.repeat(256);
 const MEMBERS = ['a', 'b', 'c'];
@@ -52,6 +56,7 @@ const bareRedis = new Redis((await isolated('redis')).url);
 
 type Start = (common: GroupOptions<string>) => Promise<Replicated<string>>;
 let groups = 0;
+const running: Replicated<string>[] = [];
 
 /** Starts three nodes, and returns one that takes writes itself. */
 async function group(
@@ -69,6 +74,7 @@ async function group(
       }),
     ),
   );
+  running.push(...nodes);
   await nodes[0]?.write('first', VALUE, { timeoutMs: 60_000 });
   const writer = nodes.find(
     (node) => !('stepDown' in node) || (node as PrimaryReplicated<string>).status().role === 'primary',
@@ -124,6 +130,25 @@ async function compare(title: string, subjects: readonly Subject[]): Promise<voi
   }
 }
 
+/** The mode consensus has no store: its log is in files that are synced. */
+const folder = await mkdtemp(join(tmpdir(), 'quorate-bench-'));
+const consensus = await group(
+  async ({ transport }) => {
+    const id = transport.self;
+    const log = await startNode({
+      core: (recovered, seed) =>
+        createRaft({ id, membership: { voters: MEMBERS, learners: [] }, recovered, seed }),
+      codec: raftCodec({ group: 'bench' }),
+      transport,
+      storage: createFileLog({ directory: join(folder, id) }),
+      stateMachine: new KvMachine(),
+    });
+    await transport.start();
+    return replicate({ mode: 'consensus', log });
+  },
+  () => Promise.resolve(memoryStore()),
+);
+
 const postgresModes: Subject[] = [];
 const redisModes: Subject[] = [];
 for (const [name, start] of MODES) {
@@ -143,6 +168,7 @@ await compare('PostgreSQL', [
       ]),
   },
   ...postgresModes,
+  { name: 'consensus, in files', write: (key) => consensus.write(key, VALUE) },
 ]);
 const waiting = Array.from({ length: WRITERS }, () => redis.duplicate());
 let turn = 0;
@@ -158,6 +184,8 @@ await compare('Redis', [
   },
   ...redisModes,
 ]);
+
+await Promise.all(running.map((node) => node.close()));
 
 // A new node copies what the others have.
 const ENTRIES = 100_000;
@@ -198,7 +226,6 @@ for (let after = 0; ;) {
   await copied.append({ epoch: 1, notes: '' }, after, page);
   after = end.seq;
 }
-const folder = await mkdtemp(join(tmpdir(), 'quorate-bench-'));
 const timed = async (work: () => Promise<unknown>): Promise<number> => {
   const times: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
@@ -209,6 +236,7 @@ const timed = async (work: () => Promise<unknown>): Promise<number> => {
   return median(times);
 };
 await pool.query(`create table dumped as select * from quorate_entry where name = 'backup'`);
+await pool.query('analyze');
 const dumpMs = await timed(() =>
   promisify(execFile)('pg_dump', ['-t', 'dumped', '-f', join(folder, 'dump.sql'), server.url]),
 );

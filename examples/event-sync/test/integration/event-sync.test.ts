@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 
-it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'postgres'])(
+it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'kafka', 'bullmq', 'postgres'])(
   'keeps two databases in step over %s, with services killed',
   async (broker) => {
     const flags = ['--conditions=@quorate/source', '--import', 'tsx', 'src/main.ts'];
@@ -11,7 +11,7 @@ it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'postgres'])(
       process.execPath,
       [...flags, '--broker', broker, '--changes', '1000', '--kill-every', '200'],
       { cwd: join(import.meta.dirname, '../..') },
-    );
+    ).catch((error: unknown) => expect.fail(`${String(error)}${(error as { stdout: string }).stdout}`));
     expect(stdout).toMatch(
       /audit passed: both databases are equal, each event took effect once, in order\n$/,
     );
