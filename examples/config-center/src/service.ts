@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -45,6 +46,8 @@ export async function startService(
   directory: string,
 ): Promise<Service> {
   const id = link.self;
+  // A first start has no copy to fall back on, so it waits for the first election.
+  const startTimeoutMs = existsSync(join(directory, id)) ? 1_000 : 60_000;
   const transport = createTransport(link);
   const machine = new ConfigMachine();
   const log = await startNode({
@@ -54,7 +57,6 @@ export async function startService(
     transport,
     storage: createFileLog({ directory: join(directory, id, 'log') }),
     stateMachine: machine,
-    timeoutMs: 5_000,
   });
   /** The story cuts the network on purpose, and shows the state itself. */
   const onError = (): void => undefined;
@@ -70,10 +72,17 @@ export async function startService(
       schemas,
       instance: { labels: { id } },
       copy: copy('config'),
+      startTimeoutMs,
       onError,
     }),
-    openConfig({ backend: weak, namespace: 'notices', schemas: noticeSchemas, onError }),
-    openNaming({ backend, copy: copy('naming'), onError }),
+    openConfig({
+      backend: weak,
+      namespace: 'notices',
+      schemas: noticeSchemas,
+      startTimeoutMs: 60_000,
+      onError,
+    }),
+    openNaming({ backend, copy: copy('naming'), startTimeoutMs, onError }),
   ]);
 
   const server = createServer((_, response) => response.end(`${config.get('greeting')} from ${id}`));
