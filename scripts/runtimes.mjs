@@ -7,7 +7,11 @@ import { condaPrograms } from '@quorate/testing';
 import { root, run } from './packed.mjs';
 import { environmentOf, snippetsOf, toModule } from './snippets.mjs';
 
-const FLAGS = { bun: ['--no-install'], deno: ['--allow-all', '--no-lock', '--node-modules-dir=manual'] };
+// Deno would check the types of the workspace's packages as if they were its own sources.
+const FLAGS = {
+  bun: ['--no-install'],
+  deno: ['--allow-all', '--no-lock', '--no-check', '--node-modules-dir=manual'],
+};
 const [only, ...chosen] = process.argv.slice(2);
 const packages = chosen.length > 0 ? chosen : readdirSync(join(root, 'packages'));
 // Below the root, so that modules resolve as they do for the workspace.
