@@ -41,6 +41,7 @@ export interface ChoreographyEvent<Input = unknown> {
 
 /** Publishes an event at least once if `tx` commits, and never otherwise. An `Outbox` is one. */
 export interface EventPublisher {
+  /** Stores the event through `tx`. */
   publish(
     tx: SqlTransaction<Dialect>,
     message: { readonly topic: string; readonly payload: ChoreographyEvent },

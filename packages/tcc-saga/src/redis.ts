@@ -12,9 +12,14 @@ import { MAX_MS } from './store.js';
 
 /** A client or cluster of `ioredis`, or of `redis` (node-redis). */
 export type RedisScriptClient =
-  | { evalsha: unknown; eval(script: string, keyCount: number, ...values: string[]): Promise<unknown> }
+  | {
+      evalsha: unknown;
+      /** EVAL in ioredis. */
+      eval(script: string, keyCount: number, ...values: string[]): Promise<unknown>;
+    }
   | {
       evalSha: unknown;
+      /** EVAL in node-redis. */
       eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
     };
 

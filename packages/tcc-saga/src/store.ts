@@ -141,6 +141,7 @@ export interface Store {
     leaseMs: number,
     retries: boolean,
   ): Promise<ClaimedInstance[]>;
+  /** Prolongs the leases whose fence still holds, and tells of new messages. */
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]>;
   /** Gives leases back, so that others may claim at once. */
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;

@@ -5,6 +5,7 @@ import { answerRequest, type BranchResponse, encodeCall, resultOf } from './wire
 
 /** The part of a `Transport` that calls need. */
 export interface RequestTransport {
+  /** Sends a request, and resolves with its answer. */
   request(
     to: string,
     channel: string,
