@@ -104,7 +104,7 @@ async function absurd(schema: string): Promise<Contender> {
 const schema = process.env['ABSURD_SQL'];
 if (schema === undefined) console.log('absurd-sdk is left out, because ABSURD_SQL is not set');
 await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
-  'four commits by hand': callers(WIDTH, await bareCommits(pool, STEPS.length)),
+  'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
   '@quorate/tcc-saga': await ours(),
   '@dbos-inc/dbos-sdk': await dbos(),
   openworkflow: await openWorkflow(),
