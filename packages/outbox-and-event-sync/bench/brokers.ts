@@ -1,5 +1,6 @@
 // Through each broker: relay and subscription against the broker's own client without an outbox. The client sends 500 durable
 // messages at a time and waits for their confirmations; it receives with acknowledgements, and keeps no order.
+import type { Socket } from 'node:net';
 import { AckPolicy, jetstream, jetstreamManager, RetentionPolicy } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
 import { type Broker, createRelay, type PublishBatch } from '@quorate/outbox-and-event-sync';
@@ -157,6 +158,7 @@ const BROKERS: Record<string, () => Promise<object>> = {
     await first.subscribeAsync('raw', { qos: 1 });
     await first.endAsync();
     const sender = await connectAsync(server.url, { protocolVersion: 5 });
+    (sender.stream as Socket).setNoDelay();
     return await through(
       mqttBroker((options) => connectMqtt(server.url, options)),
       {

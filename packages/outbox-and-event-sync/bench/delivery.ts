@@ -12,7 +12,6 @@ import {
   interleaved,
   keyOf,
   logRelay,
-  logSlot,
   MESSAGES,
   ours,
   pool,
@@ -21,6 +20,7 @@ import {
   scaled,
   server,
   tableRelay,
+  withSlot,
 } from './stage.js';
 
 async function backlogRate(contender: Contender, count = MESSAGES): Promise<number> {
@@ -56,10 +56,7 @@ export async function drain(): Promise<void> {
   const rates = await interleaved(5, {
     'limit: claim and delete': () => backlogRate(raw),
     relay: () => backlogRate(tableRelay),
-    async 'log relay'() {
-      await using _slot = await logSlot();
-      return await backlogRate(logRelay);
-    },
+    'log relay': () => withSlot(() => backlogRate(logRelay)),
   });
   printRates(`Draining ${MESSAGES} messages`, rates);
 }
@@ -69,11 +66,8 @@ export async function peers(): Promise<void> {
   const latencies: Record<string, object> = {
     'relay, listener': await notifiedLatency(),
     'relay, polling': await latencyOf(tableRelay),
+    'log relay': await withSlot(() => latencyOf(logRelay)),
   };
-  {
-    await using _slot = await logSlot();
-    latencies['log relay'] = await latencyOf(logRelay);
-  }
   for (const [name, peer] of Object.entries(opened.all)) latencies[name] = await latencyOf(peer);
   console.log('From commit to handler');
   console.table(latencies);

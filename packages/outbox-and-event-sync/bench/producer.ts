@@ -1,10 +1,9 @@
 // The price for the producer: transactions that publish one message, against transactions that insert a plain row.
 import { createOutbox, type OutboxOptions } from '@quorate/outbox-and-event-sync';
 import type { SqlTransaction } from '@quorate/sql';
-import { db, interleaved, keyOf, LOG, logSlot, PAYLOAD, perSecond, printRates, scaled } from './stage.js';
+import { db, interleaved, keyOf, LOG, PAYLOAD, perSecond, printRates, scaled, withSlot } from './stage.js';
 
 export async function producer(): Promise<void> {
-  await using _slot = await logSlot();
   for (const connections of [1, 8]) {
     const count = scaled(connections === 1 ? 300 : 800);
     const rateOf = (work: (tx: SqlTransaction, key: string) => Promise<unknown>) => () => {
@@ -21,14 +20,16 @@ export async function producer(): Promise<void> {
       const outbox = createOutbox(options);
       return rateOf((tx, key) => outbox.publish(tx, { topic: 'bench', key, payload: PAYLOAD }));
     };
-    const rates = await interleaved(9, {
-      'plain row': rateOf((tx) =>
-        tx.query('insert into raw (payload) values ($1)', [JSON.stringify(PAYLOAD)]),
-      ),
-      table: publishing({}),
-      log: publishing({ slot: LOG.slot }),
-      'table, numbered': publishing({ numbered: true }),
-    });
+    const rates = await withSlot(() =>
+      interleaved(9, {
+        'plain row': rateOf((tx) =>
+          tx.query('insert into raw (payload) values ($1)', [JSON.stringify(PAYLOAD)]),
+        ),
+        table: publishing({}),
+        log: publishing({ slot: LOG.slot }),
+        'table, numbered': publishing({ numbered: true }),
+      }),
+    );
     printRates(`Transactions, ${connections} at a time`, rates);
   }
 }

@@ -150,14 +150,11 @@ export function printRates(title: string, results: Record<string, readonly numbe
   );
 }
 
-/** Gives the log relay a slot until the end of the scope. Kept longer, it would have to read the others' writes. */
-export async function logSlot(): Promise<AsyncDisposable> {
+/** Gives the log relay a slot during `work`. Kept longer, it would have to read the others' writes. */
+export async function withSlot<R>(work: () => Promise<R>): Promise<R> {
   await createOutboxSlot(db, LOG.slot);
-  return {
-    async [Symbol.asyncDispose]() {
-      await retry(systemRuntime, () => db.query('select pg_drop_replication_slot($1)', [LOG.slot]));
-    },
-  };
+  const drop = (): Promise<unknown> => db.query('select pg_drop_replication_slot($1)', [LOG.slot]);
+  return work().finally(() => retry(systemRuntime, drop));
 }
 
 export const tableRelay = ours((publish) => createRelay({ db, publish }));

@@ -1,4 +1,4 @@
-import crypto from 'node:crypto';
+import { createHash } from 'node:crypto';
 import {
   choiceOption,
   describeError,
@@ -143,11 +143,7 @@ function timeOption(option: string, time: unknown): number {
  * the database changes it.
  */
 export function hashKey(key: string): number {
-  // `hash` came with Node 20.12, and spares a native object for each message.
-  const hex =
-    (crypto as Partial<typeof crypto>).hash?.('sha256', key) ??
-    crypto.createHash('sha256').update(key).digest('hex');
-  return Number.parseInt(hex.slice(0, 8), 16) | 0;
+  return createHash('sha256').update(key).digest().readInt32BE(0);
 }
 
 function checkHeaders(option: string, headers: unknown): Readonly<Record<string, string>> {

@@ -23,6 +23,9 @@ import {
 import { QueueStart } from './queue-start.js';
 import { sql } from './sql.gen.js';
 
+/** Writes a long array of integers. `pg` would escape each of them, which takes a tenth of a busy relay's time. */
+const arrayOf = (integers: readonly number[]): string => `{${integers.join()}}`;
+
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
@@ -84,7 +87,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async fetch({ partitions, keysInFlight, limit }: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { rows } = await this.#query<MessageColumns>(sql.fetch, [partitions, keysInFlight, limit]);
+    const { rows } = await this.#query<MessageColumns>(sql.fetch, [partitions, arrayOf(keysInFlight), limit]);
     this.#start.looked(partitions);
     if (rows.length === 0) await this.#start.moveIfDue('idle');
     return rows.map((row) => fetchedMessage<T>(row, leases));
@@ -119,8 +122,8 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       runs.map((run) => run[name]),
     );
     const { rows } = await this.#query<{ deleted: number }>(
-      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::bigint[]) as deleted',
-      [this.#owner, ...columns, sorted.map(({ seq }) => seq)],
+      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[]) as deleted',
+      [this.#owner, ...columns, arrayOf(sorted.map(({ seq }) => seq))],
     );
     return rows[0]?.deleted ?? 0;
   }

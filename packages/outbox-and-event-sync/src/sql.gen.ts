@@ -94,7 +94,7 @@ limit {limit}`,
   'fetch': `-- Parameters: partitions in the order of their turn, hashes of the keys in flight, most rows.
 select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
   m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt"
-from outbox_fetch($1::integer[], $2::integer[], $3::integer) as m`,
+from outbox_fetch($1::integer[], $2::text::integer[], $3::integer) as m`,
   'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.\`key\`, m.payload, m.headers,

@@ -17,7 +17,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase, isolated } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { cuttingProxy } from './cutting-proxy.js';
 
 const SEED = Number(process.env['CHAOS_SEED'] ?? 1);
@@ -58,9 +58,7 @@ it.each(['postgres', 'mysql', 'log'] as const)(
       cutting && random() < chance && ++cuts[who] > 0;
     const serviceProxy = await cuttingProxy(server.url, cutter('service', 0.002));
     const relayProxy = await cuttingProxy(server.url, cutter('relay', 0.02));
-    await using _proxies = {
-      [Symbol.asyncDispose]: () => serviceProxy.close().then(() => relayProxy.close()),
-    };
+    onTestFinished(() => serviceProxy.close().then(() => relayProxy.close()));
     await using service = open(serviceProxy.url);
     await using relaying = open(relayProxy.url);
 

@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { createOutbox, createOutboxSlot, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -40,11 +40,10 @@ async function crashAndAudit(database: OutboxDatabase, wanted: number, slot?: st
   let seed = Number(process.env['CHAOS_SEED'] ?? 1);
   let crashes = 0;
   const children = new Set<ChildProcess>();
-  using _children = {
-    [Symbol.dispose]() {
-      for (const child of children) child.removeAllListeners('exit').kill('SIGKILL');
-    },
+  const killAll = (): void => {
+    for (const child of children) child.removeAllListeners('exit').kill('SIGKILL');
   };
+  onTestFinished(killAll);
 
   const start = (role: 'relay' | 'producer'): void => {
     const args = [role, database.url, String(seed++), crashes < wanted ? 'crash' : 'live'];
@@ -68,6 +67,7 @@ async function crashAndAudit(database: OutboxDatabase, wanted: number, slot?: st
   await expect.poll(() => database.pool.query(missing), { timeout: 240_000 }).toMatchObject({ rowCount: 0 });
   if (slot === undefined)
     await expect.poll(() => createOutbox().status(database.db)).toMatchObject({ pending: 0, dead: 0 });
+  killAll();
 
   const { rows: produced } = await database.pool.query<{ key: string; n: number }>(
     'select key, n from produced order by key',

@@ -49,16 +49,13 @@ const item = (name: string, version: Version, id = 1): Change<SqlRow> => ({
 });
 const rowsOf = async (db: SqlDatabase) => (await db.query(ALL)).rows;
 
-/** Synchronises in the background until the end of the scope. */
-function following(options: SynchronizeOptions<SqlRow>): AsyncDisposable {
+/** Synchronises in the background during `work`. */
+async function following(options: SynchronizeOptions<SqlRow>, work: () => Promise<void>): Promise<void> {
   const stop = new AbortController();
-  const ended = synchronize({ ...options, signal: stop.signal }).catch((error: unknown) => error);
-  return {
-    async [Symbol.asyncDispose]() {
-      stop.abort();
-      expect(await ended).toBe(stop.signal.reason);
-    },
-  };
+  await Promise.all([
+    expect(synchronize({ ...options, signal: stop.signal })).rejects.toThrow('enough'),
+    work().finally(() => stop.abort(new Error('enough'))),
+  ]);
 }
 
 describe.each([
@@ -185,8 +182,9 @@ describe.each([
     await relay.start();
     await expect(synchronize({ name: 'n', from: events, to: remote })).rejects.toThrow('fetch failed');
     expect(await outbox.status(from)).toMatchObject({ pending: 30 });
-    await using _run = following({ name: 'n', from: events, to: remote });
-    await expect.poll(() => outbox.status(from)).toMatchObject({ pending: 0, dead: 0 });
+    await following({ name: 'n', from: events, to: remote }, async () => {
+      await expect.poll(() => outbox.status(from)).toMatchObject({ pending: 0, dead: 0 });
+    });
     expect(await rowsOf(to)).toEqual(await rowsOf(from));
   });
 });
@@ -231,10 +229,13 @@ it('a full load is followed by the changes of the log without a gap, over interr
   expect(await rowsOf(mysql)).toHaveLength(10);
   // The second ends at the first change that was made during it.
   await cutOffAt('115', (key) => `insert into item values (${key} + 100, 'during', 1)`);
-  await using _run = following(steps);
-  // The server does not send the long names again.
-  await equalAfter('update item set version = 2; update item set id = 999, version = 3 where id = 20');
-  await equalAfter(`delete from item where id < 30; insert into item values (29, 'again', 1)`);
-  await equalAfter(`insert into item values (1, 'a', 1); truncate item; insert into item values (2, 'b', 1)`);
+  await following(steps, async () => {
+    // The server does not send the long names again.
+    await equalAfter('update item set version = 2; update item set id = 999, version = 3 where id = 20');
+    await equalAfter(`delete from item where id < 30; insert into item values (29, 'again', 1)`);
+    await equalAfter(
+      `insert into item values (1, 'a', 1); truncate item; insert into item values (2, 'b', 1)`,
+    );
+  });
   await source.end();
 });
