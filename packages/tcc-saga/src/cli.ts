@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { choiceOption, InvalidOptionError } from '@quorate/runtime';
+import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 import { migrate } from '@quorate/sql';
 import {
@@ -15,6 +15,7 @@ import {
   drawInstance,
   type Instance,
   type ListFilter,
+  SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
@@ -26,6 +27,7 @@ const database: CliOption = {
   help: 'postgres://…, mysql://… or sqlite:FILE with the table saga_instance',
 };
 const id: CliOption = { value: 'ID', help: 'one saga' };
+const step: CliOption = { value: 'STEP', required: true, help: 'the name of the step' };
 const by: CliOption = {
   value: 'NAME',
   help: 'who asks, for the audit trail; by default the user of this process',
@@ -82,15 +84,23 @@ const compensate: CliCommand = {
 
 const skip: CliCommand = {
   summary: 'Takes a step that keeps failing, or its compensation, for done: you saw to it by hand.',
-  options: {
-    database,
-    id,
-    ...filters,
-    step: { value: 'STEP', required: true, help: 'the name of the step' },
-    by,
-  },
+  options: { database, id, ...filters, step, by },
   run: (values) =>
     order(values, (coordinator, saga, options) => coordinator.skip(saga, values['step'] ?? '', options)),
+};
+
+const rerun: CliCommand = {
+  summary:
+    'Runs sagas that have ended again from a step on, each once, as new sagas. Filters need --status or --key.',
+  options: { database, id, ...filters, step, by },
+  run: (values) =>
+    order(values, async (coordinator, saga, options) => {
+      // Otherwise the same command, given twice, would rerun its own reruns.
+      if (values['id'] === undefined && (await coordinator.status(saga))?.rerun !== undefined)
+        return 'is a rerun itself: name it with --id';
+      const begun = await coordinator.rerun(saga, values['step'] ?? '', options);
+      return `${begun.created ? 'runs again' : 'was rerun before'} as ${begun.id}`;
+    }),
 };
 
 const check: CliCommand = {
@@ -126,9 +136,7 @@ const exportHistories: CliCommand = {
   summary: 'Prints the histories of all sagas that have not ended, as JSON, for check --histories.',
   options: { database },
   run: (values) =>
-    withCoordinator(values, async (coordinator) =>
-      JSON.stringify(await coordinator.list({ unfinished: true, limit: 100_000 })),
-    ),
+    withCoordinator(values, async (coordinator) => JSON.stringify(await underWay(coordinator))),
 };
 
 const migrateTables: CliCommand = {
@@ -157,6 +165,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
     retry,
     compensate,
     skip,
+    rerun,
     check,
     export: exportHistories,
     migrate: migrateTables,
@@ -182,7 +191,7 @@ async function withCoordinator<T>(
 /** Sends an order to one saga, or to all that fit. */
 function order(
   values: Values,
-  send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<void>,
+  send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<unknown>,
 ): Promise<Record<string, string>> {
   const isFiltered = Object.keys(filters).some((name) => values[name] !== undefined);
   if ((values['id'] !== undefined) === isFiltered)
@@ -195,10 +204,10 @@ function order(
     for (const one of found) {
       // One that has ended meanwhile does not stop the others.
       told[one.id] = await send(coordinator, one.id, options).then(
-        () => 'told',
+        (answer) => (typeof answer === 'string' ? answer : 'told'),
         (error: unknown) => {
           if (found.length === 1) throw error;
-          return 'has ended';
+          return error instanceof SagaNotFoundError ? 'has ended' : `failed: ${describeError(error)}`;
         },
       );
     }
@@ -270,5 +279,16 @@ async function loadHistories(values: Values): Promise<readonly CheckedInstance[]
   if ((histories === undefined) === (values['database'] === undefined))
     throw new InvalidOptionError('--database', values['database'], 'given, or else --histories');
   if (histories !== undefined) return JSON.parse(await readFile(histories, 'utf8')) as CheckedInstance[];
-  return withCoordinator(values, (coordinator) => coordinator.list({ unfinished: true, limit: 100_000 }));
+  return withCoordinator(values, underWay);
+}
+
+/** All sagas that have not ended. A check of only some of them must not pass for a whole one. */
+async function underWay(coordinator: Coordinator): Promise<Instance[]> {
+  const limit = 100_000;
+  const found = await coordinator.list({ unfinished: true, limit });
+  if (found.length < limit) return found;
+  throw new TccSagaError(
+    'TOO_MANY_SAGAS',
+    `${String(limit)} or more sagas are under way; call checkDefinitions with the results of list for one definition at a time`,
+  );
 }
