@@ -36,6 +36,8 @@ export default defineConfig({
   esbuildOptions(options) {
     // Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used.
     options.supported = { 'regexp-unicode-property-escapes': true };
+    // The maps point to `src`, which is published too: they need no copies of it.
+    options.sourcesContent = false;
   },
   sourcemap: true,
   clean: true,

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { manifestOf, packed, root } from './packed.mjs';
 
-/** The most kilobytes that one install may bring, unpacked. Half of it is source maps. */
+/** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 9_000;
 
 function run(program, ...args) {

@@ -545,7 +545,9 @@ function Detail({ row: { cells, detail, timeline = [] } }) {
   const span = ({ label, startMs, endMs, error }) => html\`
     <span>\${label}</span>
     <\${Bar} from=\${startMs / totalMs} to=\${(endMs ?? totalMs) / totalMs} failed=\${error !== ''} />
-    <span>\${endMs === undefined ? 'goes on' : \`\${Math.round(endMs - startMs)} ms\`}</span>
+    <span
+      >\${endMs === undefined ? 'goes on' : endMs === startMs ? \`at \${Math.round(endMs)} ms\` : \`\${Math.round(endMs - startMs)} ms\`}</span
+    >
     \${error && html\`<span class="cause">\${error}</span>\`}
   \`;
   return html\`<dialog
