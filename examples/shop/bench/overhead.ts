@@ -1,4 +1,4 @@
-// What the inspector and telemetry cost the shop: confirmed orders a second, with each of them inside all four services, in
+// The cost of the inspector and telemetry: confirmed orders a second, with each of them inside all four services, in
 // shuffled rounds of one run. The viewer is a client that follows the sagas; a browser would be on another machine.
 import { once, setMaxListeners } from 'node:events';
 import { get } from 'node:http';

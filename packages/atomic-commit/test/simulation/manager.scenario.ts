@@ -26,7 +26,7 @@ class World {
   readonly runtime: VirtualRuntime;
   readonly branches = new Map<string, Map<string, BranchState>>();
   readonly #decisions = new Map<string, { readonly outcome: Outcome; complete: boolean }>();
-  /** What clients were told, by transaction. */
+  /** The answers that clients got, by transaction. */
   readonly told = new Map<string, Outcome>();
   readonly violations: string[] = [];
   faulty = true;
@@ -168,7 +168,7 @@ class World {
   }
 }
 
-/** What clients were told, over all runs. */
+/** The answers that clients got, over all runs. */
 export const told = { commit: 0, abort: 0 };
 
 /** Returns what went wrong. */

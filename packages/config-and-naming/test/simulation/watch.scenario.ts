@@ -12,7 +12,7 @@ import { BACKENDS, FAULTS, FAULTS_MS, NODES, type Open, OPTIONS, startNodes } fr
 
 const KEYS = ['pair/1', 'pair/2'];
 
-/** What one process knows from its watch. */
+/** The knowledge that one process has from its watch. */
 interface Watcher {
   readonly backend: Backend;
   readonly known: Map<string, string>;

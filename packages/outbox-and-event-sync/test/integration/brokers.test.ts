@@ -62,7 +62,7 @@ const brokers = {
 
 let members = 0;
 const QUIET = { onError: () => undefined };
-/** What a server needs to keep its messages when it is killed. */
+/** The settings by which a server keeps its messages when it is killed. */
 const SETTINGS: Partial<Record<ServiceName, Record<string, string>>> = {
   redis: { appendonly: 'yes' },
   mqtt: { persistence: 'true' },

@@ -147,7 +147,7 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     });
     const first = coordinate(order, 100);
     const { id } = await first.begin(order, { input: null });
-    // What a process does that is stopped for a while: it renews nothing, and does not notice.
+    // A process that is stopped for a while renews nothing, and does not notice.
     const db = store.db;
     if ('query' in db) {
       const [column, now] = db.dialect === 'postgres' ? ['next_run_at', 'now()'] : ['next_run_ms', '0'];

@@ -32,7 +32,7 @@ function filtered(bus: Bus, loses: (from: string) => boolean): Bus {
   };
 }
 
-/** What a node needs to take part, and the connections that end when its machine stalls. */
+/** A node's way to take part, and the connections that end when its machine stalls. */
 interface Place extends Connected {
   readonly proxies: readonly Proxy[];
 }
