@@ -199,6 +199,8 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
 function handlersOption<T extends object>(handlers: Handlers<T>): Handlers<T> {
   if (typeof handlers !== 'object' || (handlers as unknown) === null || Object.keys(handlers).length === 0)
     throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
+  if (Symbol.asyncDispose in handlers)
+    throw new InvalidOptionError('publish', handlers, 'a function: pass broker.publish, not the broker');
   for (const [topic, handler] of Object.entries(handlers)) {
     if (typeof handler !== 'function')
       throw new InvalidOptionError(`publish[${JSON.stringify(topic)}]`, handler, 'a function');

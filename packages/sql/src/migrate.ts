@@ -68,6 +68,7 @@ const GET_LOCK_SECONDS = 10;
  * statements are the driver's own.
  */
 export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions): Promise<MigrateResult> {
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   const set = prepareSet(db.dialect, options);
   options.signal?.throwIfAborted();
   const applied = await readAppliedIfAny(db, set);

@@ -147,7 +147,8 @@ export interface Coordinator extends AsyncDisposable {
   /** Finds instances, the oldest first. */
   list(filter?: ListFilter): Promise<Instance[]>;
   /**
-   * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`.
+   * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`. It keeps waiting
+   * while no coordinator has been started, and while a saga is stuck: give a request that waits a `timeoutMs`.
    * @throws SagaNotFoundError if there is no such instance
    * @throws DeadlineError after `timeoutMs`; the instance goes on
    */

@@ -53,7 +53,7 @@ export class Failures {
     );
     this.#report(
       reasons.join('; ') || 'unknown',
-      `saga ${describeValue(id)} of ${describeValue(definition)} is stuck ${status} after ${attempts} attempts`,
+      `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`,
     );
   }
 }

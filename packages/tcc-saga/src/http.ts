@@ -32,7 +32,8 @@ export function httpParticipant<Input = unknown, Output = unknown>(
   options: HttpBranchOptions = {},
 ): Participant<Input, Output> {
   const { headers } = optionNames('options', options, { headers: true });
-  if (!URL.canParse(url)) throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
+  if (!URL.canParse(url) || !/^https?:/i.test(url))
+    throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
   return async (call) => {
     const response = await fetch(url.replaceAll('{op}', call.op), {
       method: 'POST',

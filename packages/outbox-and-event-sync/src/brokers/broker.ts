@@ -1,4 +1,6 @@
 import {
+  abortable,
+  deadline,
   errorReporter,
   type ErrorReportOptions,
   identifierOption,
@@ -14,6 +16,7 @@ import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.
 import { BrokerError } from './errors.js';
 import {
   type ConsumerHandler,
+  GOODBYE_MS,
   GroupSubscription,
   isOrdered,
   type SubscribeOptions,
@@ -60,7 +63,10 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
     handler: ConsumerHandler<Pick<T, K>>,
     options?: SubscribeOptions<Pick<T, K>>,
   ) => Promise<Subscription>;
-  /** Closes the subscriptions, and then the connections that the broker opened itself. Idempotent. */
+  /**
+   * Closes the subscriptions, and then the connections that the broker opened itself. Idempotent. If the server is silent, it
+   * reports that and resolves at most 10 s after `drainMs`; the client may then still have open sockets.
+   */
   readonly close: (options?: { readonly drainMs?: number }) => Promise<void>;
 }
 
@@ -83,7 +89,10 @@ export function createBroker<T extends object = Topics>(
 
   const close = async (drainMs: number | undefined): Promise<void> => {
     await Promise.all([...subscriptions].map((one) => one.close({ drainMs })));
-    await driver.close();
+    using limit = deadline(runtime, GOODBYE_MS, { what: 'closing the connections' });
+    await abortable(driver.close(), limit.signal).catch((error: unknown) => {
+      report(error, `closing ${driver.name} failed`);
+    });
   };
   const broker: Broker<T> = {
     name: driver.name,

@@ -1,8 +1,10 @@
 import {
+  abortable,
   backoffDelayMs,
   type BackoffOptions,
   backoffOptions,
   choiceOption,
+  deadline,
   type Deferred,
   deferred,
   describeError,
@@ -52,7 +54,8 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   readonly concurrency?: number;
   /**
    * `key`: messages of a key are handled one after the other in the order in which they were published, and one process of
-   * the group receives while the others stand by. `none`: all processes share the work, in no order.
+   * the group receives while the others stand by; on Kafka they share the partitions. `none`:
+   * all processes share the work, in no order.
    * @defaultValue 'key'
    */
   readonly orderBy?: 'key' | 'none';
@@ -81,7 +84,8 @@ export interface Subscription extends AsyncDisposable {
   readonly inFlight: number;
   /**
    * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 10_000), and
-   * gives the rest back, so that another member goes on at once. Never rejects. Idempotent.
+   * gives the rest back, so that another member goes on at once. Waits at most 5 s longer for a silent server.
+   * Never rejects. Idempotent.
    */
   readonly close: (options?: { readonly drainMs?: number | undefined }) => Promise<void>;
 }
@@ -101,6 +105,8 @@ export interface SubscribeSettings {
 }
 
 const DEFAULT_DRAIN_MS = 10_000;
+/** How long a close waits for a server that does not answer. */
+export const GOODBYE_MS = 5_000;
 /** Headers of a dead letter are short, whatever the error says. */
 const REASON_CHARACTERS = 1_000;
 
@@ -234,14 +240,16 @@ export class GroupSubscription implements Subscription {
         new BrokerError('BROKER_CLOSED', `the subscription closes, and ${drainMs} ms to drain are over`),
       );
     });
+    using limit = deadline(this.#runtime, drainMs + GOODBYE_MS, { what: 'leaving the group' });
     try {
-      await this.#consumer?.stop();
+      // The consumer is closed even if it could not be stopped; the close tells what is wrong.
+      await abortable(Promise.resolve(this.#consumer?.stop()), limit.signal).catch(() => undefined);
       // A handler that ignores its signal must not hold the close up.
       const ended = deferred();
       if (this.#ending.signal.aborted) ended.resolve();
       this.#ending.signal.addEventListener('abort', () => setImmediate(ended.resolve), { once: true });
       await Promise.race([Promise.all(this.#underWay), ended.promise]);
-      await this.#consumer?.close();
+      await abortable(Promise.resolve(this.#consumer?.close()), limit.signal);
     } catch (error) {
       this.#report(error, `closing a subscription of ${describeValue(this.#settings.group)} failed`);
     } finally {

@@ -117,6 +117,12 @@ test('an adapter that does not count rows is an error where the number matters',
   expect((await ddl.query('create table x ()')).rowCount).toBe(0);
 });
 
+test('migrate names the adapter that a pool needs', async () => {
+  await expect(migrate(new pg.Pool() as never, { name: 'shop', migrations: [] })).rejects.toThrow(
+    'pgDatabase',
+  );
+});
+
 test('an index is made concurrently while other processes migrate, and a failed statement is run again', async () => {
   const migrations = [
     { id: 1, name: 'table', sql: { postgres: 'create table big (n int)' } },
