@@ -7,10 +7,13 @@ import { fromKafka } from './records.js';
 
 /** The progress in a partition, for as long as it is assigned to this member. */
 interface Progress extends KafkaPartition {
-  readonly unfinished: Set<bigint>;
+  /** The newest copy of each record that is not finished, by its offset. */
+  readonly unfinished: Map<bigint, symbol>;
   readonly revoked: AbortController;
   /** The offset after the last record that arrived. */
   next?: bigint;
+  /** The offset of the last record that the subscription got. */
+  delivered?: bigint;
   committed?: bigint;
 }
 
@@ -103,7 +106,7 @@ export class KafkaConsumer implements DriverConsumer {
       this.#partitions.delete(name);
     }
     for (const [name, { topic, partition }] of assigned)
-      this.#partitions.set(name, { topic, partition, unfinished: new Set(), revoked: new AbortController() });
+      this.#partitions.set(name, { topic, partition, unfinished: new Map(), revoked: new AbortController() });
   }
 
   #deliver(record: FetchedRecord): void {
@@ -111,14 +114,17 @@ export class KafkaConsumer implements DriverConsumer {
     const progress = this.#partitions.get(nameOf(record));
     if (progress === undefined) return;
     progress.next = offset + 1n;
-    // After a rebalance the client begins again at the committed offset, also in partitions that stayed.
-    if (progress.unfinished.has(offset)) return;
-    progress.unfinished.add(offset);
+    // After a rebalance the client begins again at the committed offset, also in partitions that stayed. Once a finished
+    // record is repeated, all later ones must follow it again, or its key would end with an old message.
+    if (progress.unfinished.has(offset) && offset <= (progress.delivered ?? offset)) return;
+    const copy = Symbol();
+    progress.unfinished.set(offset, copy);
+    progress.delivered = offset;
     this.request.deliver({
       record: fromKafka(record),
       signal: progress.revoked.signal,
       acknowledge: () => {
-        progress.unfinished.delete(offset);
+        if (progress.unfinished.get(offset) === copy) progress.unfinished.delete(offset);
         // The next message of the key does not wait for it. The next commit makes up for one that failed.
         void this.#commit(undefined);
       },
@@ -131,7 +137,7 @@ export class KafkaConsumer implements DriverConsumer {
     for (const progress of this.#partitions.values()) {
       const { topic, partition, unfinished, next, committed } = progress;
       if (next === undefined) continue;
-      const offset = [...unfinished].reduce((lowest, one) => (one < lowest ? one : lowest), next);
+      const offset = [...unfinished.keys()].reduce((lowest, one) => (one < lowest ? one : lowest), next);
       if (offset !== committed) due.set(progress, { topic, partition, offset });
     }
     try {

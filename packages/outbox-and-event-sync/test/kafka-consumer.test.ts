@@ -1,0 +1,45 @@
+import { kafkaBroker, type KafkaClient, type KafkaJoin } from '@quorate/outbox-and-event-sync/kafka';
+import { deferred } from '@quorate/runtime';
+import { expect, it } from 'vitest';
+
+it('a key ends with its newest message when a rebalance repeats a partition that stayed', async () => {
+  const partition = { topic: 't', partition: 0 };
+  const joined = deferred<KafkaJoin>();
+  let committed: bigint | undefined;
+  // A server cannot be told at which message to rebalance.
+  const client: KafkaClient = {
+    send: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    member: (request) => ({
+      join() {
+        request.assigned([partition]);
+        joined.resolve(request);
+        return Promise.resolve();
+      },
+      commit: ([first]) => Promise.resolve((committed = first?.offset)),
+      leave: () => Promise.resolve(),
+    }),
+  };
+  const rebalanced = deferred();
+  const seen: unknown[] = [];
+  await using broker = kafkaBroker(client);
+  await broker.subscribe(['t'], 'g', async ({ key, payload }) => {
+    if (key === 'k') seen.push(payload);
+    if (payload !== 1) await rebalanced.promise;
+  });
+  const { assigned, receive } = await joined.promise;
+  const fetchAll = async (): Promise<void> => {
+    for (const [at, name] of ['slow', 'k', 'k'].entries()) {
+      const [key, value] = [Buffer.from(name), Buffer.from(String(at))];
+      await receive({ ...partition, offset: BigInt(at), key, value, headers: [] });
+    }
+  };
+
+  await fetchAll();
+  await expect.poll(() => seen).toEqual([1, 2]);
+  assigned([partition]);
+  await fetchAll();
+  rebalanced.resolve();
+  await expect.poll(() => committed).toBe(3n);
+  expect(seen).toEqual([1, 2, 1, 2]);
+});
