@@ -9,7 +9,8 @@ import { missingSlot } from './slot.js';
 /** Without a working slot nothing would keep the message, so the statement writes only if it finds one. */
 const emit = (content: string, from = ''): string =>
   `select pg_logical_emit_message(true, $1::text, ${content}) is null as failed from pg_get_replication_slots()${from} ` +
-  `where slot_name = $1::text and confirmed_flush_lsn is not null and wal_status <> 'lost'`;
+  `where slot_name = $1::text and confirmed_flush_lsn is not null and wal_status <> 'lost' ` +
+  'and datoid = (select oid from pg_database where datname = current_database())';
 const EMIT_ONE = emit('$2::text');
 const EMIT_MANY = `${emit('content', ', unnest($2::text[]) with ordinality as m (content, place)')} order by place`;
 const VERSION = '1';

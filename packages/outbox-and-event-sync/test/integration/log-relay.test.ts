@@ -162,6 +162,17 @@ it('refuses messages that the log would lose or cannot reorder', async () => {
   await expect(start()).rejects.toMatchObject({ code: 'SLOT_MISSING' });
 });
 
+it('refuses the slot of another database, whose relay would never see the message', async () => {
+  await db.query('create database neighbour');
+  const neighbour = new pg.Pool({ connectionString: new URL('/neighbour', server.url).href });
+  neighbour.on('error', () => {});
+  onTestFinished(() => neighbour.end());
+  for (const messages of [[message(1)], [message(1), message(2)]])
+    await expect(
+      pgDatabase(neighbour).transaction((tx) => createOutbox({ slot }).publish(tx, messages)),
+    ).rejects.toMatchObject({ code: 'SLOT_MISSING' });
+});
+
 it('aborts its publisher when the database is killed, and delivers again after the restart', async () => {
   const aborted = gate<unknown>();
   await start({
