@@ -33,6 +33,14 @@ export function httpParticipant<Input = unknown, Output = unknown>(
 ): Participant<Input, Output> {
   const { headers } = optionNames('options', options, { headers: true });
   if (!URL.canParse(url)) throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
+  // `fetch` refuses such a URL at every attempt, with an error that quotes it.
+  const { username, password } = new URL(url);
+  if (username + password !== '')
+    throw new InvalidOptionError(
+      'url',
+      withoutSecrets(url),
+      'free of user and password; send them in the header authorization',
+    );
   return async (call) => {
     const response = await fetch(url.replaceAll('{op}', call.op), {
       method: 'POST',
@@ -46,7 +54,8 @@ export function httpParticipant<Input = unknown, Output = unknown>(
       redirect: 'manual',
       signal: call.signal ?? null,
     });
-    return resultOf(response.url, call.op, response.status, await readText(response, 'ANSWER')) as Output;
+    const text = await readText(response, 'ANSWER');
+    return resultOf(withoutSecrets(response.url), call.op, response.status, text) as Output;
   };
 }
 
@@ -104,6 +113,11 @@ export function fetchHandler<Input>(perform: Participant<Input>): (request: Requ
   };
 }
 
+/** A URL for an error, which is stored with its saga: without user, password and query. */
+function withoutSecrets(url: string): string {
+  return url.replace(/[?#].*/s, '').replace(/\/\/[^/]*@/, '//');
+}
+
 async function readText({ body, url }: Request | Response, kind: keyof typeof MAX_BYTES): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
@@ -112,7 +126,7 @@ async function readText({ body, url }: Request | Response, kind: keyof typeof MA
     if (bytes > MAX_BYTES[kind])
       throw new QuorateError(
         `${kind}_TOO_LARGE`,
-        `a body at ${url} exceeds ${MAX_BYTES[kind]} bytes: send a reference instead`,
+        `a body at ${withoutSecrets(url)} exceeds ${MAX_BYTES[kind]} bytes: send a reference instead`,
       );
     chunks.push(chunk);
   }

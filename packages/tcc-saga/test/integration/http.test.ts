@@ -12,6 +12,7 @@ import {
   createCoordinator,
   defineTcc,
   httpBranch,
+  httpParticipant,
   SuspendedError,
 } from '@quorate/tcc-saga';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -115,6 +116,18 @@ describe('a participant over HTTP', () => {
       'confirm',
       'confirm',
     ]);
+  });
+
+  it('keeps the secrets of its URL out of errors, which are stored and shown', async () => {
+    calls = [];
+    const call = { gid: 'g', branch: 'b', op: 'try', input: 1, outputs: {} } as const;
+    for (const body of ['broken', 'x'.repeat(1_100_000)]) {
+      answer = () => ({ status: 500, body });
+      const said = await httpParticipant(`${url}?code=secret`)(call).catch(String);
+      expect(said).toContain('/orders/try');
+      expect(said).not.toContain('secret');
+    }
+    expect(() => httpParticipant('http://ada:secret@stock/{op}')).toThrow(/^(?!.*secret).*authorization/);
   });
 
   it('needs a URL, and passes on errors that are no refusal', async () => {
