@@ -163,6 +163,8 @@ export function createInspector(options: InspectorOptions): Inspector {
     };
     response.once('close', leave);
     closing.signal.addEventListener('abort', leave);
+    // A browser comes back by itself when the close has ended its stream.
+    if (closing.signal.aborted) leave();
     const { signal } = left;
     response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
     try {

@@ -243,3 +243,15 @@ it.each(Object.entries(frameworks))('is mounted in %s with one line', async (_, 
   expect(await (await act(address, 'panel=Failing&action=fix&id=1')).json()).toMatchObject({ done: 1 });
   server.close().closeAllConnections();
 });
+
+it('keeps no viewer who comes back after its close, so that the server around it can close', async () => {
+  const inspector = createInspector({ token: TOKEN, panels: [failing] });
+  const server = createServer(inspector.handler).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  await inspector.close();
+  const viewed = await fetch(`${address}?panel=Failing`, { headers });
+  const first = await viewed.body?.getReader().read();
+  server.close().closeAllConnections();
+  expect(first?.done).toBe(true);
+});
