@@ -101,10 +101,13 @@ export class TableRows {
       this.#dialect === 'postgres'
         ? `on conflict (${this.#key}) do update set ${others.map((name) => `${name} = excluded.${name}`).join(', ')}`
         : `on duplicate key update ${others.map((name) => `${name} = values(${name})`).join(', ')}`;
+    const json = await this.#jsonColumns(tx, changes);
     const valuesOf = ({ key, version, row }: Change<SqlRow>): unknown[] => [
       key,
       version?.toString() ?? row?.[this.#names.version] ?? null,
-      ...this.#names.columns.map((name) => row?.[name] ?? null),
+      ...this.#names.columns.map((name) =>
+        json.includes(name) && Array.isArray(row?.[name]) ? JSON.stringify(row[name]) : (row?.[name] ?? null),
+      ),
     ];
     await this.#inParts(tx, changes, (part, bind) => {
       const tuples = part.map((change) => `(${valuesOf(change).map(bind).join(', ')})`);
@@ -145,6 +148,18 @@ export class TableRows {
     return new Map(
       rows.map((row) => [String(row['sync_key']), versionOf(this.#names.version, row['sync_version'])]),
     );
+  }
+
+  /** The JSON columns, if the changes hold an array: `pg` reads a JSON array as an array, but writes that as one of SQL. */
+  async #jsonColumns(db: SqlConnection, changes: readonly Change<SqlRow>[]): Promise<unknown[]> {
+    const hasArray = ({ row }: Change<SqlRow>): boolean =>
+      this.#names.columns.some((name) => Array.isArray(row?.[name]));
+    if (this.#dialect !== 'postgres' || !changes.some(hasArray)) return [];
+    const { rows } = await db.query(
+      `select attname from pg_attribute where attrelid = $1::text::regclass and atttypid in ('json'::regtype, 'jsonb'::regtype)`,
+      [this.#table],
+    );
+    return rows.map((row) => row['attname']);
   }
 
   /** Runs a statement for each part of the items. Parts are powers of two, so that the client prepares few statements. */

@@ -189,6 +189,18 @@ describe.each([
   });
 });
 
+it('writes an array as JSON to a JSON column, and as an array to an array column', async () => {
+  await postgres.query('create table "Cart" (id int primary key, version int, lines jsonb, tags text[])');
+  const carts = table(postgres, { table: 'Cart', columns: ['lines', 'tags'] });
+  for (const [id, lines] of [[], [{ sku: 'a' }, 2]].entries()) {
+    const key = String(id);
+    await carts.apply([{ key, version: 1, row: { lines, tags: ['a'] } }]);
+    // The log leaves out a large value that did not change, so the stored one is written back.
+    await carts.apply([{ key, version: 2, row: { tags: ['b'] }, base: key }]);
+    expect((await carts.read([key]))[0]?.row).toEqual({ id, version: 2, lines, tags: ['b'] });
+  }
+});
+
 it('a full load is followed by the changes of the log without a gap, over interruptions', async () => {
   await using server = await isolated('postgres');
   const source = new pg.Client({ connectionString: server.url });
