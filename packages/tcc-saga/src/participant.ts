@@ -56,7 +56,8 @@ export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDia
  * However calls are repeated or reordered, each takes effect once, and a cancel or compensation only runs if its try or run did.
  *
  * `BranchRefused` rolls the work back, and the refusal is then stored: a late copy of the call gets the same answer, even if
- * the business would say yes by then.
+ * the business would say yes by then. So where a call has to succeed in the end, as after a pivot or for a two-phase message,
+ * throw any other error to have it repeated.
  * @throws InvalidOptionError naming the operation that is missing
  */
 export function participant<Input = unknown, Output = unknown, D extends Dialect = ServerDialect>(

@@ -62,8 +62,11 @@ export function encodeCall({
 
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
 export function resultOf(peer: string, op: BarrierOp, status: number, text: string): unknown {
+  // Express's `sendStatus` sends these words. Any other text may be the page of a proxy, and is no proof of the work.
   if (status >= 200 && status < 300)
-    return text === '' ? undefined : (JSON.parse(text) as { result?: unknown } | null)?.result;
+    return ['', 'OK', 'Created'].includes(text)
+      ? undefined
+      : (JSON.parse(text) as { result?: unknown } | null)?.result;
   if (status === 409 && undoOf(op) !== undefined) throw new BranchRefused(refusalIn(text));
   throw new QuorateError('HTTP_STATUS', `${peer} answered ${status}: ${text.slice(0, 200)}`);
 }

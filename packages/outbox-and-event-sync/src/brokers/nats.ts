@@ -261,16 +261,15 @@ export function natsBroker<T extends object = Topics>(
         heldUnder = signal;
         const ended = new AbortController();
         const any = AbortSignal.any([open, ended.signal]);
-        const results = await Promise.allSettled(
-          topics.map(async (topic) => {
-            try {
-              await receiveTopic(topic, any, signal);
-            } finally {
-              ended.abort();
-            }
-          }),
+        // The first failure ends the other topics.
+        await Promise.all(
+          topics.map((topic) =>
+            receiveTopic(topic, any, signal).catch((error: unknown) => {
+              ended.abort(error);
+            }),
+          ),
         );
-        for (const result of results) if (result.status === 'rejected') throw result.reason;
+        ended.signal.throwIfAborted();
       },
       keep() {
         for (const own of held.values()) for (const message of own.values()) message.working();

@@ -131,6 +131,7 @@ describe('a participant over HTTP', () => {
   });
 
   it('needs a URL, and passes on errors that are no refusal', async () => {
+    expect(() => httpBranch('localhost:3000/stock')).toThrow(InvalidOptionError);
     expect(() => httpBranch('stock/{op}')).toThrow(InvalidOptionError);
     const broken = new Error('broken');
     await expect(
