@@ -202,11 +202,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         ? 0
         : await this.#transaction(async (tx) => {
             const ours = await this.#stillOurs(tx, acked, (fetched) => fetched);
-            const { rowCount } = await runPlain(
+            return deleteNumbers(
               tx,
-              `delete from outbox_message where seq in (${listOf(ours.map(({ seq }) => seq))})`,
+              'outbox_message',
+              ours.map(({ seq }) => seq),
             );
-            return rowCount;
           });
     const { fenced, refused } = await writeFailures(failed, (some) =>
       this.#transaction((tx) => this.#fail(tx, some)),
@@ -225,11 +225,13 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       const found = await runPlain<{ seq: number | string }>(
         tx,
         `select seq from outbox_scheduled where \`partition\` in (${places}) and deliver_at <= {now}
-         order by deliver_at, seq limit 1000 {lock}`,
+         order by deliver_at, seq limit 1000`,
       );
-      const due = listOf(found.rows.map(({ seq }) => Number(seq)));
-      await runPlain(tx, sql['deliver-due.plain'].replace('{due}', due));
-      await runPlain(tx, `delete from outbox_scheduled where seq in (${due})`);
+      const due = found.rows.map(({ seq }) => Number(seq));
+      const rows = byNumbers(tx, 'outbox_scheduled', due);
+      await runPlain(tx, `select seq from ${rows} {lock}`);
+      await runPlain(tx, sql['deliver-due.plain'].replace('{due_rows}', rows));
+      await deleteNumbers(tx, 'outbox_scheduled', due);
     });
     return 0;
   }
@@ -297,6 +299,33 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
 /** The time after which a relay that is silent is not listed any more. */
 const FORGOTTEN_MS = 3_600_000;
+
+const SEQ_INDEX = { outbox_message: 'outbox_message_seq', outbox_scheduled: 'primary' };
+
+/**
+ * Names rows by their numbers, through the index. InnoDB locks every row that a statement reads, so a scan of a small table
+ * would wait for each open transaction that has published.
+ */
+function byNumbers(
+  tx: SqlTransaction<Dialect>,
+  table: keyof typeof SEQ_INDEX,
+  numbers: readonly number[],
+): string {
+  if (tx.dialect === 'sqlite') return `${table} where seq in (${listOf(numbers)})`;
+  // With a plain list, MariaDB scans even the index that it is forced to use.
+  const wanted = `json_table('[${listOf(numbers)}]', '$[*]' columns (n bigint path '$')) as wanted`;
+  return `${wanted} straight_join ${table} force index (${SEQ_INDEX[table]}) on seq = wanted.n`;
+}
+
+/** Deletes rows by their numbers, and returns how many there were. */
+async function deleteNumbers(
+  tx: SqlTransaction<Dialect>,
+  table: keyof typeof SEQ_INDEX,
+  numbers: readonly number[],
+): Promise<number> {
+  const target = tx.dialect === 'mysql' ? table : '';
+  return (await runPlain(tx, `delete ${target} from ${byNumbers(tx, table, numbers)}`)).rowCount;
+}
 
 function columnsOf({ key_hash, created_at, seq, id, topic, key, ...same }: Columns) {
   return {

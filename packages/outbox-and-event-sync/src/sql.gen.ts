@@ -27,8 +27,7 @@ where seq = ?`,
   'deliver-due.plain': `-- The messages join the end of their keys' queues, in the order in which they became due.
 insert into outbox_message (\`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, created_at)
 select \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, created_at
-from outbox_scheduled
-where seq in ({due})
+from {due_rows}
 order by deliver_at, seq`,
   'discard.postgres': `-- Parameters: identifiers. The messages are gone, and their keys go on without them.
 with discarded as (

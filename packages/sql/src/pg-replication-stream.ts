@@ -28,6 +28,8 @@ export interface TransactionPart {
 
 /** The server ends a connection that says nothing for `wal_sender_timeout`, by default a minute. */
 const STATUS_MS = 10_000;
+/** A consumer that is behind loses no more progress than this with its connection. */
+const ACKNOWLEDGE_MS = 50;
 /** Changes that wait here for the consumer, in parts; then the server has to wait too. */
 const MAX_WAITING_PARTS = 1_000;
 const MAX_WAITING_CHANGES = 20_000;
@@ -37,7 +39,7 @@ const POSTGRES_EPOCH_MS = 946_684_800_000;
 /**
  * The stream that the server sends after START_REPLICATION. It is a query of `pg`, which calls its methods `submit` and `handle…`.
  *
- * It tells the server how far the consumer is when there is nothing more to read, when the server asks, and every ten seconds.
+ * It tells the server how far the consumer is after acknowledgements, when the server asks, and every ten seconds.
  */
 export class ReplicationStream {
   readonly #decoder: PgoutputDecoder;
@@ -48,6 +50,7 @@ export class ReplicationStream {
   #ended: { readonly error: Error | undefined } | undefined;
   readonly #finished = deferred();
   #connection: CopyConnection | undefined;
+  #acknowledgeTimer: { cancel(): void } | undefined;
   #statusTimer: { cancel(): void } | undefined;
 
   /** The transaction that is being received. */
@@ -90,12 +93,18 @@ export class ReplicationStream {
     return part;
   }
 
-  /** Tells the server at once if nothing else is about to. */
+  /** Tells the server at once if there is nothing to read, and otherwise soon. */
   acknowledged(): void {
     if (this.#consumer !== undefined) this.sendStatus();
+    else
+      this.#acknowledgeTimer ??= this.runtime.setTimer(ACKNOWLEDGE_MS, () => {
+        this.sendStatus();
+      });
   }
 
   sendStatus(): void {
+    this.#acknowledgeTimer?.cancel();
+    this.#acknowledgeTimer = undefined;
     if (this.#ended !== undefined || this.#connection === undefined) return;
     const status = Buffer.alloc(34);
     status.write('r', 0, 'latin1');

@@ -1,6 +1,7 @@
 /** A relay that reads PostgreSQL's write-ahead log instead of a table. */
 import {
   abortable,
+  type Backoff,
   backoff,
   errorReporter,
   functionOption,
@@ -143,7 +144,7 @@ class LogRelay<T extends object> implements Relay {
       try {
         // This also reports a slot that was dropped, which pgChanges would replace in silence.
         const { active } = await abortable(outboxSlotStatus(this.#db, slot), signal);
-        if (!active) await this.#read();
+        if (!active) await this.#read(delays);
       } catch (error) {
         if (!signal.aborted && sqlStateOf(error) !== OBJECT_IN_USE) failures.error('fetch', error);
       }
@@ -152,7 +153,7 @@ class LogRelay<T extends object> implements Relay {
   }
 
   /** Reads for as long as one connection lasts. The next one begins anew, at the position that the server knows. */
-  async #read(): Promise<void> {
+  async #read(delays: Backoff): Promise<void> {
     const { runtime, slot, batchSize } = this.#settings;
     const lost = new AbortController();
     using ended = linkSignals(this.#stop.signal, lost.signal);
@@ -179,6 +180,7 @@ class LogRelay<T extends object> implements Relay {
     });
     try {
       for await (const batch of batches) {
+        delays.reset();
         this.#dispatcher ??= new Dispatcher(this.#settings, () => this.#paused || this.#state !== 'running');
         await this.#dispatcher.take(batch, ended.signal);
       }

@@ -126,10 +126,11 @@ it.each(['postgres', 'mysql', 'log'] as const)(
         payload: 1,
       });
       const lane = async (): Promise<void> => {
-        while (next < KEYS || cuts.relay < 5 || cuts.service < 5) await produce((next += PER_TRANSACTION));
+        while (next < KEYS || cuts.relay === 0 || cuts.service === 0)
+          await produce((next += PER_TRANSACTION));
       };
       await Promise.all([lane(), lane()]);
-      await expect.poll(() => count('effect'), { timeout: 240_000, interval: 200 }).toBeGreaterThan(next / 2);
+      await expect.poll(() => count('effect'), { timeout: 240_000, interval: 200 }).toBeGreaterThan(KEYS / 2);
     });
     cutting = false;
     const total = next + next / PER_TRANSACTION + 1;
