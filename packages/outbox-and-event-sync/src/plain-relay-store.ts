@@ -230,7 +230,10 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       const due = found.rows.map(({ seq }) => Number(seq));
       const rows = byNumbers(tx, 'outbox_scheduled', due);
       await runPlain(tx, `select seq from ${rows} {lock}`);
-      await runPlain(tx, sql['deliver-due.plain'].replace('{due_rows}', rows));
+      await runPlain(
+        tx,
+        sql['deliver-due.plain'].replace('{due_rows}', () => rows),
+      );
       await deleteNumbers(tx, 'outbox_scheduled', due);
     });
     return 0;
