@@ -229,7 +229,8 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       );
       const due = found.rows.map(({ seq }) => Number(seq));
       const rows = byNumbers(tx, 'outbox_scheduled', due);
-      await runPlain(tx, `select seq from ${rows} {lock}`);
+      // This only locks them: MySQL refuses FOR UPDATE beside json_table.
+      if (tx.dialect === 'mysql') await runPlain(tx, `update ${rows} set priority = priority`);
       await runPlain(
         tx,
         sql['deliver-due.plain'].replace('{due_rows}', () => rows),
