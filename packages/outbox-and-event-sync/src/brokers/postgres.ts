@@ -3,7 +3,15 @@
  *
  * @packageDocumentation
  */
-import { Alarm, numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
+import {
+  Alarm,
+  coalesce,
+  numberOption,
+  onAbort,
+  optionNames,
+  randomId,
+  systemRuntime,
+} from '@quorate/runtime';
 import {
   type Broker,
   type BrokerDriver,
@@ -41,6 +49,10 @@ export interface PostgresBrokerOptions extends BrokerOptions {
    */
   readonly leaseMs?: number;
 }
+
+/** Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock. */
+const HELD_ROWS = `group_name = $1 and seq = any (array(
+  select seq from queue_message where group_name = $1 and seq = any ($2::bigint[]) and holder = $3 order by seq for update))`;
 
 interface Row {
   readonly seq: string;
@@ -125,6 +137,10 @@ export function postgresBroker<T extends object = Topics>(
     // A group in order must not skip a message that is locked for a moment.
     const take = ordered ? sql['queue-take'].replace('skip locked', '') : sql['queue-take'];
     const alarm = new Alarm(runtime);
+    const remove = coalesce<string, undefined>(async (numbers) => {
+      await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
+      return [];
+    });
 
     return {
       async lease(token, forMs) {
@@ -155,10 +171,7 @@ export function postgresBroker<T extends object = Topics>(
               record: { id, topic, key, payload, headers: headersOf(row.headers), createdAt },
               signal,
               async acknowledge() {
-                await db.query(
-                  'delete from queue_message where group_name = $1 and seq = $2 and holder = $3',
-                  [group, seq, holder],
-                );
+                await remove(seq);
                 held.delete(seq);
               },
             });
@@ -168,8 +181,7 @@ export function postgresBroker<T extends object = Topics>(
       async keep() {
         if (held.size === 0) return;
         await db.query(
-          `update queue_message set until = clock_timestamp() + $4 * interval '1 ms'
-           where group_name = $1 and seq = any ($2::bigint[]) and holder = $3`,
+          `update queue_message set until = clock_timestamp() + $4 * interval '1 ms' where ${HELD_ROWS}`,
           [group, [...held], holder, leaseMs],
         );
       },

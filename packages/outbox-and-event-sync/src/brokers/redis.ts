@@ -4,6 +4,7 @@
  * @packageDocumentation
  */
 import {
+  coalesce,
   describeError,
   numberOption,
   optionNames,
@@ -314,9 +315,16 @@ class RedisConsumer implements DriverConsumer {
     }
   }
 
-  async #acknowledge({ stream, id }: Place): Promise<void> {
-    await this.redis.call('XACK', stream, this.request.group, id);
-  }
+  readonly #acknowledge = coalesce<Place, undefined>(
+    async (places) => {
+      for (const stream of new Set(places.map((place) => place.stream))) {
+        const ids = places.filter((place) => place.stream === stream).map(({ id }) => id);
+        await this.redis.call('XACK', stream, this.request.group, ...ids);
+      }
+      return [];
+    },
+    { maxItems: 1_000 },
+  );
 
   /** Shows three times in each lease that this member lives, and trims the streams. */
   async #keepAlive(): Promise<void> {
