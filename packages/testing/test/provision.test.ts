@@ -11,7 +11,7 @@ test('the servers of a package are those that its tests name', () => {
     'pgbouncer',
     'postgres',
   ]);
-  expect(serversIn([join(root, 'packages/transport/test/integration/tcp.test.ts')])).toEqual([]);
+  expect(serversIn([join(root, 'packages/hash-ring/test/ketama.test.ts')])).toEqual([]);
 });
 
 test('the servers of the snippets are those whose addresses a README reads', () => {
