@@ -27,14 +27,12 @@ export async function writePage(
         cells: columns.map((column) => shown(cells[column])),
         detail: text,
         alert,
-        timeline: timeline
-          ?.slice(0, MAX_SPANS)
-          .map(({ label, startMs, endMs, error }) => ({
-            label: shown(label),
-            startMs,
-            endMs,
-            error: shown(error),
-          })),
+        timeline: timeline?.slice(0, MAX_SPANS).map(({ label, startMs, endMs, error }) => ({
+          label: shown(label),
+          startMs,
+          endMs,
+          error: shown(error),
+        })),
       });
     },
   );
