@@ -69,7 +69,8 @@ export function askBroker<Q extends keyof Answers>(
   if (address === undefined) return undefined;
   return new Promise((resolve, reject) => {
     // Installing a server takes as long as it takes: unlike fetch, this has no time limit.
-    httpRequest(`${address}/${question}/${name}`, (response) => {
+    // Each question has its own connection: the broker may close an idle one just as it is used again.
+    httpRequest(`${address}/${question}/${name}`, { agent: false }, (response) => {
       let body = '';
       response.setEncoding('utf8');
       response

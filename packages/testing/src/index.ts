@@ -6,7 +6,7 @@ export type { ServiceName } from './descriptor.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
 export type { Instance, InstanceOptions } from './instance.js';
 export { type OwnPostgres, type PostgresOptions, startPostgres } from './own-postgres.js';
-export { claimPorts } from './ports.js';
+export { claimPorts, freePorts } from './ports.js';
 export { type InstalledPrisma, installPrisma } from './prisma.js';
 export {
   type RedisCluster,

@@ -1,3 +1,4 @@
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { QuorateError, systemRuntime } from '@quorate/runtime';
@@ -44,12 +45,31 @@ async function listenOn(port: number): Promise<Server | undefined> {
   }
 }
 
-/** Ports of 127.0.0.1 that nobody listens on at the moment. */
+/** Keeps the UDP port of a number until this process ends, as a sign to others. False if somebody has it. */
+async function reserve(port: number): Promise<boolean> {
+  const sign = createSocket('udp4').unref();
+  try {
+    const bound = once(sign, 'listening');
+    sign.bind(port, '127.0.0.1');
+    await bound;
+    return true;
+  } catch (error) {
+    sign.close();
+    if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return false;
+    throw error;
+  }
+}
+
+/**
+ * TCP ports of 127.0.0.1 that nobody listens on. No other caller gets them while this process lives, so a server finds its
+ * port free after a slow start, and after a restart.
+ */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = [];
   const ports = [];
   while (ports.length < count) {
     const port = LOWEST + Math.floor(systemRuntime.random() * (HIGHEST - LOWEST));
+    if (!(await reserve(port))) continue;
     const server = await listenOn(port);
     if (server === undefined) continue;
     servers.push(server);

@@ -21,11 +21,13 @@ export interface RedisSentinel extends AsyncDisposable {
   readonly sentinels: readonly { readonly host: string; readonly port: number }[];
   /** The name of the master at the Sentinels. */
   readonly name: string;
+  /** Kills the master, and has the Sentinels notice it within about a second. */
+  killMaster(): Promise<void>;
 }
 
 /** Starts a cluster of masters that share the slots evenly. */
 export async function startRedisCluster(masters = 3): Promise<RedisCluster> {
-  const settings = { 'cluster-enabled': 'yes', 'cluster-node-timeout': '2000' };
+  const settings = { 'cluster-enabled': 'yes', 'cluster-node-timeout': '15000' };
   const instances = await several(masters, settings);
   return orStopped(instances, async () => {
     await Promise.all(
@@ -61,7 +63,7 @@ export async function startRedisCluster(masters = 3): Promise<RedisCluster> {
   });
 }
 
-/** Starts a master, its replica, and three Sentinels, which fail over within about a second. */
+/** Starts a master, its replica, and three Sentinels, which do not take a slow master for a dead one. */
 export async function startRedisSentinel(): Promise<RedisSentinel> {
   const name = 'main';
   const [master, replica] = await several(2, {});
@@ -76,7 +78,6 @@ export async function startRedisSentinel(): Promise<RedisSentinel> {
     for (const { port } of sentinels) {
       await withClient(port, async (client) => {
         await client.call('SENTINEL', 'MONITOR', name, '127.0.0.1', master.port, 2);
-        await client.call('SENTINEL', 'SET', name, 'down-after-milliseconds', 500);
         await client.call('SENTINEL', 'SET', name, 'failover-timeout', 3_000);
       });
     }
@@ -92,6 +93,13 @@ export async function startRedisSentinel(): Promise<RedisSentinel> {
       replica,
       name,
       sentinels: sentinels.map(({ port }) => ({ host: '127.0.0.1', port })),
+      async killMaster() {
+        await master.kill();
+        for (const { port } of sentinels)
+          await withClient(port, (client) =>
+            client.call('SENTINEL', 'SET', name, 'down-after-milliseconds', 1_000),
+          );
+      },
       [Symbol.asyncDispose]: () => stopAll(all),
     };
   });

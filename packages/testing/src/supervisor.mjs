@@ -20,6 +20,9 @@ const ORPHAN_GRACE_MS = 3_000;
 const KEPT_OUTPUT = 64 << 10;
 const REMOVE_ATTEMPTS = 50;
 const REMOVE_INTERVAL_MS = 100;
+/** States of a process, as the letters of /proc. */
+const DEAD = 'ZX';
+const AT_REST = 'ZXTt';
 
 /** @type {Map<number, { stopSignal: NodeJS.Signals, cleanup?: object, gone: Promise<void>, paused: boolean }>} */
 const servers = new Map();
@@ -46,13 +49,16 @@ const requests = {
       closeSync(log);
     }
   },
-  signal({ pid, signal }) {
+  async signal({ pid, signal }) {
     const server = servers.get(pid);
     if (server === undefined) throw new Error(`process ${pid} is not running`);
-    signalTree(pid, signal);
+    const signalled = await signalTree(pid, signal);
     if (signal === 'SIGSTOP') server.paused = true;
     if (signal === 'SIGCONT') server.paused = false;
-    return signal === 'SIGKILL' ? server.gone.then(() => ({})) : {};
+    if (signal === 'SIGKILL') await server.gone;
+    // A child of PostgreSQL that is still dying holds shared memory, and the next server refuses to start.
+    if (signal !== 'SIGCONT') await reached(signalled, signal === 'SIGKILL' ? DEAD : AT_REST);
+    return {};
   },
   stop: ({ pid, graceMs }) => stop(pid, graceMs).then(() => ({})),
 };
@@ -110,10 +116,10 @@ function watch(child, how) {
 async function stop(pid, graceMs) {
   const server = servers.get(pid);
   if (server === undefined) return;
-  if (server.paused) signalTree(pid, 'SIGCONT');
-  if (server.stopSignal === 'SIGKILL') signalTree(pid, 'SIGKILL');
+  if (server.paused) await signalTree(pid, 'SIGCONT');
+  if (server.stopSignal === 'SIGKILL') await signalTree(pid, 'SIGKILL');
   else signal(pid, server.stopSignal);
-  const impatience = setTimeout(() => signalTree(pid, 'SIGKILL'), graceMs);
+  const impatience = setTimeout(() => void signalTree(pid, 'SIGKILL'), graceMs);
   await server.gone;
   clearTimeout(impatience);
   if (server.cleanup !== undefined) await run(server.cleanup);
@@ -133,22 +139,44 @@ function killGroup(pid) {
 }
 
 /** Signals a process and all its descendants; some servers give their children sessions of their own. */
-function signalTree(pid, name) {
-  for (const one of [pid, ...descendants(pid)]) signal(one, name);
+async function signalTree(pid, name) {
+  if (name !== 'SIGCONT') {
+    // A server that runs could fork after its children were listed.
+    signal(pid, 'SIGSTOP');
+    await reached([pid], AT_REST);
+  }
+  const all = [pid, ...descendants(pid)];
+  for (const one of all) signal(one, name);
+  return all;
+}
+
+/** Waits until each process is in one of the states: a signal takes effect only when its process next runs. */
+async function reached(pids, states) {
+  // One that waits for a stopped child, or was continued by somebody else, never gets there.
+  for (let tries = 0; tries < 1_000; tries++) {
+    if (pids.every((pid) => states.includes(statusOf(pid)?.state ?? 'X'))) return;
+    await delay(5);
+  }
+}
+
+/** The state and the parent of a process; `undefined` if it is gone, or where there is no /proc. */
+function statusOf(pid) {
+  try {
+    // `pid (name) state parent ...`, where the name may hold anything, parentheses too.
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    const [state, parent] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    return { state, parent: Number(parent) };
+  } catch {
+    return undefined;
+  }
 }
 
 function descendants(root) {
   const children = new Map();
   for (const entry of process.platform === 'linux' ? readdirSync('/proc') : []) {
     if (!/^\d+$/.test(entry)) continue;
-    try {
-      // `pid (name) state parent ...`, where the name may hold anything, parentheses too.
-      const stat = readFileSync(`/proc/${entry}/stat`, 'utf8');
-      const parent = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]);
-      children.set(parent, [...(children.get(parent) ?? []), Number(entry)]);
-    } catch {
-      // It ended in the meantime.
-    }
+    const parent = statusOf(entry)?.parent;
+    children.set(parent, [...(children.get(parent) ?? []), Number(entry)]);
   }
   const found = [];
   const visit = (pid) => {

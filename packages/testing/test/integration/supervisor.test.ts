@@ -1,6 +1,6 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, readdirSync, rmSync, watch } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -62,7 +62,7 @@ test('servers and their folders are gone after an uncaught error in the process 
   const [line] = (await once(owner.stdout, 'data')) as [Buffer];
   const { pids, folders } = JSON.parse(line.toString()) as Started;
   await gone;
-  expect(owner.exitCode).toBe(1);
+  await expect.poll(() => owner.exitCode).toBe(1);
   expect(pids.map(isRunning)).toEqual([false, false, false]);
   expect(folders.map(existsSync)).toEqual([false, false]);
 });
@@ -71,26 +71,13 @@ test('a server whose data are still being set up is gone as well', async () => {
   const place = mkdtempSync(join(tmpdir(), 'supervisor-'));
   // Servers that do not run as root need access.
   chmodSync(place, 0o755);
-  const appeared = created(place, 'quorate-mysql-');
   const owner = startFixture(['starting'], { TMPDIR: place });
   const gone = supervisorGone(owner);
-  const folder = join(place, await appeared);
-  if (!existsSync(join(folder, 'data'))) await created(folder, 'data');
+  await expect
+    .poll(() => readdirSync(place).some((name) => existsSync(join(place, name, 'data'))), { interval: 5 })
+    .toBe(true);
   owner.kill('SIGKILL');
   await gone;
   expect(readdirSync(place).filter((name) => name.startsWith('quorate-'))).toEqual([]);
   rmSync(place, { recursive: true });
 });
-
-/** The name of the next file in a folder that begins like this. */
-async function created(folder: string, prefix: string): Promise<string> {
-  const watcher = watch(folder);
-  try {
-    for (;;) {
-      const [, name] = (await once(watcher, 'change')) as [string, string];
-      if (name.startsWith(prefix)) return name;
-    }
-  } finally {
-    watcher.close();
-  }
-}
