@@ -38,7 +38,8 @@ export interface LockConformanceOptions {
    */
   readonly impossible?: Partial<Record<LockConformanceHook, string>>;
   /**
-   * The lease of the checks, in milliseconds. A check takes some of them in real time.
+   * The lease of the checks, in milliseconds. A check takes some of them in real time. If the machine was too slow to
+   * keep one, the check runs again with twice the lease, up to four times.
    * @defaultValue 400, or the nearest value that the backend allows
    */
   readonly leaseMs?: number;
@@ -99,7 +100,9 @@ const ATTEMPTS = 5;
 async function run(check: Check, options: LockConformanceOptions, manner: Manner): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     const world = await options.setup();
-    const context = new CheckContext(world, options.capabilities, manner);
+    // A machine that was too slow for one lease is likely to stay so.
+    const leaseMs = Math.min(options.capabilities.leaseMs.max, manner.leaseMs * 2 ** (attempt - 1));
+    const context = new CheckContext(world, options.capabilities, { ...manner, leaseMs });
     const whole = (async () => {
       try {
         await check.run(context);

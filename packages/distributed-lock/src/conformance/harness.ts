@@ -6,11 +6,12 @@ import {
   createLocks,
   type LockBackend,
   type LockCapabilities,
+  lockEvents,
   type Locks,
   type LocksOptions,
   type LockMode,
 } from '@quorate/distributed-lock';
-import { abortable, deadline, type Runtime, sleep } from '@quorate/runtime';
+import { abortable, deadline, DeadlineError, type Runtime, sleep } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 
 /** One server, and the ways in which a check may act on it and its clients. */
@@ -71,8 +72,13 @@ export class CheckContext {
   readonly #raw = new Set<LockBackend>();
   #busySinceMs: number;
   #longestStepMs = 0;
-  #keys = 0;
+  readonly #keys = new Set<string>();
   #owners = 0;
+  #timedOut = false;
+  /** Renewals are no steps of the check, and their connection may be the only slow one. */
+  readonly #unsubscribe = lockEvents.backendFailed.subscribe(({ key, error }) => {
+    if (this.#keys.has(key) && error instanceof DeadlineError) this.#timedOut = true;
+  });
 
   constructor(
     readonly world: LockConformanceWorld,
@@ -89,7 +95,7 @@ export class CheckContext {
   /** Whether a step took so long that a short lease may have ended before it could be renewed. */
   get stoodStill(): boolean {
     this.#step();
-    return this.#longestStepMs > this.leaseMs / 4;
+    return this.#timedOut || this.#longestStepMs > this.leaseMs / 4;
   }
 
   /** Ends one step and begins the next. */
@@ -105,7 +111,9 @@ export class CheckContext {
 
   /** A key that no other check has. */
   key(): string {
-    return `conformance-${String(++this.#keys)}-${Buffer.from(this.runtime.randomBytes(6)).toString('hex')}`;
+    const key = `conformance-${String(this.#keys.size + 1)}-${Buffer.from(this.runtime.randomBytes(6)).toString('hex')}`;
+    this.#keys.add(key);
+    return key;
   }
 
   async client(): Promise<LockBackend> {
@@ -223,6 +231,7 @@ export class CheckContext {
 
   /** Closes everything that was opened, and the world. */
   async end(): Promise<void> {
+    this.#unsubscribe();
     try {
       await this.within(Promise.all(this.#locks.map((locks) => locks.close())), 'close');
       await this.within(Promise.all([...this.#raw].map((backend) => backend.close())), 'close of a backend');

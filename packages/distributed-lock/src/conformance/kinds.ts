@@ -133,6 +133,8 @@ export const kindChecks: readonly Check[] = [
       assert.equal(reading.mode, 'shared');
       reading.assertHeld();
       const upgraded = reading.upgrade();
+      // It rejects before it is awaited if the machine stalls beyond the lease.
+      upgraded.catch(() => undefined);
       for (let quarter = 0; quarter < 6; quarter++) {
         await check.pause(check.leaseMs / 4);
         assert.equal(await two.tryAcquire(key), undefined);

@@ -166,6 +166,7 @@ export const waitChecks: readonly Check[] = [
     number: 34,
     name: 'clients that died while waiting delay a free lock only until their leases end',
     applies: queue,
+    shortLeases: true,
     async run(check) {
       const [one, two] = [await check.client(), await check.client()];
       const key = check.key();

@@ -1,8 +1,9 @@
-// A replica that runs a job on each tick of a clock of its own, and says so, until it is killed.
+// A replica that runs a job on each tick of a clock that the test sets, and says so, until it is killed.
 import { createLocks } from '@quorate/distributed-lock';
 import { once, runCoordinator } from '@quorate/distributed-lock/cron';
 import { leaseRowBackend } from '@quorate/distributed-lock/postgres';
 import { redisBackend } from '@quorate/distributed-lock/redis';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { pgDatabase } from '@quorate/sql/pg';
 import { Redis } from 'ioredis';
 import cron from 'node-cron';
@@ -13,24 +14,23 @@ export interface ReplicaTask {
   readonly url: string;
   /** Which scheduler decides that a tick runs here: node-cron itself, or `once` inside of any. */
   readonly by: 'coordinator' | 'once';
-  readonly everySeconds: number;
   readonly leaseMs: number;
-  /** How far its wall clock is behind. */
-  readonly behindMs: number;
+  readonly seed: number;
 }
 
-const { url, by, everySeconds, leaseMs, behindMs } = JSON.parse(process.argv[2] ?? '') as ReplicaTask;
+const { url, by, leaseMs, seed } = JSON.parse(process.argv[2] ?? '') as ReplicaTask;
+const runtime = createVirtualRuntime({ seed });
 
 const RealDate = Date;
-// node-cron reads the ambient clock, which is wrong here on purpose.
+// node-cron reads the ambient clock, which stands still here until the test moves it.
 // eslint-disable-next-line no-restricted-properties
 globalThis.Date = class extends RealDate {
   constructor(...given: [] | [number]) {
-    super(...(given.length === 0 ? ([RealDate.now() - behindMs] as const) : given));
+    super(...(given.length === 0 ? ([runtime.now()] as const) : given));
   }
 
   static override now(): number {
-    return RealDate.now() - behindMs;
+    return runtime.now();
   }
 } as DateConstructor;
 
@@ -38,18 +38,21 @@ process.on('disconnect', () => process.exit(0));
 const backend = url.startsWith('redis')
   ? redisBackend(new Redis(url))
   : leaseRowBackend(pgDatabase(new Pool({ connectionString: url })));
-const locks = createLocks(backend, { leaseMs });
+const locks = createLocks(backend, { leaseMs, runtime });
 
-/** The tick is told by its number, because the second replica reaches it later. */
-// eslint-disable-next-line no-restricted-properties
-const run = (): void => void process.send?.(Math.round(Date.now() / 1_000 / everySeconds));
-
-const pattern = `*/${String(everySeconds)} * * * * *`;
+const tell = (what: string): void => void process.send?.(what);
 if (by === 'coordinator')
-  cron.schedule(pattern, run, {
-    name: 'report',
-    distributed: true,
-    distributedLease: 800,
-    runCoordinator: runCoordinator(locks),
+  cron
+    .schedule('* * * * * *', () => tell('ran'), {
+      name: `report-${String(process.ppid)}`,
+      distributed: true,
+      distributedLease: 800,
+      runCoordinator: runCoordinator(locks),
+    })
+    .on('execution:skipped', ({ reason }) => tell(reason === 'not-elected' ? 'left' : String(reason)));
+else
+  cron.schedule('* * * * * *', async () => {
+    tell((await once(locks, 'report', () => 'ran', { atLeastMs: 800 }).catch(String)) ?? 'left');
   });
-else cron.schedule(pattern, () => once(locks, 'report', run, { atLeastMs: 800 }));
+process.on('message', (toMs: number) => void runtime.advance(toMs - runtime.monotonic()));
+tell('ready');

@@ -1,7 +1,7 @@
 import { createLocks } from '@quorate/distributed-lock';
 import { once, runCoordinator } from '@quorate/distributed-lock/cron';
 import { memoryLockSpace } from '@quorate/distributed-lock/memory';
-import { lockSchema } from '@quorate/distributed-lock/postgres';
+import { leaseRowBackend, lockSchema } from '@quorate/distributed-lock/postgres';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -14,66 +14,61 @@ import type { ReplicaTask } from './cron.fixture.js';
 
 const REPLICA = await compiled(fileURLToPath(new URL('cron.fixture.ts', import.meta.url)));
 
-interface Run {
-  readonly tick: number;
-  readonly replica: ChildProcess;
-}
-
 const replicas = new Set<ChildProcess>();
 afterEach(() => {
   for (const replica of replicas) replica.kill('SIGKILL');
   replicas.clear();
 });
 
-/** Starts two replicas whose clocks differ by 300 ms. Resolves with all runs once one replica has had the last tick. */
-function runsOf(
-  task: Omit<ReplicaTask, 'behindMs'>,
-  untilTick: (runs: readonly Run[]) => boolean,
-): Promise<Run[]> {
-  const runs: Run[] = [];
-  return new Promise((resolve) => {
-    for (const behindMs of [0, 300]) {
-      const replica = fork(REPLICA, [JSON.stringify({ ...task, behindMs })], {
-        execArgv: ['--enable-source-maps'],
-      });
-      replicas.add(replica);
-      replica.on('message', (tick: number) => {
-        runs.push({ tick, replica });
-        if (untilTick(runs)) resolve(runs);
-      });
-    }
-  });
+/** The next thing that a replica says. */
+function said(replica: ChildProcess): Promise<unknown> {
+  return new Promise((resolve) => replica.once('message', resolve).once('exit', resolve));
 }
 
-/** Kills the replica that runs the third tick, and waits until the other one has had two more. */
-function killThird(runs: readonly Run[]): boolean {
-  if (runs.length === 3) runs[2]?.replica.kill('SIGKILL');
-  return runs.length === 5;
+async function start(task: ReplicaTask): Promise<ChildProcess> {
+  const replica = fork(REPLICA, [JSON.stringify(task)], { execArgv: ['--enable-source-maps'] });
+  replicas.add(replica);
+  expect(await said(replica)).toBe('ready');
+  return replica;
 }
 
-/** Each tick ran once, and the killed replica left the next ones to the other. */
-function expectOnce(runs: readonly Run[]): void {
-  const [first = 0, ...rest] = runs.map(({ tick }) => tick);
-  expect([first, ...rest]).toEqual([0, 1, 2, 3, 4].map((later) => first + later));
-  const [, , killed, next, last] = runs.map(({ replica }) => replica);
-  expect(next).not.toBe(killed);
-  expect(last).toBe(next);
+/** Sets the clock of a replica to a tick, and resolves with what it did then. */
+function tick(replica: ChildProcess, second: number): Promise<unknown> {
+  replica.send(second * 1_000);
+  return said(replica);
+}
+
+/** Each tick runs once, and a killed replica leaves the next to the other. `between` is the time between two ticks. */
+async function expectOnce(task: Omit<ReplicaTask, 'seed'>, between?: () => Promise<void>): Promise<void> {
+  const both = await Promise.all([start({ ...task, seed: 1 }), start({ ...task, seed: 2 })]);
+  const [early, late] = both;
+  expect((await Promise.all(both.map((replica) => tick(replica, 1)))).sort()).toEqual(['left', 'ran']);
+  for (const replica of both) replica.send(1_900);
+  await between?.();
+  expect(await tick(early, 2)).toBe('ran');
+  early.send(2_300);
+  expect(await tick(late, 2)).toBe('left');
+  early.kill('SIGKILL');
+  await between?.();
+  expect(await tick(late, 3)).toBe('ran');
+  late.kill('SIGKILL');
 }
 
 describe('two replicas whose clocks differ by 300 ms', () => {
   it('run each tick of node-cron once, and after a kill the other has the next', async () => {
-    const url = await service('redis');
-    expectOnce(await runsOf({ url, by: 'coordinator', everySeconds: 1, leaseMs: 1_600 }, killThird));
+    await expectOnce({ url: await service('redis'), by: 'coordinator', leaseMs: 60_000 });
   });
 
   it('run each tick of any scheduler once, and after a kill the other has the next', async () => {
-    const database = await freshDatabase('postgres');
+    await using database = await freshDatabase('postgres');
     const pool = new Pool({ connectionString: database.url });
     await migrate(pgDatabase(pool), lockSchema);
+    const locks = createLocks(leaseRowBackend(pgDatabase(pool)));
+    await expectOnce({ url: database.url, by: 'once', leaseMs: 8_000 }, () =>
+      expect.poll(async () => (await locks.inspect('report')).holders).toEqual([]),
+    );
+    await locks.close();
     await pool.end();
-    expectOnce(await runsOf({ url: database.url, by: 'once', everySeconds: 2, leaseMs: 1_600 }, killThird));
-    for (const replica of replicas) replica.kill('SIGKILL');
-    await database.drop();
   });
 });
 

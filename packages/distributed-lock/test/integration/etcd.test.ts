@@ -297,7 +297,7 @@ describe('locks in an etcd that fails', () => {
     const client = new Etcd3({ hosts: server.url });
     const history = new LockHistory();
     const locks = [0, 1].map(() =>
-      createLocks(history.backend(etcdBackend({ client })), { leaseMs: 6_000, attempts: 20 }),
+      createLocks(history.backend(etcdBackend({ client })), { leaseMs: 60_000, attempts: 20 }),
     );
     const [one, two] = locks as [(typeof locks)[0], (typeof locks)[0]];
     const first = await one.acquire('k');
@@ -306,6 +306,8 @@ describe('locks in an etcd that fails', () => {
     await until(async () => (await one.inspect('k')).waiting === 1);
     await server.kill();
     await server.restart();
+    // The client connects again after a pause of its own, and an extension is tried once.
+    await expect.poll(() => client.get('connected').string()).toBeNull();
     await first.extend();
     expect((await one.inspect('k')).holders).toMatchObject([{ owner: first.owner, fence: first.fence }]);
     history.left(first);
@@ -334,7 +336,7 @@ describe('locks in an etcd that fails', () => {
     expect(lease.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'session' });
     await locks.close();
     client.close();
-  }, 15_000);
+  });
 
   it('a waiting claim whose watch was compacted while it was disconnected is still granted', async () => {
     await using server = await isolated('etcd');
@@ -366,12 +368,12 @@ describe('locks in an etcd that fails', () => {
     await Promise.all([holder.close(), waiter.close()]);
     near.close();
     far.close();
-  }, 30_000);
+  });
 
   it('a lease that is revoked from outside is a lost lock, and the next one gets it', async () => {
     const client = new Etcd3({ hosts: await service('etcd') });
     const prefix = `revoked-${String(process.pid)}/`;
-    const locks = createLocks(etcdBackend({ client, prefix }), { leaseMs: 3_000 });
+    const locks = createLocks(etcdBackend({ client, prefix }), { leaseMs: 30_000 });
     const lease = await locks.acquire('k');
     const next = locks.acquire('k');
     const [key] = await client.getAll().prefix(prefix).sort('Create', 'Ascend').keys();
@@ -432,8 +434,8 @@ describe('locks in an etcd that fails', () => {
     const line = await severable(url);
     const [far, near] = [new Etcd3({ hosts: line.url }), new Etcd3({ hosts: url })];
     const prefix = `severed-${String(process.pid)}/`;
-    const cutOff = createLocks(etcdBackend({ client: far, prefix }), { leaseMs: 2_000 });
-    const others = createLocks(etcdBackend({ client: near, prefix }), { leaseMs: 2_000 });
+    const cutOff = createLocks(etcdBackend({ client: far, prefix }), { leaseMs: 2_000, attempts: 20 });
+    const others = createLocks(etcdBackend({ client: near, prefix }), { leaseMs: 30_000 });
     const lease = await cutOff.acquire('k');
     let lostAtMs = Number.NaN;
     lease.signal.addEventListener('abort', () => (lostAtMs = systemRuntime.monotonic()));

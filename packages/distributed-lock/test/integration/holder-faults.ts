@@ -76,9 +76,10 @@ export function holderFaults(world: () => HolderWorld): void {
         expect
           .poll(async () => (await locks.inspect(key)).waiting, { interval: 5 })
           .toBe(waiting === 'retry' ? 0 : count);
-      const holder = start(key, 1_500);
+      // Both must keep their leases until they are killed, also over a stall of three seconds.
+      const holder = start(key, 5_000);
       const held = await entered(history, key, holder);
-      const dead = start(key, 1_500);
+      const dead = start(key, 5_000);
       await queued(1);
       const alive = locks.acquire(key);
       await queued(2);

@@ -71,7 +71,10 @@ const sides: Readonly<Record<HolderTask['backend'], () => Side>> = {
     return { backend: redisBackend(client), write: (fence) => guardedWrite(client, key, fence) };
   },
   redlock: () => ({
-    backend: redlockBackend(url.split(' ').map((one) => new Redis(one))),
+    backend: redlockBackend(
+      url.split(' ').map((one) => new Redis(one)),
+      { nodeTimeoutMs: 10_000 },
+    ),
     // There is no fence that could refuse the write: a holder can only check whether it still is one.
     write: () => Promise.resolve(lease.held),
   }),
@@ -84,7 +87,8 @@ const sides: Readonly<Record<HolderTask['backend'], () => Side>> = {
 // Nothing that a test starts may outlive it.
 process.on('disconnect', () => process.exit(0));
 const side = sides[backend]();
-const locks = createLocks(side.backend, { leaseMs });
+// An attempt has a third of the lease, which may be too little for a process that has just started.
+const locks = createLocks(side.backend, { leaseMs, attempts: 1_000 });
 const lease = await locks.acquire(key);
 const fence = locks.capabilities.fencing === 'none' ? 0 : lease.fence;
 const tell = (message: HolderMessage): void => void process.send?.(message);

@@ -8,6 +8,7 @@ import {
   valkeyGlide,
 } from '@quorate/distributed-lock/redis';
 import { randomId, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
 import { GlideClient } from '@valkey/valkey-glide';
 import { Redis } from 'ioredis';
@@ -61,18 +62,19 @@ describe.each(Object.entries<() => Promise<Connected>>(clients))('locks over %s'
   it('exclude each other, and are handed over at once', async () => {
     const { client, end } = await connect();
     const prefix = `test:${randomId(systemRuntime)}:`;
-    const [one, two] = [1, 2].map(() => createLocks(redisBackend(client, { prefix }), { leaseMs: 60_000 }));
+    // Their clock stands still, so they never poll: only the channel can tell of the grant.
+    const runtime = createVirtualRuntime();
+    const [one, two] = [1, 2].map(() =>
+      createLocks(redisBackend(client, { prefix }), { leaseMs: 60_000, runtime }),
+    );
     if (one === undefined || two === undefined) throw new Error('two locks were made');
     const held = await one.acquire('shared');
     expect(await two.tryAcquire('shared')).toBeUndefined();
     const next = two.acquire('shared');
     await expect.poll(async () => (await one.inspect('shared')).waiting).toBe(1);
-    // The channel is open once a second wait is answered; without it the hand-over takes several seconds.
-    const startMs = systemRuntime.monotonic();
     expect(await held.release()).toBe('released');
     const lease = await next;
     expect(lease.fence).toBeGreaterThan(held.fence);
-    expect(systemRuntime.monotonic() - startMs).toBeLessThan(3_000);
     expect(await lease.release()).toBe('released');
     await Promise.all([one.close(), two.close()]);
     await end();

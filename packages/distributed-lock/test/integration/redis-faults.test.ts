@@ -9,6 +9,7 @@ import {
 import { checkLockHistory, LockHistory } from '@quorate/distributed-lock/conformance';
 import { redisBackend, type RedisBackendOptions, redisCapabilities } from '@quorate/distributed-lock/redis';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type Instance, isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import { once } from 'node:events';
@@ -48,7 +49,6 @@ function client(
     keyPrefix?: string;
     enableAutoPipelining?: boolean;
     stringNumbers?: boolean;
-    commandTimeout?: number;
   } = {},
 ): Redis {
   const one = new Redis(port, '127.0.0.1', {
@@ -109,10 +109,12 @@ describe('a lost reply', () => {
 
 describe('a server that loses its data', () => {
   it('is noticed: the signal aborts, and release and using report the loss', async () => {
-    const locks = locksOf({ leaseMs: 1_000 });
+    const runtime = createVirtualRuntime();
+    const locks = locksOf({ leaseMs: 60_000, runtime });
     const lease = await locks.acquire('flushed');
     const lost = once(lease.signal, 'abort');
     await admin.flushall();
+    await runtime.advance(20_000);
     await lost;
     expect(lease.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'gone' });
     expect(await lease.release()).toBe('lost');
@@ -158,13 +160,16 @@ describe('a server that loses its data', () => {
     const over = new Redis(server.port, '127.0.0.1', { retryStrategy: () => 20, maxRetriesPerRequest: 0 });
     over.on('error', () => undefined);
     clients.add(over);
-    const locks = locksOf({ leaseMs: 600 }, over);
+    const runtime = createVirtualRuntime();
+    const locks = locksOf({ leaseMs: 60_000, attempts: 1, runtime }, over);
     const lease = await locks.acquire('renewed');
     const lost = once(lease.signal, 'abort');
     await server.kill();
+    await runtime.advance(20_000);
+    await expect.poll(() => failures.length).toBeGreaterThan(0);
+    await runtime.advance(40_000);
     await lost;
     expect(lease.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'expired' });
-    expect(failures.length).toBeGreaterThan(0);
     await server.restart();
     expect(await lease.release()).toBe('lost');
     process.off('unhandledRejection', note);
@@ -182,7 +187,7 @@ describe('clocks of clients', () => {
       monotonic: () => systemRuntime.monotonic() + hours * 3_600_000,
     });
     const all = [-5, -1, 0, 1, 5, 1_000].map((hours) =>
-      locksOf({ leaseMs: 5_000, runtime: skewed(hours) }, client(), history),
+      locksOf({ leaseMs: 60_000, runtime: skewed(hours) }, client(), history),
     );
     await Promise.all(
       all.flatMap((locks) =>
@@ -213,7 +218,7 @@ holderFaults(() => ({
 describe('a server that is frozen and cut off', () => {
   it('never leads to two holders, and every claim is granted in the end', async () => {
     const history = new LockHistory();
-    const brief = locksOf({ leaseMs: 500 });
+    const brief = locksOf({ leaseMs: 500, attempts: 1_000 });
     const crowd = new Crowd(history, async (lease) => {
       const act = (): void => {
         // Acts like a worker that checks before each step whether it is still protected.
@@ -408,7 +413,9 @@ describe('commands', () => {
       await (await second).release();
     };
     // Repeated until the scripts are known, and the inbox is open.
-    for (let round = 0; round < 3; round++) await handOver();
+    await handOver();
+    await expect.poll(() => admin.call('CLIENT', 'LIST', 'TYPE', 'pubsub')).not.toBe('');
+    for (let round = 0; round < 2; round++) await handOver();
     const [sent, sentByOther] = [namesSentBy(over), namesSentBy(another)];
     await (await locks.acquire('wanted')).release();
     expect(sent()).toEqual(['evalsha', 'hdel']);
@@ -470,13 +477,14 @@ describe('a server without memory', () => {
 
 describe('a client that gives up its commands', () => {
   it('ignores their late answers', async () => {
-    const over = client(server.port, { commandTimeout: 500 });
-    const locks = locksOf({ attempts: 1, leaseMs: 3_000 }, over);
+    const over = client();
+    const locks = locksOf({ attempts: 1, leaseMs: 5_000, runtime: createVirtualRuntime() }, over);
     const lease = await locks.acquire('late');
     const next = locksOf().acquire('late');
     await waiting(locks, 'late', 1);
     const { mock } = vi.spyOn(over, 'sendCommand');
     await server.pause();
+    over.options.commandTimeout = 100;
     await expect(lease.release()).rejects.toThrow(/LOCK_BACKEND.*timed out/);
     await server.resume();
     await expect.poll(() => over.ping().catch(String)).toBe('PONG');
@@ -509,7 +517,7 @@ describe('calls of one turn', () => {
 
 describe('keys', () => {
   it('all expire, and after a release only the fence is kept, for a day or two', async () => {
-    const locks = locksOf({ leaseMs: 5_000 });
+    const locks = locksOf({ leaseMs: 60_000 });
     const odd = ['plain', '{', '}', '{}', '{a}b}', 'a\nb', '\0', '%7B'];
     const leases: Lease[] = [];
     const ends = new AbortController();

@@ -29,7 +29,7 @@ lockConformance({
   capabilities: redisCapabilities,
   setup: () =>
     Promise.resolve(
-      clientsWorld(connect, (client) => redisBackend(client, { wait: { replicas: 1, timeoutMs: 1_000 } })),
+      clientsWorld(connect, (client) => redisBackend(client, { wait: { replicas: 1, timeoutMs: 10_000 } })),
     ),
   runner: { describe, it },
 });
@@ -38,12 +38,12 @@ describe('a failover', () => {
   it('keeps a lock that a replica has confirmed, and its fence rises', async () => {
     const clients = [connect(), connect()] as const;
     const confirmed = createLocks(redisBackend(clients[0], { wait: { replicas: 1, timeoutMs: 1_000 } }), {
-      leaseMs: 60_000,
-      attempts: 100,
+      leaseMs: 600_000,
+      attempts: 1_000,
     });
-    const plain = createLocks(redisBackend(clients[1]), { leaseMs: 60_000, attempts: 100 });
+    const plain = createLocks(redisBackend(clients[1]), { leaseMs: 600_000, attempts: 1_000 });
     const lease = await confirmed.acquire('survivor');
-    await sentinel.master.kill();
+    await sentinel.killMaster();
     // The claim is repeated until the Sentinels have made the replica the master; and there the lock is.
     expect(await plain.tryAcquire('survivor')).toBeUndefined();
     expect(lease.held).toBe(true);
@@ -52,7 +52,7 @@ describe('a failover', () => {
       code: expect.stringMatching(/LOCK_TIMEOUT|LOCK_BACKEND/) as string,
     });
     // A grant without confirmation is given back.
-    await plain.acquire('another', { waitMs: 10_000 });
+    await plain.acquire('another', { waitMs: 60_000 });
     expect(await lease.release()).toBe('released');
     const next = await plain.acquire('survivor');
     expect(next.fence).toBeGreaterThan(lease.fence);

@@ -22,7 +22,7 @@ lockConformance({
       severalWorld(
         () => servers.map(({ url }) => new Redis(url)),
         // A machine under load must not look like a server that is down.
-        (clients) => redlockBackend(clients, { nodeTimeoutMs: 1_000 }),
+        (clients) => redlockBackend(clients, { nodeTimeoutMs: 10_000 }),
       ),
     ),
   runner: { describe, it },

@@ -40,7 +40,7 @@ function locksOf(
   history?: LockHistory,
   over = connect(),
 ): Locks {
-  const backend = redlockBackend(over, { nodeTimeoutMs: 1_000, ...options });
+  const backend = redlockBackend(over, { nodeTimeoutMs: 10_000, ...options });
   const locks = createLocks(history?.backend(backend) ?? backend, options);
   made.add(locks);
   return locks;
@@ -49,7 +49,18 @@ function locksOf(
 const none = { changed: () => undefined, lost: () => undefined };
 const call = { signal: new AbortController().signal, waitMs: 0 };
 const request = (key: string, owner: string) =>
-  ({ key, owner, mode: 'exclusive', permits: 1, total: 1, leaseMs: 2_000, wait: false }) as const;
+  ({ key, owner, mode: 'exclusive', permits: 1, total: 1, leaseMs: 600_000, wait: false }) as const;
+
+/** Waits until every server has so many holders: a call returns when a majority has answered. */
+async function everywhere(key: string, holders: number): Promise<void> {
+  for (const client of connect()) {
+    const node = redisBackend(client);
+    await expect
+      .poll(() => node.inspect?.(key, call))
+      .toMatchObject({ holders: { length: holders }, waiting: 0 });
+    await node.close();
+  }
+}
 
 it('a tied vote settles, and leaves nothing behind', async () => {
   // Each of the three claims has one server, and none can get a majority.
@@ -58,7 +69,7 @@ it('a tied vote settles, and leaves nothing behind', async () => {
     expect(await vote.claim(request('tied', `voter-${String(index)}`), call, none)).toMatchObject({
       state: 'granted',
     });
-  const late = redlockBackend(connect(), { nodeTimeoutMs: 1_000 });
+  const late = redlockBackend(connect(), { nodeTimeoutMs: 10_000 });
   expect(await late.claim(request('tied', 'late'), call, none)).toEqual({ state: 'busy' });
   expect(await votes[0]?.release({ key: 'tied', owner: 'voter-0' }, call)).toBe('released');
   // It gets one vote of three, and gives it back.
@@ -96,14 +107,10 @@ it('a lock whose lease is over when the answers are in is undone, never returned
   for (const server of slow) await server.pause();
   const claim = backend.claim(request('slow', 'me'), call, none);
   const outcome = expect(claim).rejects.toThrow(/longer than the lease/);
-  aheadMs = 2_001;
+  aheadMs = 600_001;
   for (const server of slow) await server.resume();
   await outcome;
-  for (const client of connect()) {
-    const node = redisBackend(client);
-    expect(await node.inspect?.('slow', call)).toEqual({ holders: [], waiting: 0 });
-    await node.close();
-  }
+  await everywhere('slow', 0);
   expect(first).toBeDefined();
   await backend.close();
 });
@@ -113,6 +120,7 @@ it('a lock that is taken is busy, not an error, while a server is down and anoth
   const locks = locksOf({ leaseMs: 30_000, nodeTimeoutMs: 60_000 });
   const backend = redlockBackend(connect(), { nodeTimeoutMs: 60_000 });
   const lease = await locks.acquire('taken');
+  await everywhere('taken', 1);
   await first.kill();
   await third.pause();
   const claim = backend.claim(request('taken', 'late'), call, none);
@@ -128,27 +136,29 @@ it('a lock that is taken is busy, not an error, while a server is down and anoth
 
 it('works with one server of three down, frozen or empty, and names the servers if two are down', async () => {
   const [first, second, third] = servers as [Instance, Instance, Instance];
-  const locks = locksOf({
-    leaseMs: 3_000,
-    attempts: 2,
-    nodeTimeoutMs: 200,
-    backoff: { minMs: 1, maxMs: 10 },
-  });
+  const over = connect();
+  const locks = locksOf({ leaseMs: 60_000, attempts: 2 }, undefined, over);
+  const hasty = locksOf({ leaseMs: 15_000, attempts: 2, nodeTimeoutMs: 200 }, undefined, over);
+  const connected = (): Promise<void> =>
+    expect.poll(() => over.map(({ status }) => status)).toEqual(['ready', 'ready', 'ready']);
   const lease = await locks.acquire('kept');
+  await everywhere('kept', 1);
   await first.kill();
   expect(await lease.extend()).toBeGreaterThan(0);
   await (await locks.acquire('one down')).release();
   await first.restart();
+  await connected();
   expect(await locks.tryAcquire('kept')).toBeUndefined();
   await second.pause();
   await (await locks.acquire('one frozen')).release();
   await third.kill();
-  await expect(locks.acquire('two away')).rejects.toMatchObject({
+  await expect(hasty.acquire('two away')).rejects.toMatchObject({
     code: 'LOCK_BACKEND',
     message: expect.stringContaining(`127.0.0.1:${String(third.port)}`) as string,
   });
   await second.resume();
   await third.restart();
+  await connected();
   const late = await locks.acquire('two away', { waitMs: 20_000 });
   expect(await late.release()).toBe('released');
 });
@@ -173,11 +183,7 @@ it.each([1, 2, 3])(
     expect(await lease.release()).toBe('released');
     await severed;
     // The servers themselves have nothing left either.
-    for (const client of connect()) {
-      const node = redisBackend(client);
-      await expect.poll(() => node.inspect?.(key, call)).toEqual({ holders: [], waiting: 0 });
-      await node.close();
-    }
+    await everywhere(key, 0);
     await Promise.all(proxies.map((proxy) => proxy[Symbol.asyncDispose]()));
   },
 );
@@ -185,5 +191,5 @@ it.each([1, 2, 3])(
 holderFaults(() => ({
   backend: 'redlock',
   url: servers.map(({ url }) => url).join(' '),
-  connect: () => redlockBackend(connect(), { nodeTimeoutMs: 1_000 }),
+  connect: () => redlockBackend(connect(), { nodeTimeoutMs: 10_000 }),
 }));

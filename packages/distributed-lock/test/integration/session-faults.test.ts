@@ -201,8 +201,12 @@ test.each([
     [address.hostname, address.port] = ['127.0.0.1', String(proxy.port)];
     const gone = connect(address.href);
     const here = other();
-    const held = createLocks(backendOf(gone.db), { leaseMs: 3_000, attempts: 1 });
-    const locks = createLocks(backendOf(here.db), { leaseMs: 3_000 });
+    const held = createLocks(backendOf(gone.db), {
+      leaseMs: 3_000,
+      attempts: 1,
+      runtime: createVirtualRuntime(),
+    });
+    const locks = createLocks(backendOf(here.db));
     await held.acquire('vanished');
     proxy.vanish();
     const next = await locks.acquire('vanished', { waitMs: 20_000 });

@@ -93,7 +93,7 @@ describe.each([
 
   test('survives the lock timeout of its connection while the rows are locked', async () => {
     const client = impatient(url);
-    const locks = locksOver(backend(client.db), { leaseMs: 10_000, renew: { everyMs: 100 }, attempts: 100 });
+    const locks = locksOver(backend(client.db), { leaseMs: 60_000, renew: { everyMs: 100 }, attempts: 100 });
     await (await locks.acquire('waited for')).release();
     const lease = await locks.acquire('locked');
     const failures = new Set<string>();
@@ -189,10 +189,9 @@ describe('session locks', () => {
       await expect(locks.acquire('pooled')).rejects.toThrow(/PgBouncer/);
       await locks.close();
     }
-    const { rows } = await pg.db.query(
-      `select 1 from pg_locks where locktype = 'advisory' and database = (select oid from pg_database where datname = current_database())`,
-    );
-    expect(rows).toEqual([]);
+    // The server notices the end of a connection a little later.
+    const left = `select 1 from pg_locks where locktype = 'advisory' and database = (select oid from pg_database where datname = current_database())`;
+    await expect.poll(async () => (await pg.db.query(left)).rows).toEqual([]);
     // The others work there.
     const locks = locksOver(postgres.leaseRowBackend(two.db));
     expect(await (await locks.acquire('pooled')).release()).toBe('released');

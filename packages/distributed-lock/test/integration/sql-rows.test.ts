@@ -364,10 +364,9 @@ test.each([
       key: 'refused',
       message: expect.stringMatching(cause) as string,
     });
-    const { rows } = await pg.db.query(
-      `select 1 from pg_locks where locktype = 'advisory' and granted and database = (select oid from pg_database where datname = current_database())`,
-    );
-    expect(rows).toEqual([]);
+    // The server notices the end of a connection a little later.
+    const left = `select 1 from pg_locks where locktype = 'advisory' and granted and database = (select oid from pg_database where datname = current_database())`;
+    await expect.poll(async () => (await pg.db.query(left)).rows).toEqual([]);
     const others = createLocks(backend((client.db.dialect === 'postgres' ? pg : my).db));
     expect(await (await others.tryAcquire('refused'))?.release()).toBe('released');
     await others.close();
