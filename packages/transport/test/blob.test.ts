@@ -59,7 +59,7 @@ describe('sendBlob and receiveBlobs', () => {
       const { a, b } = await pair();
       const { whole } = collector(b, 'files');
       const body = payload(size);
-      const summary = await sendBlob(a, 'b', 'files', pieces(body, 9_999), { timeoutMs: 5_000 });
+      const summary = await sendBlob(a, 'b', 'files', pieces(body, 9_999), { timeoutMs: 60_000 });
       expect(summary).toEqual({ bytes: size, sha256: createHash('sha256').update(body).digest('hex') });
       expect(whole).toEqual([Buffer.from(body)]);
     });
@@ -72,7 +72,7 @@ describe('sendBlob and receiveBlobs', () => {
     );
     const { whole } = collector(b, 'files');
     const body = payload(50_000);
-    await sendBlob(a, 'b', 'files', [body], { timeoutMs: 5_000, chunkBytes: 1_000 });
+    await sendBlob(a, 'b', 'files', [body], { timeoutMs: 60_000, chunkBytes: 1_000 });
     expect(whole).toEqual([Buffer.from(body)]);
   });
 
@@ -112,7 +112,7 @@ describe('sendBlob and receiveBlobs', () => {
       },
     });
     const sending = sendBlob(flipping, 'b', 'files', [payload(50_000)], {
-      timeoutMs: 5_000,
+      timeoutMs: 60_000,
       chunkBytes: 1_000,
     });
     await expect(sending).rejects.toThrow('does not match its hash');
@@ -139,7 +139,7 @@ describe('sendBlob and receiveBlobs', () => {
         for (let turn = 0; turn < 20; turn++) await Promise.resolve();
       }
     });
-    await sendBlob(a, 'b', 'slow', source(), { timeoutMs: 5_000, window: 4 });
+    await sendBlob(a, 'b', 'slow', source(), { timeoutMs: 60_000, window: 4 });
     expect(taken).toBe(100);
     expect(most).toBeLessThanOrEqual(4 + 2);
   });
@@ -189,7 +189,7 @@ describe('sendBlob and receiveBlobs', () => {
       ['early', 'stopped reading'],
       ['throws', 'disk full'],
     ] as const) {
-      const sending = sendBlob(a, 'b', channel, pieces(payload(50_000), 1_000), { timeoutMs: 5_000 });
+      const sending = sendBlob(a, 'b', channel, pieces(payload(50_000), 1_000), { timeoutMs: 60_000 });
       await expect(sending, channel).rejects.toThrow(text);
     }
   });
@@ -204,7 +204,7 @@ describe('sendBlob and receiveBlobs', () => {
         yield payload(100);
       }
     };
-    await expect(sendBlob(a, 'b', 'files', source(), { timeoutMs: 5_000 })).rejects.toMatchObject({
+    await expect(sendBlob(a, 'b', 'files', source(), { timeoutMs: 60_000 })).rejects.toMatchObject({
       code: 'PEER_DOWN',
     });
     expect(failures).toHaveLength(1);

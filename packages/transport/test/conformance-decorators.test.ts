@@ -1,7 +1,7 @@
 import { namespace, withFaults, withFifo } from '@quorate/transport';
 import { conformance } from '@quorate/transport/conformance';
 import { describe, it } from 'vitest';
-import { IMPOSSIBLE_IN_MEMORY, memoryNodes } from './networks.js';
+import { IMPOSSIBLE_IN_MEMORY, LIMIT_MS, memoryNodes } from './networks.js';
 
 const runner = { describe, it };
 const impossible = IMPOSSIBLE_IN_MEMORY;
@@ -10,6 +10,7 @@ conformance({
   name: 'a namespace conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => namespace(transport, 'app/')),
   runner,
+  limitMs: LIMIT_MS,
   impossible,
 });
 
@@ -17,6 +18,7 @@ conformance({
   name: 'withFaults without faults conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => withFaults(transport, {}, 1)),
   runner,
+  limitMs: LIMIT_MS,
   impossible,
 });
 
@@ -27,6 +29,7 @@ conformance({
       withFaults(transport, { duplicate: 0.2, reorder: 0.2, reorderMs: 5 }, seed),
     ),
   runner,
+  limitMs: LIMIT_MS,
   impossible,
 });
 
@@ -34,6 +37,7 @@ conformance({
   name: 'withFifo conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => withFifo(transport)),
   runner,
+  limitMs: LIMIT_MS,
   impossible,
 });
 
@@ -44,5 +48,6 @@ conformance({
       withFifo(withFaults(transport, { duplicate: 0.2, reorder: 0.2, reorderMs: 5 }, seed)),
     ),
   runner,
+  limitMs: LIMIT_MS,
   impossible,
 });

@@ -1,4 +1,5 @@
 import { createServer, type Server } from 'node:net';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   createTransport,
   createMemoryNetwork,
@@ -128,14 +129,6 @@ const defects: readonly [number, string, (inner: Transport) => Partial<Transport
             throw new TransportError(error.code, error.message, { definite: false });
           throw error;
         }),
-    }),
-  ],
-  [
-    8,
-    'is impatient',
-    (t) => ({
-      request: (to, channel, body, options) =>
-        t.request(to, channel, body, { ...options, timeoutMs: options.timeoutMs / 2 }),
     }),
   ],
   [
@@ -312,10 +305,8 @@ function isBusy({ queuedBytes }: { readonly queuedBytes: number }): boolean {
 describe('the conformance kit finds a transport that', () => {
   for (const [number, defect, spoil] of defects) {
     it(`${defect} (check ${String(number)})`, async () => {
-      // A process that stands still for a moment hides a deadline that fires too early.
-      await expect
-        .poll(() => check(number, (nodes) => memoryNodes(nodes, (inner) => spoilt(inner, spoil))))
-        .toBeInstanceOf(Error);
+      const failure = await check(number, (nodes) => memoryNodes(nodes, (inner) => spoilt(inner, spoil)));
+      expect(failure).toBeInstanceOf(Error);
     });
   }
 
@@ -353,6 +344,18 @@ describe('the conformance kit finds a transport that', () => {
 });
 
 describe('the conformance kit', () => {
+  // In virtual time, because a stall makes a deadline that is early look right.
+  it('fails check 8 for a transport that is impatient', async () => {
+    const runtime = createVirtualRuntime();
+    const impatient = (t: Transport): Partial<Transport> => ({
+      request: (to, channel, body, options) =>
+        t.request(to, channel, body, { ...options, timeoutMs: options.timeoutMs / 2 }),
+    });
+    const failure = check(8, (nodes) => memoryNodes(nodes, (inner) => spoilt(inner, impatient), { runtime }));
+    await runtime.advance(1_000);
+    expect(String(await failure)).toContain('fired early');
+  });
+
   it('fails when setup neither offers a hook nor declares it impossible, and when it does both', async () => {
     for (const impossible of [{}, { ...IMPOSSIBLE_IN_MEMORY, stall: 'not so' }]) {
       const runs: [string, () => Promise<void>][] = [];

@@ -1,11 +1,12 @@
 import { conformance } from '@quorate/transport/conformance';
 import { describe, it } from 'vitest';
-import { IMPOSSIBLE_IN_MEMORY, memoryNodes } from './networks.js';
+import { IMPOSSIBLE_IN_MEMORY, LIMIT_MS, memoryNodes } from './networks.js';
 
 conformance({
   name: 'the memory network conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => transport),
   runner: { describe, it },
+  limitMs: LIMIT_MS,
   impossible: IMPOSSIBLE_IN_MEMORY,
 });
 
@@ -13,5 +14,6 @@ conformance({
   name: 'the memory network with latency conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => transport, { latencyMs: 1 }),
   runner: { describe, it },
+  limitMs: LIMIT_MS,
   impossible: IMPOSSIBLE_IN_MEMORY,
 });

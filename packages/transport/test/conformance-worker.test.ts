@@ -3,6 +3,7 @@ import { conformance, type ConformanceNetwork } from '@quorate/transport/conform
 import { createPortLink, type PortLink } from '@quorate/transport/worker';
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import { describe, it } from 'vitest';
+import { LIMIT_MS } from './networks.js';
 
 const QUEUE_BYTES = 4 * 1024 * 1024;
 
@@ -122,6 +123,7 @@ conformance({
   name: 'the link over MessagePort conforms',
   setup,
   runner: { describe, it },
+  limitMs: LIMIT_MS,
   impossible: {
     connections: 'a port is the connection',
     impostor: 'who holds the port is the peer',

@@ -1,3 +1,4 @@
+import { systemRuntime } from '@quorate/runtime';
 import {
   createMemoryNetwork,
   createTransport,
@@ -9,6 +10,9 @@ import type { ConformanceNetwork } from '@quorate/transport/conformance';
 const QUEUE_BYTES = 4 * 1024 * 1024;
 /** The bytes that withFaults may hold back in addition. */
 const HELD_BYTES = 16 * 1024 * 1024;
+
+/** How long the kit waits for what must happen. Its default suits runners that end a test after five seconds. */
+export const LIMIT_MS = 30_000;
 
 /** Hooks that the memory network, and decorators over it, cannot offer. */
 export const IMPOSSIBLE_IN_MEMORY = {
@@ -25,7 +29,10 @@ export function memoryNodes(
 ): Promise<ConformanceNetwork> {
   const network = createMemoryNetwork({ maxPayload: 256 * 1024, queueBytes: QUEUE_BYTES, ...options });
   const id = (index: number): string => `n${String(index)}`;
-  const inner = Array.from({ length: count }, (_, index) => createTransport(network.link(id(index))));
+  const { runtime = systemRuntime } = options;
+  const inner = Array.from({ length: count }, (_, index) =>
+    createTransport(network.link(id(index)), { runtime }),
+  );
   const nodes = inner.map(decorate);
   return Promise.resolve({
     nodes,

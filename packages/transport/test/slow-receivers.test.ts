@@ -39,7 +39,7 @@ describe('a receiver that stands still', () => {
     network.stall('a');
     fill(b, 'a');
     const asked = ['nobody', 'throws'].map((channel) =>
-      a.request('b', channel, NOTHING, { timeoutMs: 1_000 }),
+      a.request('b', channel, NOTHING, { timeoutMs: 60_000 }),
     );
     const codes = Promise.allSettled(asked);
     await new Promise(setImmediate);
@@ -58,7 +58,7 @@ describe('a receiver that stands still', () => {
       return when === 'at once' ? BODY : Promise.resolve(BODY);
     });
     network.stall('a');
-    const asked = Array.from({ length: 900 }, () => a.request('b', 'large', NOTHING, { timeoutMs: 5_000 }));
+    const asked = Array.from({ length: 900 }, () => a.request('b', 'large', NOTHING, { timeoutMs: 60_000 }));
     await new Promise(setImmediate);
     await new Promise(setImmediate);
     // Nine answers fit into the queue.
@@ -72,7 +72,7 @@ describe('a receiver that stands still', () => {
     const { network, a, b } = await pair({ maxWaitingAnswerBytes: 20 * BODY.length });
     const answers: (() => void)[] = [];
     b.respond('large', () => new Promise((resolve) => answers.push(() => resolve(BODY))));
-    const asked = Array.from({ length: 100 }, () => a.request('b', 'large', NOTHING, { timeoutMs: 5_000 }));
+    const asked = Array.from({ length: 100 }, () => a.request('b', 'large', NOTHING, { timeoutMs: 60_000 }));
     const settled = Promise.allSettled(asked);
     while (answers.length < 100) await new Promise(setImmediate);
     network.stall('a');

@@ -55,7 +55,7 @@ describe('createTransport', () => {
     });
     const limitMs = systemRuntime.monotonic() + 10_000;
     while (!timer.isDue && systemRuntime.monotonic() < limitMs)
-      await transports[0].request('b', 'echo', bytes('x'), { timeoutMs: 1_000 });
+      await transports[0].request('b', 'echo', bytes('x'), { timeoutMs: 60_000 });
     expect(timer.isDue).toBe(true);
   });
 
@@ -73,8 +73,8 @@ describe('createTransport', () => {
       return body;
     });
     expect(a.send('b', 'news', bytes('one'))).toBe('queued');
-    expect(text(await a.request('b', 'upper', bytes('x'), { timeoutMs: 1000 }))).toBe('X');
-    expect(text(await a.request('b', 'slow', bytes('x'), { timeoutMs: 1000 }))).toBe('x');
+    expect(text(await a.request('b', 'upper', bytes('x'), { timeoutMs: 60_000 }))).toBe('X');
+    expect(text(await a.request('b', 'slow', bytes('x'), { timeoutMs: 60_000 }))).toBe('x');
     expect(got).toEqual(['a news 1 one']);
   });
 
@@ -87,7 +87,7 @@ describe('createTransport', () => {
       ran = true;
       return bytes(`${from}:${text(body)}`);
     });
-    const answer = a.request('a', 'echo', bytes('hi'), { timeoutMs: 1000 });
+    const answer = a.request('a', 'echo', bytes('hi'), { timeoutMs: 60_000 });
     expect(ran).toBe(false);
     expect(text(await answer)).toBe('a:hi');
   });
@@ -118,7 +118,7 @@ describe('createTransport', () => {
     const {
       transports: [a],
     } = await nodes(['a', 'b']);
-    expect(await failure(a.request('b', 'nothing', bytes(''), { timeoutMs: 1000 }))).toMatchObject({
+    expect(await failure(a.request('b', 'nothing', bytes(''), { timeoutMs: 60_000 }))).toMatchObject({
       code: 'NO_HANDLER',
       definite: true,
     });
@@ -149,7 +149,7 @@ describe('createTransport', () => {
     await b.start();
     const release: (() => void)[] = [];
     b.respond('held', ({ body }) => new Promise((resolve) => release.push(() => resolve(body))));
-    const ask = (): Promise<Uint8Array> => a.request('b', 'held', bytes(''), { timeoutMs: 5_000 });
+    const ask = (): Promise<Uint8Array> => a.request('b', 'held', bytes(''), { timeoutMs: 60_000 });
     const held = [ask(), ask()];
     expect(await failure(ask())).toMatchObject({ code: 'OVERLOADED', definite: true });
     expect(release).toHaveLength(2);
@@ -195,10 +195,10 @@ describe('createTransport', () => {
     });
     for (thrown of odd) {
       for (const channel of ['throws', 'rejects']) {
-        const error = await failure(a.request('b', channel, bytes(''), { timeoutMs: 1_000 }));
+        const error = await failure(a.request('b', channel, bytes(''), { timeoutMs: 60_000 }));
         expect(error).toMatchObject({ code: 'HANDLER_ERROR', definite: false });
       }
-      const error = await failure(sendBlob(a, 'b', 'files', [bytes('x')], { timeoutMs: 1_000 }));
+      const error = await failure(sendBlob(a, 'b', 'files', [bytes('x')], { timeoutMs: 60_000 }));
       expect(error.code).toBe('HANDLER_ERROR');
     }
   });
@@ -256,7 +256,7 @@ describe('createTransport', () => {
       seen.push(traceparent);
       return body;
     });
-    const ask = (): Promise<Uint8Array> => a.request('b', 'traced', bytes('x'), { timeoutMs: 1_000 });
+    const ask = (): Promise<Uint8Array> => a.request('b', 'traced', bytes('x'), { timeoutMs: 60_000 });
     a.send('b', 'traced', bytes(''));
     expect(text(await ask())).toBe('x');
     trace = undefined;

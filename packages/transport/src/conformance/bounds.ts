@@ -4,8 +4,6 @@ import { type Check, type CheckContext, type GarbageKind, numbered, pattern, rej
 
 /** More than any operating system buffers for one connection. */
 const FLOOD_BYTES = 256 * 1024 * 1024;
-/** Closed handles disappear within this many turns of the event loop. */
-const CLOSING_TURNS = 200;
 
 /** Sends to a stalled node until the queue refuses. Returns the bytes that were accepted. */
 async function flood(check: CheckContext): Promise<number> {
@@ -124,15 +122,15 @@ export const boundsChecks: readonly Check[] = [
       }
       await check.within(b.close({ drainMs: 0 }), 'close of the other side');
       await check.network.teardown();
-      let left: string[] = [];
-      for (let turn = 0; turn < CLOSING_TURNS; turn++) {
-        left = [...handles()]
+      const dueMs = a.runtime.monotonic() + check.limits.limitMs;
+      for (;;) {
+        const left = [...handles()]
           .filter(([kind, count]) => count > (before.get(kind) ?? 0))
           .map(([kind]) => kind);
         if (left.length === 0) return;
-        await setImmediate();
+        assert.ok(a.runtime.monotonic() < dueMs, `still open after close: ${left.join(', ')}`);
+        await check.pause(1);
       }
-      assert.fail(`still open after close: ${left.join(', ')}`);
     },
   },
   {

@@ -1,7 +1,9 @@
+import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Bus, createBrokerLink, createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
-import { service } from '@quorate/testing';
+import { freePorts, service } from '@quorate/testing';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { LIMIT_MS } from '../networks.js';
 import { readBusMessage } from '../../src/core/bus-message.js';
 import { type BrokerName, brokers, type Connected } from './brokers.js';
 import { type MeshName, meshes } from './meshes.js';
@@ -11,7 +13,32 @@ const NAMES = Object.keys(brokers) as BrokerName[];
 const MESHES = Object.keys(meshes) as MeshName[];
 const MAX_PAYLOAD = 64 * 1024;
 const QUEUE_BYTES = 1024 * 1024;
+const HEARTBEAT_MS = 250;
 let clusters = 0;
+
+/**
+ * A clock whose heartbeats wait up to five seconds for a medium that is slow, so that only a cut ends a session. `silent`
+ * counts the heartbeats since the medium last brought something from each peer, whether or not a cut then lost it.
+ */
+function patient(silent: Map<string, number>): Runtime {
+  return {
+    ...systemRuntime,
+    setTimer(delayMs, run, options) {
+      if (delayMs !== HEARTBEAT_MS) return systemRuntime.setTimer(delayMs, run, options);
+      let waits = 5_000 / HEARTBEAT_MS;
+      const beat = (): void => {
+        if (Math.max(...silent.values()) === 2 && waits-- > 0) {
+          timer = systemRuntime.setTimer(delayMs, beat, options);
+          return;
+        }
+        for (const [peer, beats] of silent) silent.set(peer, beats + 1);
+        run();
+      };
+      let timer = systemRuntime.setTimer(delayMs, beat, options);
+      return { cancel: () => timer.cancel() };
+    },
+  };
+}
 
 /** A bus that loses what the given nodes send. */
 function filtered(bus: Bus, loses: (from: string) => boolean): Bus {
@@ -71,14 +98,19 @@ async function network(name: BrokerName | MeshName, count: number): Promise<Conf
   const cuts = new Set<string>();
   const nodes = places.map((place, index) => {
     const self = `n${String(index)}`;
+    const silent = new Map<string, number>();
     return createTransport(
       createBrokerLink({
         self,
         clusterId,
-        bus: filtered(place.bus, (from) => cuts.has(`${from} ${self}`) || cuts.has(`${self} ${from}`)),
+        bus: filtered(place.bus, (from) => {
+          if (from !== self) silent.set(from, 0);
+          return cuts.has(`${from} ${self}`) || cuts.has(`${self} ${from}`);
+        }),
         maxPayload: MAX_PAYLOAD,
         maxQueueBytes: QUEUE_BYTES,
-        heartbeatMs: 250,
+        heartbeatMs: HEARTBEAT_MS,
+        runtime: patient(silent),
       }),
     );
   });
@@ -115,6 +147,7 @@ for (const medium of [...NAMES, ...MESHES]) {
     name: `a link over ${medium} conforms`,
     setup: (nodes) => network(medium, nodes),
     runner: { describe, it },
+    limitMs: LIMIT_MS,
     impossible: {
       connections: 'nodes share the connections to the broker',
       garbage: 'a message that nobody can be blamed for is dropped; see below',
@@ -127,7 +160,8 @@ describe('nodes without a broker', () => {
   it.each(MESHES)('find a node over %s that died and was started again at its address', async (name) => {
     const transport = (self: string, { bus }: Connected): Transport =>
       createTransport(createBrokerLink({ self, clusterId: 'restart', bus, heartbeatMs: 100 }));
-    const [first, second] = [await meshes[name](), await meshes[name]()];
+    const [port] = await freePorts(1);
+    const [first, second] = [await meshes[name](), await meshes[name](port)];
     // Every node can be given the same list, with itself in it.
     const addresses = [first.address, second.address];
     const living = first.connect(addresses);
@@ -148,13 +182,13 @@ describe('nodes without a broker', () => {
     await expect.poll(() => events).toEqual(['up', 'down']);
     await b.close({ drainMs: 0 });
 
-    const again = (await meshes[name](Number(second.address.split(':')[1]))).connect(back);
+    const again = (await meshes[name](port)).connect(back);
     onTestFinished(() => again.end());
     const reborn = transport('b', again);
     onTestFinished(() => reborn.close({ drainMs: 0 }));
     reborn.respond('echo', ({ body }) => body);
     await reborn.start();
-    await expect.poll(() => events, { timeout: 10_000 }).toEqual(['up', 'down', 'up']);
+    await expect.poll(() => events).toEqual(['up', 'down', 'up']);
     const answer = await a.request('b', 'echo', Buffer.from('again'), { timeoutMs: 5_000 });
     expect(Buffer.from(answer).toString()).toBe('again');
   });

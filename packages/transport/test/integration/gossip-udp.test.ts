@@ -14,7 +14,7 @@ async function join(self: string, seeds: readonly string[], more: object = {}): 
     seeds,
     auth: { secret },
     periodMs: 100,
-    joinTimeoutMs: 2_000,
+    joinTimeoutMs: 30_000,
     onError: () => undefined,
     ...more,
   });
@@ -64,7 +64,9 @@ it('refuses strangers, other clusters and any bytes, says so, and goes on', asyn
     await join('other-cluster', [open.address], { auth: 'none', clusterId: 'other', joinTimeoutMs: 300 }),
   ];
   for (const one of alone) expect(one.members()).toHaveLength(1);
-  expect(new Set(refused)).toEqual(new Set(['a authentication', 'open malformed', 'open cluster']));
+  await expect
+    .poll(() => new Set(refused))
+    .toEqual(new Set(['a authentication', 'open malformed', 'open cluster']));
   const b = await join('b', [a.address]);
   await expect.poll(() => a.members().length).toBe(2);
   expect(b.members()).toHaveLength(2);

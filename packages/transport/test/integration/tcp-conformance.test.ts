@@ -1,4 +1,5 @@
 import { describe, it } from 'vitest';
+import { LIMIT_MS } from '../networks.js';
 import { createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork, type GarbageKind } from '@quorate/transport/conformance';
 import { createTcpLink, tcpEvents, type TcpAuth } from '@quorate/transport/tcp';
@@ -127,6 +128,7 @@ conformance({
       Promise.resolve({ secret: forged === true ? 'a secret that was made up' : SECRET }),
     ),
   runner: { describe, it },
+  limitMs: LIMIT_MS,
 });
 
 const authority = Authority.create('conformance');
@@ -147,4 +149,5 @@ conformance({
       return known;
     }),
   runner: { describe, it },
+  limitMs: LIMIT_MS,
 });

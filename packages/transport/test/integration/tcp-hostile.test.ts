@@ -26,7 +26,8 @@ const dial = async (target: Node): Promise<Socket> => {
 const heard = async (socket: Socket): Promise<Buffer> => {
   const chunks: Buffer[] = [];
   socket.on('data', (chunk: Buffer) => chunks.push(chunk));
-  await once(socket, 'close');
+  // `once` would reject at the reset that a stranger gets who writes on.
+  await new Promise((resolve) => socket.once('close', resolve));
   return Buffer.concat(chunks);
 };
 const bytes = (...values: number[]): Buffer => Buffer.from(values);

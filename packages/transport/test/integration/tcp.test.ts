@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import { systemRuntime } from '@quorate/runtime';
+import { freePorts } from '@quorate/testing';
 import { TransportError } from '@quorate/transport';
 import { TcpListenError, type TcpLinkOptions } from '@quorate/transport/tcp';
 import { type Node, Nodes } from './tcp-nodes.js';
@@ -151,10 +152,10 @@ describe('sessions', () => {
   });
 
   test('a peer that comes back on its port is found again', async () => {
-    const a = await node('a');
+    const [port = 0] = await freePorts(1);
+    const a = await node('a', { listen: { port } });
     const b = await node('b', { peers: { a: a.address } });
     await b.up('a');
-    const { port = 0 } = a.link.address() ?? {};
     await a.link.close(100);
     await b.down('a');
     expect(b.log).toEqual(['up a 1', 'down a left']);
@@ -339,8 +340,8 @@ describe('back pressure', () => {
 
 describe('start and close', () => {
   test('a port that is taken rejects start with host and port, and a later start may succeed', async () => {
-    const a = await node('a');
-    const { port = 0 } = a.link.address() ?? {};
+    const [port = 0] = await freePorts(1);
+    const a = await node('a', { listen: { port } });
     const b = nodes.make('b', { listen: { port } });
     await expect(b.start()).rejects.toBeInstanceOf(TcpListenError);
     await expect(b.start()).rejects.toThrow(
