@@ -1,25 +1,14 @@
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
-import { isolated } from '@quorate/testing';
+import { freePorts, isolated } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import { expect, test } from 'vitest';
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as { port: number };
-  server.close();
-  await once(server, 'close');
-  return port;
-}
 
 /** The settings of a node of a cluster on this machine. `peer` is the port of a node that is there already. */
 async function node(
   peer?: number,
 ): Promise<{ readonly port: number; readonly settings: Record<string, string> }> {
-  const [port, transfer, increments] = [await freePort(), await freePort(), await freePort()];
+  const [port = 0, transfer, increments] = await freePorts(3);
   const settings = {
     'wsrep-on': 'ON',
     'wsrep-provider': '/usr/lib/galera/libgalera_smm.so',

@@ -107,25 +107,16 @@ describe('a pool', () => {
   });
 
   test('sets the isolation level for one transaction, and the access mode', async () => {
-    const level = async (
-      tx: typeof db | Parameters<Parameters<typeof db.transaction>[0]>[0],
-    ): Promise<unknown> =>
-      (
-        await tx.query<{ l: string }>(
-          `select trx_isolation_level l from information_schema.innodb_trx where trx_mysql_thread_id = connection_id()`,
-        )
-      ).rows[0]?.l;
     const narrow = mysqlDatabase(open(1));
-    const inside = async (isolation?: 'serializable'): Promise<unknown> =>
-      narrow.transaction(
-        async (tx) => {
-          await tx.query('select * from account for update');
-          return level(tx);
-        },
-        isolation === undefined ? {} : { isolation },
-      );
-    // The view of running transactions is refreshed every 100 ms; another connection's is not asked for.
-    expect(await inside('serializable')).toBe('SERIALIZABLE');
+    await db.query('insert into account values (2, 0, null)');
+    // Only at this level does a plain read lock its rows.
+    const lockBesideRead = (options: { isolation?: 'serializable' }): Promise<unknown> =>
+      narrow.transaction(async (tx) => {
+        await tx.query('select * from account');
+        return (await db.query('select id from account for update skip locked')).rows;
+      }, options);
+    expect(await lockBesideRead({ isolation: 'serializable' })).toEqual([]);
+    expect(await lockBesideRead({})).toEqual([{ id: 2 }]);
     await expect(
       narrow.transaction((tx) => tx.query('insert into account values (1, 1, null)'), { readOnly: true }),
     ).rejects.toMatchObject({ errno: 1792 });

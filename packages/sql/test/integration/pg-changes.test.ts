@@ -33,7 +33,9 @@ function changesOf(slot: string, more: Partial<PgChangesOptions> = {}): AsyncGen
 
 /** Waits until a consumer reads the slot. */
 async function active(slot: string): Promise<void> {
-  const query = 'select from pg_replication_slots where slot_name = $1 and active';
+  // A slot is already active while it is made, before it has the position from which it reads.
+  const query =
+    'select from pg_replication_slots where slot_name = $1 and active and confirmed_flush_lsn is not null';
   await expect.poll(async () => (await pool.query(query, [slot])).rowCount).toBe(1);
 }
 
@@ -88,11 +90,10 @@ test('a copy and then every change, also when the consumer and the server are ki
     .poll(() => replica.size)
     .toBeGreaterThan(0)
     .then(() => server.kill())
-    // A process that was forked in the moment of the kill can still hold the server's memory.
-    .then(() => server.restart().catch(() => server.restart()));
+    .then(() => server.restart());
   await Promise.all([
     killed.then(() => (restartedAfter = written)),
-    consume((count) => count > 100 && written > restartedAfter + 100),
+    consume((count) => count > 100 && interruptions > 0 && written > restartedAfter + 100),
   ]);
   expect(interruptions).toBeGreaterThan(0);
   await consume((count) => count === 100);
@@ -182,8 +183,11 @@ test('the slot of a server that has it is one that survives a fail-over', async 
   const later = next(changes);
   await client.query('insert into t values (2)');
   expect((await later).changes).toMatchObject([{ kind: 'insert', row: { id: '2' } }]);
-  const { rows } = await client.query('select slot_name, failover, temporary from pg_replication_slots');
-  expect(rows).toEqual([{ slot_name: 'standby', failover: true, temporary: false }]);
+  // The temporary slot of the copy goes when the server notices the end of its connection.
+  const slots = 'select slot_name, failover, temporary from pg_replication_slots';
+  await expect
+    .poll(async () => (await client.query<object>(slots)).rows)
+    .toEqual([{ slot_name: 'standby', failover: true, temporary: false }]);
   await changes.return(undefined);
   await client.end();
 });
@@ -221,6 +225,10 @@ describe('a limit for the log that a slot holds back', () => {
       await write();
       await change;
     }
+    // Between half of the limit and all of it, until a check has seen that.
+    const behind = 'select from pg_replication_slots where pg_current_wal_lsn() - restart_lsn > $1';
+    while ((await client.query(behind, [2 * ONE_MB])).rowCount === 0) await write();
+    await expect.poll(() => problems.join()).toContain('SLOT_BEHIND');
     expect(await slots()).toBe(1);
     await expect.poll(async () => (await write(), slots())).toBe(0);
     const read = async (): Promise<void> => {
@@ -230,7 +238,6 @@ describe('a limit for the log that a slot holds back', () => {
       code: 'SLOT_LOST',
       message: expect.stringContaining('maxRetainedBytes') as string,
     });
-    expect(problems.join()).toContain('SLOT_BEHIND');
     await client.end();
   });
 });

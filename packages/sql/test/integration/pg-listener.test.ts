@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { eventChannel } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
 import { type ListenerEvent, ListenUnavailableError, pgDatabase, pgListener } from '@quorate/sql/pg';
 import { freshDatabase, isolated, service } from '@quorate/testing';
@@ -117,7 +118,8 @@ describe('a listener', () => {
   test('notices a server that does not answer, and listens again once it does', async () => {
     await using server = await isolated('postgres');
     const own = poolOf(server.url);
-    const listener = pgListener(own, { ...QUICK, pingMs: 50 });
+    const runtime = createVirtualRuntime();
+    const listener = pgListener(own, { ...QUICK, pingMs: 50, runtime });
     const [heard, missed] = [inbox(), inbox()];
     await listener.listen(
       'slow',
@@ -132,6 +134,8 @@ describe('a listener', () => {
     );
     const lost = nextState('lost');
     await server.pause();
+    // A ping, its time limit, and the pause before the next connection.
+    await runtime.advance(50 + 50 + QUICK.maxMs);
     expect(await lost).toMatchObject({ error: { code: 'DEADLINE_EXCEEDED' } });
     await server.resume();
     await missed.until(1);

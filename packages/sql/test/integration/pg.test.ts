@@ -101,6 +101,8 @@ describe('a pool', () => {
     const both = new Promise<void>((resolve) => (bothHold = resolve));
     const cross = (first: number, second: number): Promise<void> =>
       db.transaction(async (tx) => {
+        // The victim could get its first row back before the winner wakes up, and cause a second deadlock.
+        if (arrived === 2) await expect.poll(balances).toEqual([1, 1]);
         await tx.query('update account set balance = balance + 1 where id = $1', [first]);
         if (++arrived === 2) bothHold();
         await both;
