@@ -61,8 +61,8 @@ function start(id: string): void {
       worker.kill('SIGSTOP');
     }
     void store.answer(id, question).then((answer) => {
-      // It may have been killed meanwhile.
-      if (worker.connected) worker.send(answer);
+      // It may have been killed meanwhile, and this process may not know yet.
+      worker.send(answer, () => undefined);
       // The lease of the frozen worker expired, and another one has the lock: now its write comes too late.
       if (question.type === 'next' && worker !== late) late?.kill('SIGCONT');
       if (question.type !== 'done') return;
@@ -84,6 +84,8 @@ function show(): void {
     );
 }
 
+// A frozen worker cannot notice that this process has failed, and would stay for ever.
+process.on('exit', () => late?.kill('SIGKILL'));
 for (const id of IDS) start(id);
 // One of the three at a time, so that a majority is always there.
 for (let round = 0; !over(); round++) {
@@ -94,7 +96,7 @@ for (let round = 0; !over(); round++) {
     freezeNext = true;
     const before = frozen;
     while (!over() && frozen === before) await sleep(systemRuntime, 20);
-    while (late !== undefined) await sleep(systemRuntime, 20);
+    while (!over() && late !== undefined) await sleep(systemRuntime, 20);
   } else {
     killed++;
     workers.get(IDS[round % IDS.length] ?? '')?.kill('SIGKILL');
