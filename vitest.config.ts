@@ -34,6 +34,7 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'unit',
+          setupFiles: ['test/property-seed.ts'],
           include: ['packages/*/test/**/*.test.ts', 'examples/*/test/**/*.test.ts', 'test/**/*.test.ts'],
           exclude: ['**/test/integration/**', '**/test/simulation/**'],
           pool: 'threads',
@@ -59,7 +60,7 @@ export default defineConfig({
           name: 'integration',
           include: ['{packages,examples}/*/test/integration/**/*.test.ts', 'test/integration/**/*.test.ts'],
           globalSetup: ['packages/testing/src/global-setup.ts'],
-          setupFiles: ['packages/testing/src/end-with-run.ts'],
+          setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
           ...limits,
         },
