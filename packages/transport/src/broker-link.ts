@@ -283,7 +283,7 @@ class BrokerLink implements Link {
   async #changedBefore(window: SendWindow, untilMs: number): Promise<void> {
     let timer: Timer | undefined;
     const over = new Promise<void>((resolve) => {
-      timer = this.#runtime.setTimer(untilMs - this.#runtime.monotonic(), resolve);
+      timer = this.#runtime.setTimer(untilMs - this.#runtime.monotonic(), resolve, { keepAlive: true });
     });
     await Promise.race([window.changed(), over]);
     timer?.cancel();

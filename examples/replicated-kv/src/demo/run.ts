@@ -53,18 +53,19 @@ export async function runDemo(
     const began = systemRuntime.monotonic();
     const clock = (): string => `${((systemRuntime.monotonic() - began) / 1_000).toFixed(1).padStart(6)} s`;
     cluster.onEvent = ({ id, type, pid }) => {
-      if (!signal.aborted)
-        say(`${clock()}  ${id} ${type === 'killed' ? 'SIGKILL' : type} (process ${String(pid)})`);
+      if (signal.aborted) return;
+      say(`${clock()}  ${id} ${type === 'killed' ? 'SIGKILL' : type} (process ${String(pid)})`);
+      if (type === 'ended') say(cluster.printed(id));
     };
 
     const over = new AbortController();
     const running = load.run(clients, over.signal);
     const failovers: number[] = [];
     const random = seededRandom(seed);
-    // A slow machine gets more time, so that one leader is killed.
+    // A slow machine gets more time, so that one leader is killed and the history is worth checking.
     const timeIsUp = (): boolean => {
       const isKillDue = failovers.length === 0 && killEvery < seconds;
-      const limitMs = seconds * 1_000 + (isKillDue ? SETTLE_MS : 0);
+      const limitMs = seconds * 1_000 + (isKillDue || load.counts.ok <= 100 ? SETTLE_MS : 0);
       return signal.aborted || systemRuntime.monotonic() - began >= limitMs;
     };
     while (!timeIsUp()) {

@@ -41,7 +41,7 @@ const MESHES = {
     );
   },
   async zeromq(own: URL, peers: readonly string[]): Promise<Bus> {
-    const publisher = new Publisher({ sendHighWaterMark: 0 });
+    const publisher = new Publisher({ sendHighWaterMark: 0, sendTimeout: 0 });
     await publisher.bind(`tcp://${own.host}`);
     const subscriber = new Subscriber();
     for (const peer of peers) subscriber.connect(`tcp://${peer}`);

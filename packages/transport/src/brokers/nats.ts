@@ -56,7 +56,11 @@ class NatsBus implements Bus {
   }
 
   publish(subject: string, message: Uint8Array): void {
-    if (!this.connection.isClosed()) this.connection.publish(subject, message);
+    try {
+      this.connection.publish(subject, message);
+    } catch {
+      // The connection is closed or draining, or has moved to a server with a lower `max_payload`.
+    }
   }
 
   async close(): Promise<void> {

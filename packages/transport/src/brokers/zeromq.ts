@@ -9,6 +9,7 @@ import type { Bus, BusEvents } from '@quorate/transport';
 /** The members of a `Publisher` of `zeromq` (6) that the bus uses. */
 export interface ZeromqPublisher {
   readonly sendHighWaterMark: number;
+  readonly sendTimeout: number;
   readonly closed: boolean;
   send(message: [string, Uint8Array]): Promise<void>;
 }
@@ -23,8 +24,9 @@ export interface ZeromqSubscriber extends AsyncIterable<Uint8Array[]> {
 /** Options of {@link zeromqBus}. */
 export interface ZeromqBusOptions {
   /**
-   * Bound to the address of this node. Made with `new Publisher({ sendHighWaterMark: 0 })`: the link itself limits what is
-   * on its way to a slow peer, while ZeroMQ would drop messages.
+   * Bound to the address of this node. Made with `new Publisher({ sendHighWaterMark: 0, sendTimeout: 0 })`. At a high-water
+   * mark ZeroMQ would drop messages, while the link itself limits what is on its way to a slow peer. With a timeout the
+   * client would postpone a message now and then, and refuse those that follow it.
    */
   readonly publisher: ZeromqPublisher;
   /** Connected to the publishers of all peers. ZeroMQ connects again by itself. */
@@ -38,11 +40,11 @@ const MAX_BYTES = 2 ** 28;
  * ZeroMQ sockets between all nodes as the medium of `createBrokerLink`, without a broker. The bus needs both sockets for
  * itself, and leaves them open.
  *
- * Throws `InvalidOptionError` if the publisher has a high-water mark.
+ * Throws `InvalidOptionError` unless the publisher's `sendHighWaterMark` and `sendTimeout` are 0.
  */
 export function zeromqBus({ publisher, subscriber }: ZeromqBusOptions): Bus {
-  if (publisher.sendHighWaterMark !== 0) {
-    throw new InvalidOptionError('publisher.sendHighWaterMark', publisher.sendHighWaterMark, '0');
+  for (const name of ['sendHighWaterMark', 'sendTimeout'] as const) {
+    if (publisher[name] !== 0) throw new InvalidOptionError(`publisher.${name}`, publisher[name], '0');
   }
   return new ZeromqBus(publisher, subscriber);
 }

@@ -1,7 +1,12 @@
+import { setImmediate } from 'node:timers/promises';
+import { connect } from '@nats-io/transport-node';
 import { type Bus, createBrokerLink, createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
+import { natsBus } from '@quorate/transport/nats';
+import { zeromqBus } from '@quorate/transport/zeromq';
 import { service } from '@quorate/testing';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { Publisher, Subscriber } from 'zeromq';
 import { readBusMessage } from '../../src/core/bus-message.js';
 import { type BrokerName, brokers, type Connected } from './brokers.js';
 import { type MeshName, meshes } from './meshes.js';
@@ -123,7 +128,50 @@ for (const medium of [...NAMES, ...MESHES]) {
   });
 }
 
+it('a NATS connection that its owner drains loses the messages of the link, without an exception', async () => {
+  const connection = await connect({ servers: await service('nats') });
+  const bus = natsBus(connection);
+  const drained = connection.drain();
+  // @nats-io/nats-core 3 throws during the last round trip of a drain, while the connection still counts as open.
+  for (; !connection.isClosed(); await setImmediate()) bus.publish('draining', Uint8Array.of(1));
+  await drained;
+});
+
 describe('nodes without a broker', () => {
+  // zeromq 6.8 postpones one send in 513 unless `sendTimeout` is 0, and throws at the next: findings/zeromq-busy-publisher.sh.
+  it.each(MESHES)('carry thousands of messages of one turn over %s', async (name) => {
+    const [first, second] = [await meshes[name](), await meshes[name]()];
+    const [sender, receiver] = [first.connect([]), second.connect([first.address])];
+    const seen: string[] = [];
+    const events = {
+      message: (bytes: Uint8Array) => seen.push(String(Buffer.from(bytes))),
+      up() {},
+      down() {},
+    };
+    for (const [subject, node] of Object.entries({ sender, receiver })) {
+      onTestFinished(() => node.bus.close().then(() => node.end()));
+      await node.bus.start([subject], events);
+    }
+    await expect
+      .poll(() => {
+        sender.bus.publish('receiver', Buffer.from('hello'));
+        return seen;
+      })
+      .toContain('hello');
+    const sent = Array.from({ length: 2_000 }, (_, n) => String(n));
+    for (const text of sent) sender.bus.publish('receiver', Buffer.from(text));
+    await expect.poll(() => seen.filter((text) => text !== 'hello')).toEqual(sent);
+  });
+
+  it.each([
+    ['sendHighWaterMark', { sendTimeout: 0 }],
+    ['sendTimeout', { sendHighWaterMark: 0 }],
+  ])('refuse a ZeroMQ publisher with the default %s', (option, options) => {
+    const sockets = { publisher: new Publisher(options), subscriber: new Subscriber() };
+    for (const socket of Object.values(sockets)) onTestFinished(() => socket.close());
+    expect(() => zeromqBus(sockets)).toThrow(`publisher.${option}`);
+  });
+
   it.each(MESHES)('find a node over %s that died and was started again at its address', async (name) => {
     const transport = (self: string, { bus }: Connected): Transport =>
       createTransport(createBrokerLink({ self, clusterId: 'restart', bus, heartbeatMs: 100 }));

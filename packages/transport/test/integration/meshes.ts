@@ -34,7 +34,7 @@ export const meshes = {
     };
   },
   async zeromq(port = 0): Promise<Listening> {
-    const publisher = new Publisher({ sendHighWaterMark: 0, linger: 0 });
+    const publisher = new Publisher({ sendHighWaterMark: 0, sendTimeout: 0, linger: 0 });
     await publisher.bind(`tcp://127.0.0.1:${port === 0 ? '*' : String(port)}`);
     return {
       address: publisher.lastEndpoint?.slice('tcp://'.length) ?? '',
