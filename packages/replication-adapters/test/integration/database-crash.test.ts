@@ -1,7 +1,7 @@
 import { type PrimaryReplicated, replicate, ReplicationError } from '@quorate/replication-adapters';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { sqlStore } from '@quorate/replication-adapters/sql';
-import { sleep, systemRuntime } from '@quorate/runtime';
+import { retry, sleep, systemRuntime } from '@quorate/runtime';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase, isolated } from '@quorate/testing';
@@ -102,8 +102,13 @@ it.each([
     await Promise.all(clients);
 
     // The node whose database came back also has everything, in its own copy.
-    const { token } = await b.write('last', 1);
-    expect((await a.read('last', { level: { atLeast: token }, timeoutMs: 30_000 })).value).toBe(1);
+    // Its return may cause one more election, in which a write fails or has an unknown outcome.
+    const { token } = await retry(systemRuntime, () => b.write('last', 1), {
+      retryable: (error) => error instanceof ReplicationError,
+    });
+    for (const node of [a, b]) {
+      expect((await node.read('last', { level: { atLeast: token }, timeoutMs: 30_000 })).value).toBe(1);
+    }
     for (const [key, value] of acknowledged) {
       expect((await a.read(key)).value, key).toBe(value);
       expect((await b.read(key)).value, key).toBe(value);

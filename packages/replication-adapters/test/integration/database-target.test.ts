@@ -1,5 +1,4 @@
 import { followPostgres, type PostgresTarget } from '@quorate/replication-adapters/pg';
-import { sleep, systemRuntime } from '@quorate/runtime';
 import type { PgChange } from '@quorate/sql/pg-changes';
 import { isolated } from '@quorate/testing';
 import { createPool, type Pool } from 'mysql2/promise';
@@ -65,15 +64,24 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
   await replica.query('create table follower (id int primary key, position bigint unsigned)');
   await replica.query('create table product (id int primary key, name text)');
 
+  const target = mariadbTarget(replica);
+  let refused = 0;
   const stop = new AbortController();
   const following = followPostgres({
     connect: () =>
       new pg.Client({ connectionString: source.url, replication: 'database' } as pg.ClientConfig),
     slot: 'copy',
     publication: 'copy',
-    target: plant(mariadbTarget(replica)),
+    target: plant({
+      ...target,
+      apply: (batch) =>
+        target.apply(batch).catch((error: unknown) => {
+          if (batch.changes.length > 0) refused++;
+          throw error;
+        }),
+    }),
     signal: stop.signal,
-    onError: () => undefined,
+    onError: () => void refused++,
   });
 
   let [written, writing] = [0, true];
@@ -91,7 +99,9 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
   await expect.poll(rowsIn).toBeGreaterThan(50);
   await copy.kill();
   const killedAt = written;
-  while (written < killedAt + 100) await sleep(systemRuntime, 5);
+  await expect.poll(() => written).toBeGreaterThan(killedAt + 100);
+  // The follower must meet the dead server. One failure is too few: it may be that of a batch that was committed.
+  await expect.poll(() => refused).toBeGreaterThan(1);
   await copy.restart();
   writing = false;
   await writer;
