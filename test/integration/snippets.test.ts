@@ -38,7 +38,7 @@ async function run(file: string, program: string): Promise<string> {
   const code = await new Promise((resolve, reject) => {
     child.once('error', reject).once('close', resolve);
   });
-  expect({ code, stderr }, program).toEqual({ code: 0, stderr: '' });
+  expect({ code, stderr }, `${program}\n${stdout}`).toEqual({ code: 0, stderr: '' });
   return stdout;
 }
 

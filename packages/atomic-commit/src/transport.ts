@@ -114,7 +114,12 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
         const { id, isolation } = request;
         if (open.has(id)) throw new AtomicCommitError('BRANCH_EXISTS', `${id} has a branch here already`);
         const idle = watch(id);
-        const branch = await participant.begin(id, { isolation, signal: idle.signal });
+        const branch = await participant
+          .begin(id, { isolation, signal: idle.signal })
+          .catch((error: unknown) => {
+            idle[Symbol.dispose]();
+            throw error;
+          });
         open.set(id, { branch, idle });
         return undefined;
       }

@@ -113,7 +113,8 @@ export interface Deadline extends LinkedSignal {
 
 /**
  * A signal that aborts with {@link DeadlineError} after `timeoutMs`, or with the reason of `options.signal` when
- * that aborts earlier. Its timer does not keep the process alive.
+ * that aborts earlier. The process stays alive until then or until the deadline is disposed, so that a wait for
+ * something that never happens ends with an error and not with a silent exit.
  */
 export function deadline(
   runtime: Runtime,
@@ -125,14 +126,18 @@ export function deadline(
   const due = runtime.monotonic() + timeoutMs;
   const timer = linked.signal.aborted
     ? undefined
-    : runtime.setTimer(timeoutMs, () => {
-        linked.abort(new DeadlineError(timeoutMs, options.what));
-      });
+    : runtime.setTimer(
+        timeoutMs,
+        () => {
+          linked.abort(new DeadlineError(timeoutMs, options.what));
+        },
+        { keepAlive: true },
+      );
+  linked.signal.addEventListener('abort', () => timer?.cancel());
   return {
     signal: linked.signal,
     remainingMs: () => Math.max(0, due - runtime.monotonic()),
     abort(reason) {
-      timer?.cancel();
       linked.abort(reason);
     },
     [Symbol.dispose]() {

@@ -57,8 +57,8 @@ export async function checkOwnSession(
   const readMark = async (from: SqlConnection): Promise<unknown> =>
     (await from.query<{ mark: unknown }>(read)).rows[0]?.mark;
   const limit = deadline(runtime, timeoutMs, { signal, what: 'a second connection of the pool' });
-  await connection.query(mark(token));
   try {
+    await connection.query(mark(token));
     const shared = await db.transaction(
       async (tx) => (await readMark(tx)) === token || (await readMark(connection)) !== token,
       { signal: limit.signal, retry: 0 },

@@ -4,7 +4,7 @@ import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
 
 /** Runs a program of its own, because the test is whether it ends. */
 function run(body: string): { code: number | null; output: string } {
-  const program = `import { systemRuntime, sleep } from '@quorate/runtime';\n${body}`;
+  const program = `import { abortable, deadline, systemRuntime, sleep } from '@quorate/runtime';\n${body}`;
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
     ['--conditions=@quorate/source', '--import', 'tsx', '--input-type=module', '--eval', program],
@@ -26,6 +26,13 @@ describe('systemRuntime', () => {
       code: 0,
       output: 'awake\n',
     });
+  });
+
+  it('stays alive until a deadline has passed or is disposed', () => {
+    const program = `
+      deadline(systemRuntime, 3_600_000)[Symbol.dispose]();
+      await abortable(new Promise(() => {}), deadline(systemRuntime, 200).signal).catch(({ name }) => console.log(name));`;
+    expect(run(program)).toEqual({ code: 0, output: 'DeadlineError\n' });
   });
 
   it('never fires early against its own monotonic clock', async () => {
