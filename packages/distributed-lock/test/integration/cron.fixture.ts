@@ -7,6 +7,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { pgDatabase } from '@quorate/sql/pg';
 import { Redis } from 'ioredis';
 import cron from 'node-cron';
+import { on } from 'node:events';
 import { Pool } from 'pg';
 
 /** The first argument of the process, as JSON. */
@@ -54,5 +55,6 @@ else
   cron.schedule('* * * * * *', async () => {
     tell((await once(locks, 'report', () => 'ran', { atLeastMs: 800 }).catch(String)) ?? 'left');
   });
-process.on('message', (toMs: number) => void runtime.advance(toMs - runtime.monotonic()));
 tell('ready');
+// One after the other: of two advances at once, the shorter may end last and set the clock back.
+for await (const [toMs] of on(process, 'message')) await runtime.advance(Number(toMs) - runtime.monotonic());

@@ -166,7 +166,10 @@ it('a NATS connection that its owner drains loses the messages of the link, with
   const bus = natsBus(connection);
   const drained = connection.drain();
   // @nats-io/nats-core 3 throws during the last round trip of a drain, while the connection still counts as open.
-  for (; !connection.isClosed(); await setImmediate()) bus.publish('draining', Uint8Array.of(1));
+  while (!connection.isClosed()) {
+    bus.publish('draining', Uint8Array.of(1));
+    await setImmediate();
+  }
   await drained;
 });
 
