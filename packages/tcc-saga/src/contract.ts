@@ -36,7 +36,8 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    */
   readonly pollMs?: number;
   /**
-   * The number of instances in work at a time; the others wait in the database.
+   * The number of instances in work at a time; the others wait in the database. One that takes longer than a second goes on
+   * and gives its place to the next, up to 16 times this number, so that participants that hang do not stop the rest.
    * @defaultValue 64
    */
   readonly concurrency?: number;

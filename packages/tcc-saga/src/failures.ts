@@ -1,4 +1,4 @@
-import { type ErrorReporter, describeValue } from '@quorate/runtime';
+import { type ErrorReporter, describeValue, errorCode } from '@quorate/runtime';
 import {
   type AttemptFailedEvent,
   type CoordinatorErrorEvent,
@@ -38,6 +38,8 @@ export class Failures {
   attempt(event: AttemptFailedEvent): void {
     if (tccSagaEvents.attemptFailed.active) tccSagaEvents.attemptFailed.publish(event);
     const { op, branch, definition, error } = event;
+    // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
+    if (errorCode(error) === 'ATTEMPT_ABANDONED') return;
     this.#report(
       error,
       `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and will be repeated`,

@@ -47,7 +47,7 @@ export class Worker {
   readonly #options: WorkerOptions;
   readonly #runs = new Map<string, Run>();
   readonly #places: Places;
-  /** Inserts under way that come with a lease: each will be a run. */
+  /** Places kept for the claim under way, and for inserts under way that come with a lease. */
   #reserved = 0;
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new';
   readonly #alarm: Alarm;
@@ -183,12 +183,22 @@ export class Worker {
   /** Claims due instances as long as there are places. Returns when to look again. */
   async #claimDue(): Promise<number> {
     const { store, runtime, owner, definitions, leaseMs, pollMs } = this.#options;
+    let backlog = false;
     while (this.#state === 'started') {
       const room = this.#room();
       this.#full = room <= 0;
       if (this.#full) break;
       const sentAt = runtime.monotonic();
-      const claimed = await store.claim(owner, definitions(), room, leaseMs, !this.#places.crowded);
+      // Most claims find nothing, so they leave half of the room to instances that begin meanwhile.
+      const limit: number = backlog ? room : Math.ceil(room / 2);
+      let claimed: readonly ClaimedInstance[];
+      this.#reserved += limit;
+      try {
+        claimed = await store.claim(owner, definitions(), limit, leaseMs, !this.#places.crowded);
+      } finally {
+        this.#reserved -= limit;
+      }
+      backlog = claimed.length === limit;
       if (!this.#isStarted()) {
         await this.#giveBack(claimed);
         break;

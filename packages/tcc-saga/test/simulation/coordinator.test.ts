@@ -1,5 +1,5 @@
 // The whole coordinator in virtual time, on a store that takes a millisecond for each access.
-import { setTracer, sleep } from '@quorate/runtime';
+import { abortable, setTracer, sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   type AnyDefinition,
@@ -229,4 +229,48 @@ describe('a rerun', () => {
     await after(100);
     await expect(coordinator.rerun('it', 'og')).rejects.toThrow(/step.*go/);
   });
+});
+
+it.each([1, 3, 8])('keeps to a concurrency of %i when sagas begin during a claim', async (concurrency) => {
+  const runtime = createVirtualRuntime();
+  const db = memoryStore({ runtime }).behind(async (what, access) => {
+    if (what === 'claim') await sleep(runtime, 10);
+    return access();
+  });
+  let inWork = 0;
+  let most = 0;
+  const order = saga('order').step('a', {
+    async run() {
+      most = Math.max(most, ++inWork);
+      await sleep(runtime, 100);
+      inWork--;
+    },
+    compensate: 'none',
+  });
+  const coordinator = createCoordinator({ db, runtime, definitions: [order], concurrency, pollMs: 60_000 });
+  coordinator.start();
+  await Promise.all(Array.from({ length: 20 }, () => coordinator.begin(order, { input: null })));
+  await runtime.advance(5_000);
+  expect(most).toBe(concurrency);
+  expect(await coordinator.list({ unfinished: true })).toEqual([]);
+});
+
+it('reports no failure for an attempt that it interrupted itself', async () => {
+  const runtime = createVirtualRuntime();
+  const order = saga('order', { deadlineMs: 100 }).step('a', {
+    run: ({ signal }) => abortable(new Promise(() => undefined), signal),
+    compensate: 'none',
+  });
+  const errors: Error[] = [];
+  const coordinator = createCoordinator({
+    db: memoryStore({ runtime }),
+    runtime,
+    definitions: [order],
+    onError: (error) => errors.push(error),
+  });
+  coordinator.start();
+  const { id } = await coordinator.begin(order, { input: null });
+  await runtime.advance(1_000);
+  expect((await coordinator.status(id))?.status).toBe('compensated');
+  expect(errors).toEqual([]);
 });
