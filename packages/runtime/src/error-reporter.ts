@@ -26,6 +26,8 @@ export type ErrorReporter = (cause: unknown, what: string) => void;
 
 /** The same warning is repeated once a minute, however often a loop fails. */
 const REPEAT_WARNING_MS = 60_000;
+/** Bounds the memory for warnings whose texts all differ. */
+const REMEMBERED_WARNINGS = 100;
 
 /**
  * Reports failures that no caller sees to `onError` and `logger`. Without either they become warnings of the process
@@ -39,13 +41,12 @@ export function errorReporter(
   if (logger !== undefined && typeof (logger as Partial<ErrorLogger> | null)?.error !== 'function')
     throw new InvalidOptionError('logger', logger, 'a logger with a method error, such as console');
 
-  let lastWarning: string | undefined;
-  let warnedAtMs = 0;
+  const warnedAtMs = new Map<string, number>();
   const warn = (error: QuorateError): void => {
     const nowMs = runtime.monotonic();
-    if (error.message === lastWarning && nowMs - warnedAtMs < REPEAT_WARNING_MS) return;
-    lastWarning = error.message;
-    warnedAtMs = nowMs;
+    if (nowMs - (warnedAtMs.get(error.message) ?? -Infinity) < REPEAT_WARNING_MS) return;
+    if (warnedAtMs.size >= REMEMBERED_WARNINGS) warnedAtMs.clear();
+    warnedAtMs.set(error.message, nowMs);
     platform.warn(error);
   };
   /** An async function catches what a handler throws and what its promise rejects with. */

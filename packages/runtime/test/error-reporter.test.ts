@@ -51,6 +51,14 @@ it('warns without a handler, once a minute for the same failure', async () => {
   ]);
 });
 
+it('warns once of each of two failures that take turns', async () => {
+  const report = errorReporter(createVirtualRuntime(), {});
+  const warnings = await warningsOf(() => {
+    for (const what of ['polling', 'renewing', 'polling', 'renewing']) report('refused', what);
+  });
+  expect(warnings).toEqual(['BACKGROUND_FAILURE: polling: refused', 'BACKGROUND_FAILURE: renewing: refused']);
+});
+
 it('survives handlers that throw or reject', async () => {
   const report = errorReporter(createVirtualRuntime(), {
     onError: () => {
