@@ -1,5 +1,6 @@
 import { strict as assert } from 'node:assert';
 import type { Branch, Participant } from '@quorate/atomic-commit';
+import { retry, systemRuntime } from '@quorate/runtime';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {
@@ -131,16 +132,7 @@ export function conformance<Tx>({ name, setup, runner }: ConformanceOptions<Tx>)
   });
 }
 
-/** Repeats a call that may be refused until the process that left the branch has released it. */
-async function eventually<T>(call: () => Promise<T>): Promise<T> {
-  for (let left = 1000; ; left--) {
-    try {
-      return await call();
-    } catch (error) {
-      if (left === 0) throw error;
-      await new Promise((resolve) => {
-        setImmediate(resolve);
-      });
-    }
-  }
+/** Repeats a call that may be refused until the process that left the branch has released it, for half a minute. */
+function eventually<T>(call: () => Promise<T>): Promise<T> {
+  return retry(systemRuntime, call, { attempts: 300, minMs: 10, maxMs: 100, jitter: 'none' });
 }

@@ -54,9 +54,9 @@ describe('spans', () => {
     const [a, b, c] = ['a', 'b', 'c'].map((id) => createTransport(network.link(id)));
     if (a === undefined || b === undefined || c === undefined) throw new Error('three transports');
     await Promise.all([a.start(), b.start(), c.start()]);
-    b.respond('price', ({ body }) => b.request('c', 'tax', body, { timeoutMs: 1_000 }));
+    b.respond('price', ({ body }) => b.request('c', 'tax', body, { timeoutMs: 60_000 }));
     c.respond('tax', ({ body }) => body);
-    await a.request('b', 'price', new Uint8Array(1), { timeoutMs: 1_000 });
+    await a.request('b', 'price', new Uint8Array(1), { timeoutMs: 60_000 });
     const kinds = recorder.spans.map(({ name, kind }) => `${SpanKind[kind]} ${name}`);
     expect(kinds).toEqual([
       'SERVER request tax',

@@ -35,6 +35,7 @@ async function forget(decided: boolean): Promise<string> {
   const name = uniqueName();
   const decisions = sqlDecisions(bank.ledger);
   const id = `quorate/${name}/1-0`;
+  let connection: unknown;
   for (const participant of [bank.orders, bank.stock]) {
     const branch = await participant.begin(id, {
       isolation: undefined,
@@ -42,9 +43,14 @@ async function forget(decided: boolean): Promise<string> {
     });
     const change = participant === bank.orders ? '- 10' : '+ 10';
     await branch.tx.query(`update account set balance = balance ${change} where id = 1`);
+    if (participant === bank.stock)
+      connection = (await branch.tx.query('select connection_id() as id')).rows[0]?.['id'];
     await branch.prepare();
     branch.leave();
   }
+  // MariaDB lets nobody else end the branch until it has noticed that its connection is closed.
+  const open = 'select id from information_schema.processlist where id = ?';
+  await expect.poll(async () => (await bank.mysql.query(open, [connection])).rows).toEqual([]);
   if (decided) await decisions.decide({ id, receipts: {} }, 'commit');
   return id;
 }
@@ -67,7 +73,7 @@ it('lists what is in doubt, with what it blocks, and ends it as the decisions sa
   const state = async (): Promise<string | undefined> =>
     (await run('in-doubt', '--databases', databases)).lines[`${id}/orders`];
   await expect
-    .poll(state, { timeout: 20_000 })
+    .poll(state)
     .toMatch(
       /^PostgreSQL, database \w+, prepared \d+ s ago, locks rows of account, blocks 1 sessions, for up to \d+ s$/,
     );

@@ -18,7 +18,8 @@ const manager = createTransactionManager({
   name: task.name,
   participants,
   decisions: sqlDecisions(bank.ledger),
-  abandonedAfterMs: 500,
+  // It must not roll back the transaction of a slow neighbour, which has yet to reach its own point.
+  abandonedAfterMs: 3_600_000,
 });
 atomicCommitEvents.step.subscribe(({ point, participant }) => {
   const passed = participant === undefined ? point : `${point} ${participant}`;

@@ -2,7 +2,6 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createTransactionManager, sqlDecisions } from '@quorate/atomic-commit';
-import { sleep, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Bank, newBank, uniqueName } from './bank.fixture.js';
@@ -58,10 +57,14 @@ it('leaves nothing in doubt and loses no money when the coordinator is killed at
     decisions: sqlDecisions(bank.ledger),
     abandonedAfterMs: 200,
   });
-  while ((await survivor.recover()).waiting.length > 0) await sleep(systemRuntime, 50);
+  await expect
+    .poll(async () => {
+      await survivor.recover();
+      return bank.inDoubt(name);
+    })
+    .toEqual([]);
   await survivor.close();
 
-  expect(await bank.inDoubt(name)).toEqual([]);
   for (const point of points) {
     const select = `select balance from account where id = ${String(accountOf(point))}`;
     const [left, right] = await Promise.all([bank.postgres.query(select), bank.mysql.query(select)]);

@@ -21,9 +21,16 @@ describe.each(['postgres', 'mysql'] as const)('decisions in a table of %s', (kin
     await log.decide({ id: 'quorate/p/1-0', receipts: {} }, 'commit');
     await log.decide({ id: 'quorate/p/1-1', receipts: {} }, 'commit');
     await log.complete(['quorate/p/1-0']);
-    expect(await log.prune({ olderThanMs: 60_000 })).toBe(0);
-    expect(await log.prune({ olderThanMs: 0 })).toBeGreaterThan(0);
-    expect(await log.find('quorate/p/1-0')).toBeUndefined();
+    expect(await log.prune({ olderThanMs: 3_600_000 })).toBe(0);
+    // A record that was completed in this millisecond is not older than 0 ms yet.
+    let pruned = 0;
+    await expect
+      .poll(async () => {
+        pruned += await log.prune({ olderThanMs: 0 });
+        return log.find('quorate/p/1-0');
+      })
+      .toBeUndefined();
+    expect(pruned).toBeGreaterThan(0);
     expect(await log.find('quorate/p/1-1')).toBe('commit');
   });
 });

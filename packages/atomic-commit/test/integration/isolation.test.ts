@@ -157,7 +157,7 @@ describe('isolation across databases in two-phase commit', () => {
 
   it('allows write skew across two databases, unless the rows are locked', async () => {
     // Each may empty one account as long as the other one has money.
-    const skew = async (lock: string): Promise<number> => {
+    const skew = async (lock: string, timeoutMs: number): Promise<number> => {
       const read = [deferred(), deferred()] as const;
       const empty = (mine: 0 | 1, theirs: 0 | 1): Promise<void> =>
         manager.atomic(
@@ -168,16 +168,17 @@ describe('isolation across databases in two-phase commit', () => {
             await read[theirs].promise;
             if (rest > 0) await transactions[mine].query('update account set balance = 0 where id = 1');
           },
-          { timeoutMs: 1000 },
+          { timeoutMs },
         );
       await Promise.allSettled([empty(0, 1), empty(1, 0)]);
       const [left, right] = await bank.balances();
       return left + right;
     };
-    expect(await skew('')).toBe(0);
+    expect(await skew('', 60_000)).toBe(0);
     for (const db of [bank.postgres, bank.mysql])
       await db.query('update account set balance = 500 where id = 1');
-    expect(await skew('for update')).toBeGreaterThan(0);
+    // With locks they wait for each other, until the time of one is over.
+    expect(await skew('for update', 1000)).toBeGreaterThan(0);
   });
 
   it('refuses serializable by name where a participant does not lock what it reads', async () => {

@@ -1,7 +1,7 @@
 import { createTransactionManager, type Participant, sqlDecisions } from '@quorate/atomic-commit';
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import { createMemoryLog } from '@quorate/durable-log';
-import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
+import { errorCode } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
@@ -51,12 +51,12 @@ it.each(moments)(
       .then(() => 'committed', errorCode);
     await servers[victim].restart();
     // Connections that died with the server may each fail once.
-    for (let left = 100; left > 0; left--) {
-      const { waiting, unreachable } = await manager.recover();
-      if (waiting.length + unreachable.length === 0) break;
-      await sleep(systemRuntime, 20);
-    }
-    expect(await bank.inDoubt(name)).toEqual([]);
+    await expect
+      .poll(async () => {
+        await manager.recover();
+        return bank.inDoubt(name);
+      })
+      .toEqual([]);
     const [left, right] = await bank.balances();
     expect(left + right).toBe(1000);
     expect(before - left, String(end)).toBe(end === 'committed' ? 10 : 0);

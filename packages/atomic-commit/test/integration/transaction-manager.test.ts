@@ -5,9 +5,11 @@ import {
   sqlDecisions,
   sqlParticipant,
   type TransactionManager,
+  type TransactionManagerOptions,
   type TransactionPoint,
 } from '@quorate/atomic-commit';
 import { deferred } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
 import { Pool } from 'pg';
@@ -39,7 +41,7 @@ afterEach(async () => {
   expect(await bank.inDoubt(name)).toEqual([]);
 });
 
-function newManager(options: { readonly abandonedAfterMs?: number } = {}): TransactionManager {
+function newManager(options: Partial<TransactionManagerOptions> = {}): TransactionManager {
   const participants = [bank.orders, bank.stock];
   return createTransactionManager({ name, participants, decisions: sqlDecisions(bank.ledger), ...options });
 }
@@ -112,7 +114,9 @@ describe('a transaction over PostgreSQL and MariaDB', () => {
 
   it('ends a deadlock across the two databases by its time limit', async () => {
     const [firstHolds, secondHolds] = [deferred(), deferred()];
-    const first = manager.atomic(
+    const runtime = createVirtualRuntime();
+    await using impatient = newManager({ runtime });
+    const first = impatient.atomic(
       [bank.orders, bank.stock],
       async ([orders, stock]) => {
         await orders.query('update account set balance = balance - 1 where id = 1');
@@ -128,7 +132,10 @@ describe('a transaction over PostgreSQL and MariaDB', () => {
       await firstHolds.promise;
       await orders.query('update account set balance = balance + 1 where id = 1');
     });
-    const ends = await Promise.allSettled([first, second]);
+    const ending = Promise.allSettled([first, second]);
+    await Promise.all([firstHolds.promise, secondHolds.promise]);
+    await runtime.advance(1500);
+    const ends = await ending;
     expect(ends[0]).toMatchObject({ status: 'rejected', reason: { code: 'DEADLINE_EXCEEDED' } });
     expect(ends[1].status).toBe('fulfilled');
     expect(await bank.balances()).toEqual([501, 499]);
@@ -171,6 +178,8 @@ describe('recovery', () => {
   });
 
   it('finds and reports a branch that somebody rolled back by hand after the decision', async () => {
+    // Its recovery could report the same branch a second time.
+    await manager.close();
     const reports: HeuristicEvent[] = [];
     const leave = atomicCommitEvents.heuristic.subscribe((event) => reports.push(event));
     // The events are synchronous, so the decision is held until the hand has done its work.

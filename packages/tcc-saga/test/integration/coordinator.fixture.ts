@@ -11,6 +11,7 @@ export interface Task {
   /** The name of the definition: coordinators of different ones leave each other alone. */
   readonly definition: string;
   readonly deadlineMs: number;
+  readonly leaseMs: number;
   readonly order?: Order;
   /** Such as `deciding` or `invoking money confirm`. */
   readonly dieAt?: string;
@@ -25,9 +26,11 @@ const definition = orderTcc(db, task.definition, task.deadlineMs);
 const coordinator = createCoordinator({
   db,
   definitions: [definition],
-  leaseMs: 1000,
+  leaseMs: task.leaseMs,
   pollMs: 50,
   concurrency: 8,
+  // Some orders fail on purpose.
+  onError: () => undefined,
 });
 
 let left = task.dieAfter ?? 1;

@@ -1,4 +1,5 @@
 import { DeadlineError, InvalidOptionError, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   BranchRefused,
   CoordinatorClosedError,
@@ -24,6 +25,9 @@ import {
   uniqueId,
 } from './support.js';
 
+/** Longer than a test may take: a test that has to wait for it fails. */
+const HOUR_MS = 3_600_000;
+
 let database: TestDatabase;
 const open: Coordinator[] = [];
 
@@ -44,7 +48,15 @@ function coordinate(
   definitions: readonly TccDefinition[],
   options: Partial<CoordinatorOptions> = {},
 ): Coordinator {
-  const coordinator = createCoordinator({ db: database.db, definitions, pollMs: 50, ...options });
+  const coordinator = createCoordinator({
+    db: database.db,
+    definitions,
+    pollMs: 50,
+    leaseMs: HOUR_MS,
+    // Many branches here fail on purpose.
+    onError: () => undefined,
+    ...options,
+  });
   open.push(coordinator);
   return coordinator;
 }
@@ -78,7 +90,8 @@ function noting(behaviour: Record<string, Behaviour> = {}, options: Partial<TccD
   };
   const definition = defineTcc({
     name: uniqueId('definition'),
-    deadlineMs: 10_000,
+    deadlineMs: 24 * HOUR_MS,
+    timeoutMs: 24 * HOUR_MS,
     retry: { minMs: 1, maxMs: 5 },
     branches: { a: branch('a'), b: branch('b') },
     async onConfirmed(tx, saga) {
@@ -186,10 +199,13 @@ describe('the life of a saga', () => {
             signal.addEventListener('abort', () => reasons.push(signal.reason));
           }),
       },
-      { deadlineMs: 100, timeoutMs: 60 },
+      { deadlineMs: 100, timeoutMs: 60, onCancelled: () => undefined },
     );
-    const coordinator = started([definition]);
+    // The order of the two limits is certain only in virtual time.
+    const runtime = createVirtualRuntime();
+    const coordinator = started([definition], { db: memoryStore({ runtime }), runtime });
     const { id } = await coordinator.begin(definition, { input: null });
+    await runtime.advance(1_000);
     await expect(coordinator.wait(id)).resolves.toMatchObject({ status: 'cancelled', reason: 'deadline' });
     expect(reasons[0]).toBeInstanceOf(DeadlineError);
     expect(calls.filter((call) => call === 'cancel b')).toEqual(['cancel b']);
@@ -209,12 +225,19 @@ describe('the life of a saga', () => {
     });
     const coordinator = started([definition]);
     const { id } = await coordinator.begin(definition, { input: null });
-    // This ends sooner than the attempt's ten seconds, or the test would time out.
-    await expect(coordinator.wait(id, { timeoutMs: 5000 })).resolves.toMatchObject({ reason: 'refused' });
+    // This ends sooner than the attempt's time limit, or the test would time out.
+    await expect(coordinator.wait(id)).resolves.toMatchObject({ reason: 'refused' });
   });
 
   it('repeats a confirm for ever, shows it in its status, and reports it as stuck', async () => {
-    const { definition, calls } = noting({ 'confirm b': failing(6) });
+    const fail = failing(6);
+    const looked = deferred();
+    const { definition, calls } = noting({
+      'confirm b': (context) => {
+        fail(context);
+        return looked.promise;
+      },
+    });
     const reported: string[] = [];
     const onError = ({ message }: Error): void => void reported.push(message);
     const coordinator = started([definition], { stuckAfter: 4, onError });
@@ -228,6 +251,7 @@ describe('the life of a saga', () => {
     });
     const status = await coordinator.status(id);
     expect(status?.branches['b']).toMatchObject({ second: 'pending', secondError: 'the wire broke' });
+    looked.resolve();
     await expect(coordinator.wait(id)).resolves.toMatchObject({ status: 'confirmed' });
     expect(calls.filter((call) => call.startsWith('confirm'))).toEqual([
       'confirm a',
@@ -419,11 +443,13 @@ describe('begin', () => {
 
 describe('several coordinators', () => {
   it('share the work, and run each saga on one coordinator at a time', async () => {
+    const allAtWork = deferred();
     const hands = new Map<string, number>();
     const { definition, calls } = noting({
       'try a': async ({ gid }) => {
         hands.set(gid, (hands.get(gid) ?? 0) + 1);
         expect(hands.get(gid)).toBe(1);
+        await allAtWork.promise;
         await new Promise(setImmediate);
         hands.set(gid, 0);
       },
@@ -434,7 +460,8 @@ describe('several coordinators', () => {
     );
     const owners = new Set<string>();
     const leave = tccSagaEvents.step.subscribe((step) => {
-      if (step.definition === definition.name && step.point === 'ended') owners.add(step.owner);
+      if (step.definition === definition.name && step.point === 'invoking') owners.add(step.owner);
+      if (owners.size === 3) allAtWork.resolve();
     });
     const workers = [1, 2, 3].map(() => started([definition], { concurrency: 4 }));
     await Promise.all(ids.map((id) => begin.wait(id)));
@@ -487,7 +514,8 @@ describe('several coordinators', () => {
               });
             }),
     });
-    const robbed = started([definition], { leaseMs: 300, pollMs: 60_000 });
+    const runtime = createVirtualRuntime({ seed: 1 });
+    const robbed = started([definition], { runtime, pollMs: HOUR_MS });
     const lost = nextEvent(tccSagaEvents.leaseLost, (event) => event.owner === robbed.owner);
     const { id } = await robbed.begin(definition, { input: null });
     await inTry.promise;
@@ -496,6 +524,8 @@ describe('several coordinators', () => {
       "update saga_instance set fence = fence + 1, attempts = 1, lease_owner = 'thief', next_run_at = now() + interval '1 hour' where id = $1",
       [id],
     );
+    // The next renewal finds it out, long before the lease would end.
+    await runtime.advance(HOUR_MS / 3);
     await lost;
     expect((await robbed.status(id))?.owner).toBe('thief');
     await database.db.query('update saga_instance set next_run_at = now() where id = $1', [id]);
@@ -507,13 +537,22 @@ describe('several coordinators', () => {
   it('renew the lease of a saga that takes longer than the lease', async () => {
     const release = deferred();
     const { definition, calls } = noting({ 'try a': () => release.promise });
-    // Long enough for a busy machine to renew it in time.
-    const holder = started([definition], { leaseMs: 900 });
+    const runtime = createVirtualRuntime({ seed: 2 });
+    const held = new CountingDatabase(database.db);
+    const holder = started([definition], { db: held, runtime, pollMs: HOUR_MS });
     const watched = new CountingDatabase(database.db);
-    const rival = started([definition], { db: watched, pollMs: 120 });
+    const rival = started([definition], { db: watched, pollMs: 10 });
     const { id } = await holder.begin(definition, { input: null });
-    // The rival looks for longer than three leases and finds nothing to claim.
-    for (let polls = 0; polls < 25; polls++) await watched.next();
+    // More than three leases pass, a third at a time, for the database and for the holder. The rival finds nothing to claim.
+    for (let thirds = 0; thirds < 10; thirds++) {
+      await database.db.query(
+        "update saga_instance set next_run_at = next_run_at - interval '20 minutes' where id = $1",
+        [id],
+      );
+      await runtime.advance(HOUR_MS / 3);
+      await expect.poll(() => held.unanswered).toBe(0);
+      await watched.next();
+    }
     expect((await rival.status(id))?.owner).toBe(holder.owner);
     release.resolve();
     await holder.wait(id);
@@ -530,7 +569,7 @@ describe('several coordinators', () => {
               inTry.resolve();
             }),
     });
-    const closing = started([definition], { leaseMs: 60_000 });
+    const closing = started([definition]);
     const { id } = await closing.begin(definition, { input: null });
     await inTry.promise;
     const waiting = closing.wait(id);
@@ -539,19 +578,19 @@ describe('several coordinators', () => {
       closing.close({ drainMs: 0 }),
     ]);
     const next = started([definition]);
-    await expect(next.wait(id, { timeoutMs: 5000 })).resolves.toMatchObject({ status: 'confirmed' });
+    await expect(next.wait(id)).resolves.toMatchObject({ status: 'confirmed' });
     await expect(closing.begin(definition, { input: null })).rejects.toThrow(CoordinatorClosedError);
   });
 
   it('give back sagas that began while they closed', async () => {
     const { definition, calls } = noting();
-    const closing = started([definition], { leaseMs: 60_000 });
+    const closing = started([definition]);
     const begun = closing.begin(definition, { input: null });
     await closing.close({ drainMs: 0 });
     const { id } = await begun;
     expect(calls).toEqual([]);
     const next = started([definition]);
-    await expect(next.wait(id, { timeoutMs: 5000 })).resolves.toMatchObject({ status: 'confirmed' });
+    await expect(next.wait(id)).resolves.toMatchObject({ status: 'confirmed' });
   });
 
   it('begin nothing new while they close, however long their last claim takes', async () => {
@@ -615,8 +654,8 @@ describe('several coordinators', () => {
 
 describe('neighbours', () => {
   it('go on while the participants of many others hang', async () => {
-    const stuck = noting({ 'confirm a': () => new Promise(() => undefined) }, { timeoutMs: 60_000 });
-    const healthy = noting({}, { deadlineMs: 8_000 });
+    const stuck = noting({ 'confirm a': () => new Promise(() => undefined) });
+    const healthy = noting();
     const coordinator = started([stuck.definition, healthy.definition], { concurrency: 4 });
     for (let n = 0; n < 12; n++) await coordinator.begin(stuck.definition, { input: null });
     const { id } = await coordinator.begin(healthy.definition, { input: null });
@@ -674,7 +713,7 @@ describe('wait and prune', () => {
     const { id } = await coordinator.begin(definition, { input: null, dedupeKey: 'key' });
     const { id: slow } = await coordinator.begin(definition, { input: 'slow' });
     await coordinator.wait(id);
-    expect(await coordinator.prune({ olderThanMs: 60_000 })).toBe(0);
+    expect(await coordinator.prune({ olderThanMs: HOUR_MS })).toBe(0);
     expect(await coordinator.prune({ olderThanMs: 0, batchSize: 1 })).toBeGreaterThan(0);
     expect(await coordinator.status(id)).toBeUndefined();
     await expect(coordinator.begin(definition, { input: null, dedupeKey: 'key' })).resolves.toMatchObject({

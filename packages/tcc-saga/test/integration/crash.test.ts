@@ -70,7 +70,8 @@ it('survives SIGKILL at every named point', async () => {
   );
   const queue = points.map(([dieAt, kind], n): Omit<Task, 'url'> => {
     const order: Order = { id: `${dieAt}, ${kind}`, quantity: n + 1, price: 10 * (n + 1), kind };
-    return { definition: `order ${String(n)}`, deadlineMs: deadlineOf(kind), dieAt, order };
+    // A process that lost its lease could miss its point, and would live for ever.
+    return { definition: `order ${String(n)}`, leaseMs: 60_000, deadlineMs: deadlineOf(kind), dieAt, order };
   });
   const kill = async (): Promise<void> => {
     for (let task = queue.shift(); task !== undefined; task = queue.shift()) {
@@ -78,7 +79,9 @@ it('survives SIGKILL at every named point', async () => {
     }
   };
   await Promise.all([kill(), kill(), kill()]);
-  const survivor = createCoordinator({ db: database.db, definitions, pollMs: 50 });
+  // Ends the leases of the dead. In the next test they run out by themselves.
+  await database.db.query('update saga_instance set next_run_at = now() where ended_at is null');
+  const survivor = createCoordinator({ db: database.db, definitions, pollMs: 50, onError: () => undefined });
   survivor.start();
   await waitForAll(survivor);
   await survivor.close();
@@ -107,7 +110,7 @@ it('loses and doubles nothing while two coordinators are killed again and again'
     let deaths = 0;
     for (; storming; deaths++) {
       const dieAfter = 50 + Math.floor(random() * 400);
-      await deathOf(spawn({ definition: 'order', deadlineMs: 4000, dieAt: 'any', dieAfter }));
+      await deathOf(spawn({ definition: 'order', deadlineMs: 4000, leaseMs: 1000, dieAt: 'any', dieAfter }));
     }
     return deaths;
   };

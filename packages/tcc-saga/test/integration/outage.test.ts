@@ -15,7 +15,13 @@ it('goes on where it was after the database was killed and came back', async () 
   await migrate(db, barrierSchema);
   for (const statement of shopTables) await db.query(statement);
   const definition = orderTcc(db, 'order', 60_000);
-  const coordinator = createCoordinator({ db, definitions: [definition], pollMs: 50, leaseMs: 2000 });
+  const coordinator = createCoordinator({
+    db,
+    definitions: [definition],
+    pollMs: 50,
+    leaseMs: 2000,
+    onError: () => undefined,
+  });
   coordinator.start();
   const troubles = new Set<string>();
   const leave = tccSagaEvents.error.subscribe((event) => {
@@ -51,13 +57,14 @@ it('goes on where it was after the database was killed and came back', async () 
   const placed = Promise.all(orders.map(place));
   await half;
   await server.kill();
+  await expect.poll(() => troubles.size, { message: 'the outage was noticed' }).toBeGreaterThan(0);
   await server.restart();
   await placed;
-  await Promise.all(orders.map(({ id }) => coordinator.wait(id)));
+  // Connections that died with the server may each fail once.
+  await expect.poll(() => coordinator.list({ unfinished: true })).toEqual([]);
   await coordinator.close();
   leave();
 
-  expect(troubles.size, 'the outage was noticed').toBeGreaterThan(0);
   expect(await auditShop(db)).toEqual([]);
   expect((await db.query('select 1 from shop_order')).rowCount).toBe(orders.length);
   await pool.end();

@@ -23,17 +23,13 @@ it.each(['postgres', 'mysql'] as const)(
   async (kind) => {
     const database = await sagaServer(kind);
     for (const statement of travelTables) await database.db.query(statement);
-    const definition = tripSaga(database.db, uniqueId('trip'));
-    const survivor = createCoordinator({
-      db: database.db,
-      definitions: [definition],
-      leaseMs: 1000,
-      pollMs: 50,
-    });
+    const survivor = createCoordinator({ db: database.db, pollMs: 50 });
     const deaths = Array.from({ length: POINTS }, (_, at) => [at + 1, at % 2 === 1] as const);
     const killed = await Promise.all(
       deaths.map(async ([dieAfter, full]) => {
         const id = uniqueId('trip');
+        // With a shared definition, one process could finish the trip of another, which would then never die.
+        const definition = survivor.register(tripSaga(database.db, id));
         const task: SagaTask = {
           url: database.url,
           definition: definition.name,

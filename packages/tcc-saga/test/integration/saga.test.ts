@@ -261,6 +261,7 @@ describe('a saga', () => {
     const held = deferred();
     const arrived = deferred();
     const done = deferred<unknown>();
+    let undone: Promise<unknown> | undefined;
     const order = saga(uniqueId('order')).step('a', {
       run: async (call) => {
         // The request is held up in the network, and arrives after the saga has ended.
@@ -271,9 +272,10 @@ describe('a saga', () => {
         arrived.resolve();
         await abortable(new Promise(() => {}), call.signal);
       },
-      compensate: (call) => database.db.transaction((tx) => barrier(tx, call, () => 'undone')),
+      // The time limit holds for the compensation too, so its attempts all wait for one transaction.
+      compensate: (call) => (undone ??= database.db.transaction((tx) => barrier(tx, call, () => 'undone'))),
       timeoutMs: 20,
-      retry: { attempts: 1, ...fast },
+      retry: { attempts: 1, compensationAttempts: 1e6, ...fast },
     });
     const coordinator = coordinate([order]);
     const { id } = await coordinator.begin(order, { input: null });

@@ -1,6 +1,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
@@ -73,11 +75,14 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
   });
   afterAll(() => store.close());
 
-  function coordinate(definition: Parameters<Coordinator['register']>[0], leaseMs = 15_000): Coordinator {
+  function coordinate(
+    definition: Parameters<Coordinator['register']>[0],
+    runtime: Runtime = systemRuntime,
+  ): Coordinator {
     const coordinator = createCoordinator({
       db: store.db,
       definitions: [definition],
-      leaseMs,
+      runtime,
       pollMs: 20,
       onError: () => undefined,
     });
@@ -117,7 +122,11 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     expect(await coordinator.list({ definition: order.name, statuses: ['compensated'] })).toHaveLength(6);
     expect(await coordinator.list({ definition: order.name, text: 'ü7' })).toHaveLength(1);
     expect(await coordinator.list({ statuses: [] })).toEqual([]);
-    expect(await coordinator.prune({ olderThanMs: 0 })).toBeGreaterThan(20);
+    // A saga that ended in this millisecond is not older than 0 ms yet.
+    let pruned = 0;
+    await expect
+      .poll(async () => (pruned += await coordinator.prune({ olderThanMs: 0 })))
+      .toBeGreaterThanOrEqual(30);
   });
 
   it('begin once for each business key, wait for signals, and follow orders', async () => {
@@ -140,14 +149,15 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     const stalled = new Promise<void>((resolve) => (wake = resolve));
     const order = saga(uniqueId('order')).step('a', {
       run: async () => {
-        if (++calls === 1) await stalled;
-        return calls;
+        const call = ++calls;
+        if (call === 1) await stalled;
+        return call;
       },
       compensate: 'none',
     });
-    const first = coordinate(order, 100);
+    const first = coordinate(order, createVirtualRuntime());
     const { id } = await first.begin(order, { input: null });
-    // A process that is stopped for a while renews nothing, and does not notice.
+    // Its clock stands still: a process that is stopped for a while renews nothing, and does not notice.
     const db = store.db;
     if ('query' in db) {
       const [column, now] = db.dialect === 'postgres' ? ['next_run_at', 'now()'] : ['next_run_ms', '0'];

@@ -83,6 +83,8 @@ export class CountingDatabase implements SqlDatabase {
   readonly dialect;
   /** The first words of each statement that was answered. */
   readonly statements: string[] = [];
+  /** The number of statements under way. */
+  unanswered = 0;
   readonly #db: SqlDatabase;
   readonly #waiting: (() => void)[] = [];
 
@@ -120,7 +122,8 @@ export class CountingDatabase implements SqlDatabase {
     return {
       dialect: connection.dialect,
       query: async <Row>(text: string, values?: readonly unknown[]) => {
-        const result = await connection.query<Row>(text, values);
+        this.unanswered++;
+        const result = await connection.query<Row>(text, values).finally(() => this.unanswered--);
         const words = text
           .replaceAll(/^--.*$/gm, '')
           .trim()
