@@ -36,6 +36,7 @@ export default defineConfig({
           name: 'unit',
           include: ['packages/*/test/**/*.test.ts', 'examples/*/test/**/*.test.ts', 'test/**/*.test.ts'],
           exclude: ['**/test/integration/**', '**/test/simulation/**'],
+          setupFiles: ['test/property-seed.ts'],
           pool: 'threads',
           isolate: false,
           ...limits,
@@ -46,6 +47,7 @@ export default defineConfig({
         test: {
           name: 'simulation',
           include: ['packages/*/test/simulation/**/*.test.ts'],
+          setupFiles: ['test/property-seed.ts'],
           pool: 'threads',
           isolate: false,
           ...limits,

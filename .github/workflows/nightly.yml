@@ -23,3 +23,8 @@ jobs:
         env:
           SEED: ${{ github.run_number }}000001
           SEEDS: 10x
+      - name: Property tests with other cases
+        if: ${{ !cancelled() }}
+        run: npm test -- --project unit
+        env:
+          SEED: ${{ github.run_number }}
