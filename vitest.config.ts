@@ -34,9 +34,9 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'unit',
+          setupFiles: ['test/property-seed.ts'],
           include: ['packages/*/test/**/*.test.ts', 'examples/*/test/**/*.test.ts', 'test/**/*.test.ts'],
           exclude: ['**/test/integration/**', '**/test/simulation/**'],
-          setupFiles: ['test/property-seed.ts'],
           pool: 'threads',
           isolate: false,
           ...limits,
@@ -47,7 +47,6 @@ export default defineConfig({
         test: {
           name: 'simulation',
           include: ['packages/*/test/simulation/**/*.test.ts'],
-          setupFiles: ['test/property-seed.ts'],
           pool: 'threads',
           isolate: false,
           ...limits,
@@ -61,7 +60,7 @@ export default defineConfig({
           name: 'integration',
           include: ['{packages,examples}/*/test/integration/**/*.test.ts', 'test/integration/**/*.test.ts'],
           globalSetup: ['packages/testing/src/global-setup.ts'],
-          setupFiles: ['packages/testing/src/end-with-run.ts'],
+          setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
           ...limits,
         },

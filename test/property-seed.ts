@@ -1,4 +1,5 @@
-// Property tests draw the same cases in every run, so that none fails by chance. `SEED=42` draws others, as each night does.
+// Properties get the same cases in every run, as simulations do. `SEED` chooses others, and with `SEEDS` they are random.
 import fc from 'fast-check';
 
-fc.configureGlobal({ seed: Number(process.env['SEED'] ?? 1) });
+const { SEED, SEEDS } = process.env;
+if (SEED !== undefined || SEEDS === undefined) fc.configureGlobal({ seed: Number(SEED ?? 1) });

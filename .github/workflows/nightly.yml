@@ -19,12 +19,7 @@ jobs:
           node-version: 20
           cache: npm
       # A seed that fails prints the command that runs it again: mend the fault, and pin the seed in its test.
-      - run: npm test -- --project simulation
+      - run: npm test -- --project simulation --project unit
         env:
           SEED: ${{ github.run_number }}000001
           SEEDS: 10x
-      - name: Property tests with other cases
-        if: ${{ !cancelled() }}
-        run: npm test -- --project unit
-        env:
-          SEED: ${{ github.run_number }}

@@ -207,7 +207,7 @@ it('answers 400 to whatever is not a call, without asking the participant', asyn
       fc.oneof(fc.json(), fc.uint8Array(), damaged),
       async (body) => (await statusOf(body)) === 400,
     ),
-    { numRuns: 500, seed: 1 },
+    { numRuns: 500 },
   );
   expect(await statusOf(JSON.stringify(good))).toBe(200);
   expect(await statusOf(JSON.stringify(good), 'text/plain')).toBe(400);
