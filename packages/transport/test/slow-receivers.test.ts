@@ -1,3 +1,4 @@
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
   createMemoryNetwork,
   createTransport,
@@ -15,7 +16,9 @@ const NOTHING = new Uint8Array(0);
 const BODY = new Uint8Array(10_000);
 
 async function pair(options: TransportOptions = {}) {
-  const network = createMemoryNetwork({ maxPayload: BODY.length, queueBytes: 10 * BODY.length });
+  // On a real clock, the network puts a delivery off to a timer after 2 ms of work, and these tests count turns.
+  const runtime = createVirtualRuntime();
+  const network = createMemoryNetwork({ runtime, maxPayload: BODY.length, queueBytes: 10 * BODY.length });
   const [a, b] = [createTransport(network.link('a')), createTransport(network.link('b'), options)];
   open.push(a, b);
   await a.start();

@@ -232,13 +232,12 @@ describe('createTransport', () => {
       ];
       for (const one of garbage) hostile.send('a', Uint8Array.from(one));
       hostile.send('a', Uint8Array.from([1, 2, 0, 0, 0, 7, 0, 0, 3, 232, 4, ...bytes('echo'), 42]));
-      await new Promise(setImmediate);
+      await expect.poll(() => frames.at(-1)).toEqual(Uint8Array.from([1, 3, 0, 0, 0, 7, 42]));
     } finally {
       end();
     }
     expect(refused.length).toBeGreaterThanOrEqual(8);
     expect(refused.at(-1)).toMatchObject({ self: 'a', peer: 'h', count: refused.length });
-    expect(frames.at(-1)).toEqual(Uint8Array.from([1, 3, 0, 0, 0, 7, 42]));
     expect(a.peers()).toMatchObject([{ id: 'h', up: true }]);
   });
 
@@ -331,7 +330,7 @@ describe('createTransport', () => {
     let answer: (() => void) | undefined;
     b.respond('held', ({ body }) => new Promise((resolve) => (answer = () => resolve(body))));
     const held = a.request('b', 'held', bytes('x'), { timeoutMs: 60_000 });
-    await new Promise(setImmediate);
+    await expect.poll(() => answer).toBeDefined();
     const closed = b.close({ drainMs: 60_000 });
     expect(await failure(a.request('b', 'held', bytes('y'), { timeoutMs: 60_000 }))).toMatchObject({
       code: 'PEER_DOWN',
