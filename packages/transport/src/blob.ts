@@ -210,21 +210,22 @@ export function receiveBlobs(
   const maxConcurrent = integerOption('maxConcurrent', options.maxConcurrent ?? 16, { min: 1 });
   const maxWaiting = integerOption('maxWaitingChunks', options.maxWaitingChunks ?? 64, { min: 1 });
   const transfers = new Map<string, Transfer>();
-  const over = new Set<string>();
+  /** Why each of the last transfers ended, for pieces that arrive afterwards. */
+  const over = new Map<string, string>();
 
   const transferOf = (from: NodeId, key: string): Transfer => {
     const known = transfers.get(key);
     if (known !== undefined) return known;
-    if (over.has(key)) throw new Error('this transfer has ended');
+    if (over.has(key)) throw new Error(over.get(key));
     if (transfers.size >= maxConcurrent)
       throw new Error(`${String(maxConcurrent)} payloads are being received`);
     const transfer = new Transfer(from, transport.runtime, idleTimeoutMs, maxWaiting);
     transfers.set(key, transfer);
     void transfer.run(handle).finally(() => {
       transfers.delete(key);
-      over.add(key);
+      over.set(key, transfer.failure ?? 'this transfer has ended');
       if (over.size <= REMEMBERED_TRANSFERS) return;
-      for (const oldest of over) {
+      for (const oldest of over.keys()) {
         over.delete(oldest);
         break;
       }
@@ -296,6 +297,10 @@ class Transfer {
     readonly idleTimeoutMs: number,
     readonly maxWaiting: number,
   ) {}
+
+  get failure(): string | undefined {
+    return (this.#failed.signal.reason as Error | undefined)?.message;
+  }
 
   async run(handle: (blob: IncomingBlob) => Promise<void>): Promise<void> {
     try {

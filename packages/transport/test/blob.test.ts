@@ -179,6 +179,23 @@ describe('sendBlob and receiveBlobs', () => {
     expect(returned).toBe(true);
   });
 
+  it('tells the sender why the receiver ended, although no piece was waiting then', async () => {
+    const { a, b } = await pair();
+    let ended = false;
+    receiveBlobs(b, 'files', async ({ chunks }) => {
+      await chunks[Symbol.asyncIterator]().next();
+      ended = true;
+      throw new Error('disk full');
+    });
+    const source = async function* () {
+      yield payload(100);
+      await expect.poll(() => ended).toBe(true);
+      await new Promise(setImmediate);
+      yield payload(100);
+    };
+    await expect(sendBlob(a, 'b', 'files', source(), { timeoutMs: 60_000 })).rejects.toThrow('disk full');
+  });
+
   it('tells the sender when the receiver leaves the loop early, and when its handler throws', async () => {
     const { a, b } = await pair();
     receiveBlobs(b, 'early', async ({ chunks }) => {
