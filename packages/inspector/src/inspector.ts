@@ -169,6 +169,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
     try {
       let sent = '';
+      let tookBeforeMs = 0;
       while (!signal.aborted) {
         const begunAt = runtime.monotonic();
         const rows = await readRows(panel, query);
@@ -177,7 +178,9 @@ export function createInspector(options: InspectorOptions): Inspector {
         sent = rows;
         const tookMs = runtime.monotonic() - begunAt;
         if (!flushed) await once(response, 'drain', { signal });
-        const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, tookMs / READ_SHARE);
+        // One slow read may be a stall of the service: 3 s of it must not stop the page for 100 s.
+        const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, Math.min(tookMs, tookBeforeMs) / READ_SHARE);
+        tookBeforeMs = tookMs;
         await sleep(runtime, pauseMs, { signal, keepAlive: false });
       }
     } catch (error) {

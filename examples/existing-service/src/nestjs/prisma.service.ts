@@ -6,7 +6,11 @@ import { PrismaClient } from './generated/client.js';
 @Injectable()
 export class PrismaService extends PrismaClient implements OnApplicationShutdown {
   constructor() {
-    super({ adapter: new PrismaPg({ connectionString: config.databaseUrl }) });
+    super({
+      adapter: new PrismaPg({ connectionString: config.databaseUrl }),
+      // The defaults of 2 s and 5 s fail requests on a busy machine.
+      transactionOptions: { maxWait: 30_000, timeout: 30_000 },
+    });
   }
 
   async onApplicationShutdown(): Promise<void> {

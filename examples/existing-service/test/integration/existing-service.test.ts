@@ -33,6 +33,8 @@ class Provider {
           for (const waiting of this.#charges.splice(0)) waiting();
       });
     });
+    // An idle connection that the server ends may just be taken for a request.
+    this.#server.keepAliveTimeout = 0;
   }
 
   async listen(): Promise<string> {
@@ -91,10 +93,11 @@ describe.each([
         stdio: ['ignore', 'inherit', 'inherit'],
       }),
     );
-    await vi.waitFor(() => Promise.all(urls.map((url) => fetch(url))), { timeout: 120_000, interval: 200 });
+    await vi.waitFor(() => Promise.all([post(0, '/'), post(1, '/')]), { timeout: 120_000, interval: 200 });
   });
 
   afterAll(async () => {
+    for (const replica of replicas) replica.kill('SIGKILL');
     provider.close();
     await pool.end();
     await database.drop();
@@ -103,7 +106,7 @@ describe.each([
   const post = async (replica: number, path: string, body?: object): Promise<number> => {
     const response = await fetch(`${urls[replica] ?? ''}${path}`, {
       method: 'POST',
-      headers: { 'content-type': 'application/json' },
+      headers: { 'content-type': 'application/json', connection: 'close' },
       body: JSON.stringify(body ?? {}),
     });
     return response.status;
@@ -113,14 +116,13 @@ describe.each([
     guarded ? 'send a mail also if the provider was down' : 'lose a mail if the provider is down',
     async () => {
       expect(await post(0, '/invoices', { customer: 'ann', cents: 500 })).toBe(201);
+      await expect.poll(() => provider.count('/mails')).toBe(1);
       provider.refusals = 1;
       expect(await post(1, '/invoices', { customer: 'bob', cents: 700 })).toBe(guarded ? 201 : 500);
       expect((await pool.query('select 1 from invoice')).rowCount).toBe(2);
-      const mailed = guarded ? ['ann', 'bob'] : ['ann'];
-      await vi.waitFor(() => {
-        const mails = provider.calls.filter(({ path }) => path === '/mails');
-        expect(mails.map(({ body }) => body['to']).sort()).toEqual(mailed);
-      });
+      const mailed = () =>
+        provider.calls.filter(({ path }) => path === '/mails').map(({ body }) => body['to']);
+      await expect.poll(mailed).toEqual(guarded ? ['ann', 'bob'] : ['ann']);
     },
   );
 
@@ -133,9 +135,7 @@ describe.each([
   });
 
   it(guarded ? 'send one report for both' : 'send a report each', async () => {
-    await vi.waitFor(() => {
-      expect(provider.count('/reports')).toBeGreaterThanOrEqual(guarded ? 1 : 2);
-    });
+    await expect.poll(() => provider.count('/reports')).toBeGreaterThanOrEqual(guarded ? 1 : 2);
     if (guarded) expect(provider.count('/reports')).toBe(1);
   });
 

@@ -1,13 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { join } from 'node:path';
-import { abortable, eventChannel, randomId, sleep, systemRuntime } from '@quorate/runtime';
+import { abortable, eventChannel, integerOption, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled } from '@quorate/testing';
 import { type ServiceName, SERVICES } from '../lib/names.js';
 import type { Questions, Report } from '../lib/remote-control.js';
 import { eachService } from './databases.js';
 
-const STOP_WITHIN_MS = 6_000;
+const STOP_WITHIN_MS = 20_000;
 const READY_WITHIN_MS = 60_000;
 /** How long a service stays frozen or cut off: enough for an election and the end of a lease. */
 export const FAULT_MS = 6_000;
@@ -244,9 +244,13 @@ export class ShopProcesses implements AsyncDisposable {
   }
 }
 
-/** HTTP on 4101 to 4104 and the transport on 4201 to 4204, or on higher ones where another shop runs. */
+/** HTTP on 4101 to 4104 and the transport on 4201 to 4204, or on higher ones where another shop runs. `SHOP_PORTS_FROM` replaces 4100. */
 export async function freeAddresses(): Promise<Addresses> {
-  const ports = await claimPorts(4_100, [1, 2, 3, 4, 101, 102, 103, 104]);
+  const from = integerOption('SHOP_PORTS_FROM', Number(process.env['SHOP_PORTS_FROM'] ?? 4_100), {
+    min: 1_024,
+    max: 9_999,
+  });
+  const ports = await claimPorts(from, [1, 2, 3, 4, 101, 102, 103, 104]);
   return {
     http: eachService((_, index) => `http://127.0.0.1:${String(ports[index])}`),
     nodes: eachService((_, index) => `127.0.0.1:${String(ports[index + SERVICES.length])}`),

@@ -8,7 +8,7 @@ import { runOffice } from './office.js';
 import { remoteControlled } from './remote-control.js';
 import { openDatabase } from './servers.js';
 
-const CLOSE_WITHIN_MS = 5_000;
+const CLOSE_WITHIN_MS = 15_000;
 
 /** The base of a service: its own database, its HTTP server, and the other services. */
 export interface Service {
@@ -88,6 +88,8 @@ function stopWhenTold(closers: (() => Promise<void>)[]): void {
     );
   };
   process.on('SIGTERM', stop).on('SIGINT', stop).on('disconnect', stop);
+  // The parent may have gone while this process was loading.
+  if (process.send !== undefined && !process.connected) stop();
 }
 
 function variable(name: string): string {

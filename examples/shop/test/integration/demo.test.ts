@@ -1,8 +1,13 @@
-import { service } from '@quorate/testing';
+import { claimPorts, service } from '@quorate/testing';
 import pg from 'pg';
-import { describe, expect, it } from 'vitest';
+import { beforeAll, describe, expect, it } from 'vitest';
 import { SERVICES } from '../../src/lib/names.js';
 import { demo, type Run } from './demo-process.js';
+
+// The range stays ours after a demo has ended, so that no other shop answers at its addresses.
+beforeAll(async () => {
+  process.env['SHOP_PORTS_FROM'] = String((await claimPorts(4_100, [10]))[0]);
+});
 
 /** Whether somebody answers at this address. */
 async function answers(url: string): Promise<boolean> {
@@ -46,7 +51,7 @@ describe('the demo', () => {
     expect((await databases()).filter((name) => name.startsWith(prefix))).toHaveLength(4);
     for (const address of await urlsOf(run)) expect(await answers(address)).toBe(true);
     run.child.kill('SIGINT');
-    expect(await run.exit).toBe(0);
+    expect(await run.exit, run.lines.join('\n')).toBe(0);
     expect((await databases()).filter((name) => name.startsWith(prefix))).toEqual([]);
     expect(await databases()).toContain('postgres');
   });
@@ -57,18 +62,22 @@ describe('the demo', () => {
       const run = demo('--orders', '500', '--kill-every', '1');
       const addresses = await urlsOf(run);
       const server = /127\.0\.0\.1:\d+/.exec(await run.line(/databases/))?.[0] ?? '';
-      await run.line(/SIGKILL/);
+      await run.line(new RegExp(`SIGKILL +(${SERVICES.join('|')}) `));
       run.child.kill(signal);
       const code = await run.exit;
-      expect(code).toBe({ SIGINT: 130, SIGTERM: 143, SIGKILL: null }[signal]);
+      expect(code, run.lines.join('\n')).toBe({ SIGINT: 130, SIGTERM: 143, SIGKILL: null }[signal]);
       await expect.poll(async () => (await Promise.all(addresses.map(answers))).filter(Boolean)).toEqual([]);
       // Its PostgreSQL server is gone, too.
       await expect
         .poll(() =>
-          new pg.Client({ connectionString: `postgres://postgres@${server}/postgres` }).connect().then(
-            () => 'there',
-            (error: unknown) => (error as { code: string }).code,
-          ),
+          new pg.Client({ connectionString: `postgres://postgres@${server}/postgres` })
+            // A server that is still there ends this connection in a moment.
+            .on('error', () => {})
+            .connect()
+            .then(
+              () => 'there',
+              (error: unknown) => (error as { code: string }).code,
+            ),
         )
         .toBe('ECONNREFUSED');
     },
@@ -86,7 +95,7 @@ describe('the demo', () => {
     [['--postgres', 'postgres://127.0.0.1:1/x', '--orders', '1'], 1, /ECONNREFUSED/],
   ])('ends %j with exit code %i', async (args, code, message) => {
     const run = demo(...args);
-    expect(await run.exit).toBe(code);
+    expect(await run.exit, run.lines.join('\n')).toBe(code);
     expect(run.lines.join('\n')).toMatch(message);
   });
 });

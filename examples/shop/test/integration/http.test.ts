@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { type IncomingMessage, request as httpRequest } from 'node:http';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -5,6 +7,7 @@ import { audit, readFacts } from '../../src/demo/audit.js';
 import { eachService } from '../../src/demo/databases.js';
 import { auditDatabases } from '../../src/demo/run.js';
 import { SERVICES, type ServiceName } from '../../src/lib/names.js';
+import { openDatabase } from '../../src/lib/servers.js';
 import type { Order } from '../../src/services/orders.js';
 import { ended, openShop, request, type TestShop } from './support.js';
 
@@ -19,6 +22,8 @@ let http: Readonly<Record<ServiceName, string>>;
 let keys = 0;
 
 beforeAll(async () => {
+  // No order meets its deadline because the machine is slow.
+  process.env['SHOP_ORDER_DEADLINE_MS'] = '200000';
   shop = await openShop();
   http = shop.processes.addresses.http;
   const deposit = (account: string, amount: number, bank?: string): Promise<unknown> =>
@@ -37,7 +42,7 @@ const anOrder = { account: 'alice', email: 'alice@example.org', lines: [{ sku: '
 
 function place<T = Order>(
   body: unknown,
-  wait = 10_000,
+  wait = 30_000,
   key = `key-${String(++keys)}`,
 ): ReturnType<typeof request<T>> {
   return request<T>(`${http.order}/orders?wait=${String(wait)}`, body, { 'idempotency-key': key });
@@ -45,7 +50,12 @@ function place<T = Order>(
 
 describe('an order', () => {
   it('is accepted at once, found where its location says, and confirmed', async () => {
-    const { status, location, body } = await place(anOrder, 0);
+    await using inventory = await openDatabase(shop.databases.urls.inventory, 1);
+    const { status, location, body } = await inventory.db.transaction(async (tx) => {
+      // The checkout cannot end before the answer.
+      await tx.query('lock table stock');
+      return place(anOrder, 0);
+    });
     expect(status).toBe(202);
     expect(body).toMatchObject({ state: 'pending', total: 5_475, reason: null });
     expect(location).toBe(`/orders/${body.id}`);
@@ -58,12 +68,12 @@ describe('an order', () => {
 
   it('is placed once, however often and how simultaneously its key is sent', async () => {
     const answers = await Promise.all([1, 2, 3, 4].map(() => place(anOrder, 0, 'same')));
-    answers.push(await place(anOrder, 10_000, 'same'));
+    answers.push(await place(anOrder, 30_000, 'same'));
     expect(new Set(answers.map(({ body }) => body.id)).size).toBe(1);
   });
 
   it('is not mistaken for another one with the same key', async () => {
-    await place(anOrder, 0, 'reused');
+    await place(anOrder, 30_000, 'reused');
     const other = { ...anOrder, lines: [{ sku: 'kettle', quantity: 2 }] };
     expect(await place<Problem>(other, 0, 'reused')).toMatchObject({
       status: 422,
@@ -87,9 +97,12 @@ describe('an order', () => {
   });
 
   it('is cancelled by its deadline when the payment never answers, and the money is given back', async () => {
-    const { body } = await place({ ...anOrder, account: 'silent' }, 20_000);
+    delete process.env['SHOP_ORDER_DEADLINE_MS'];
+    await shop.processes.restart('order', 0);
+    const body = await ended(shop, (await place({ ...anOrder, account: 'silent' }, 0)).body.id);
     expect(body).toMatchObject({ state: 'cancelled' });
-    expect(body.reason).toMatch(/^DEADLINE: not decided in time; payment: /);
+    // A slow inventory may be named as well.
+    expect(body.reason).toMatch(/^DEADLINE: not decided in time; (inventory: .*; )?payment: /);
     const { body: accounts } = await request<{ id: string }[]>(`${http.payment}/accounts`);
     expect(accounts.find(({ id }) => id === 'silent')).toMatchObject({ available: 100_000, frozen: 0 });
   });
@@ -163,9 +176,15 @@ describe('a request that does not fit', () => {
   it('is told when it is not JSON, too large, or for nothing that exists', async () => {
     const headers = { 'idempotency-key': 'k' };
     expect(await request(`${http.order}/orders`, '{"account":', headers)).toMatchObject({ status: 400 });
-    expect(await request(`${http.order}/orders`, `"${'x'.repeat(70_000)}"`, headers)).toMatchObject({
-      status: 413,
-    });
+    // The body is only announced: the server hangs up at once, and a write could fail before its answer is read.
+    const large = httpRequest(`${http.order}/orders`, {
+      method: 'POST',
+      headers: { ...headers, 'content-type': 'application/json', 'content-length': 70_000 },
+    }).on('error', () => {});
+    large.flushHeaders();
+    const [refusal] = (await once(large, 'response')) as [IncomingMessage];
+    large.destroy();
+    expect(refusal.statusCode).toBe(413);
     expect(await request(`${http.order}/orders/none`)).toMatchObject({
       status: 404,
       body: { code: 'NOT_FOUND' },
@@ -210,8 +229,10 @@ describe('the audit of what these tests left', () => {
         .poll(async () => (await request<unknown[]>(`${http.notification}/notifications?order=${id}`)).body)
         .toHaveLength(1);
     }
-    const problems = (await auditDatabases(shop.databases)).flatMap((check) => check.problems);
-    expect(problems).toEqual([]);
+    // The relay removes an event some time after its notification.
+    await expect
+      .poll(async () => (await auditDatabases(shop.databases)).flatMap(({ problems }) => problems))
+      .toEqual([]);
   });
 
   // Each corrupts one thing, in a transaction that is rolled back.

@@ -34,7 +34,10 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
   onTestFailed(() => console.error(run.lines.join('\n')));
   await page.goto(await addressOf(run, 'inspector'));
   const rows = (hasText: string | RegExp) => page.locator('tbody tr', { hasText });
-  const open = (name: string) => page.getByRole('link', { name }).click();
+  const open = async (name: string): Promise<void> => {
+    await page.getByRole('link', { name }).click();
+    await page.locator('[aria-current]', { hasText: name }).waitFor();
+  };
   /** Resolves when the fault is over. */
   const press = async (name: string): Promise<void> => {
     const answered = page.waitForResponse((response) => response.request().method() === 'POST');
@@ -70,11 +73,15 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
     Locks: 'exclusive',
     Configuration: 'Kettles',
     Registry: 'alive',
-    Events: ', term',
   })) {
     await open(panel);
     await rows(text).first().waitFor();
   }
+  // Other events may have pushed the elections off the first page.
+  await open('Events');
+  await page.getByRole('searchbox').fill('replicated-log:leader');
+  await page.keyboard.press('Enter');
+  await rows(', term').first().waitFor();
   await open('Members');
   await expect.poll(() => rows(/(leader|follower|learner)\d/).count()).toBe(SERVICES.length);
   await run.line(/The shop is left running/);
@@ -139,7 +146,7 @@ it('runs on PostgreSQL, MariaDB, Redis and RabbitMQ while services are killed, a
   let consumers = '';
   for await (const chunk of (await fetch(`${origin}?panel=Consumers`, { headers })).body ?? []) {
     consumers += Buffer.from(chunk as Uint8Array).toString();
-    if (/"[1-9]\d* handled|"error"/.test(consumers)) break;
+    if (/"[1-9]\d* handled, \d+ dead|"error"/.test(consumers)) break;
   }
   expect(consumers).toContain('handled, 0 dead');
 

@@ -21,6 +21,7 @@ afterAll(async () => {
 /** Opens the page as somebody does who was given its address; collects what the browser complains about. */
 async function enter(address: string | undefined): Promise<{ page: Page; complaints: string[] }> {
   const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
   const complaints: string[] = [];
   page.on('pageerror', (error) => complaints.push(error.message));
   page.on('console', (message) => {

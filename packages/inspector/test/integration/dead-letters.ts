@@ -1,8 +1,8 @@
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
-import { deferred } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import Database from 'better-sqlite3';
+import { expect } from 'vitest';
 
 /** A database whose outbox has given up a message for each payload. */
 export async function databaseWithDead(payloads: readonly unknown[]): Promise<SqlDatabase<Dialect>> {
@@ -12,22 +12,15 @@ export async function databaseWithDead(payloads: readonly unknown[]): Promise<Sq
   await db.transaction(async (tx) => {
     for (const payload of payloads) await outbox.publish(tx, { topic: 'order.placed', payload });
   });
-  let left = payloads.length;
-  const all = deferred();
   const relay = createRelay({
     db,
-    publish: {
-      'order.placed': () => {
-        if (--left === 0) all.resolve();
-        return Promise.reject(new Error('the mail server refused it'));
-      },
-    },
+    publish: { 'order.placed': () => Promise.reject(new Error('the mail server refused it')) },
     maxAttempts: 1,
     pollMs: 10,
     onError: () => undefined,
   });
   await relay.start();
-  await all.promise;
+  await expect.poll(() => outbox.status(db)).toMatchObject({ dead: payloads.length });
   await relay.close();
   return db;
 }

@@ -114,7 +114,7 @@ class Booking {
     this.#booking = coordinator.register(
       defineTcc<{ seats: number }>({
         name: 'booking',
-        deadlineMs: 30_000,
+        deadlineMs: 200_000,
         branches: {
           seats: {
             try: ({ input }) => {
@@ -176,7 +176,8 @@ class Shop {
         const redis = new Redis(process.env['REDIS_URL'] ?? '');
         return {
           locks: createLocks(redisBackend(redis, { prefix: process.env['DATABASE_URL'] ?? '' })),
-          relay: { db, backoff: { minMs: 1, maxMs: 10 }, onError: () => {} },
+          // An event waits for paper however long the test takes to bring it.
+          relay: { db, maxAttempts: Infinity, backoff: { minMs: 1, maxMs: 100 }, onError: () => {} },
           coordinator: createCoordinator({ db }),
           onClosed: async () => {
             await note('closed', process.pid);

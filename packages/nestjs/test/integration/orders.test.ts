@@ -7,7 +7,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { tccSagaSchema } from '@quorate/tcc-saga';
 import { type FreshDatabase, freshDatabase, service } from '@quorate/testing';
 import { Pool } from 'pg';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 const file = (name: string): string => join(import.meta.dirname, name);
 
@@ -67,10 +67,13 @@ describe.each([12, 11])('two replicas of an application on NestJS %i', (major) =
   let database: FreshDatabase;
   let pool: Pool;
   let replicas: Replica[] = [];
+  /** Relays that could not give their leases back; these may outlast the tests. */
+  let killedOwners: string[] = [];
 
   beforeAll(async () => {
     database = await freshDatabase('postgres');
-    pool = new Pool({ connectionString: database.url });
+    // Dropping the database ends the connections that are still closing.
+    pool = new Pool({ connectionString: database.url }).on('error', () => undefined);
     const db = pgDatabase(pool);
     await migrate(db, outboxSchema);
     await migrate(db, inboxSchema);
@@ -102,13 +105,14 @@ describe.each([12, 11])('two replicas of an application on NestJS %i', (major) =
   };
 
   const outboxIsEmpty = (): Promise<void> =>
-    vi.waitFor(
-      async () => {
-        const { pending } = await createOutbox().status(pgDatabase(pool));
-        expect(pending).toBe(0);
-      },
-      { timeout: 60_000 },
+    expect.poll(() => createOutbox().status(pgDatabase(pool))).toMatchObject({ pending: 0 });
+
+  const leaseOwners = async (): Promise<string[]> => {
+    const { rows } = await pool.query<{ owner: string }>(
+      'select distinct owner from outbox_partition where owner is not null and lease_until > now()',
     );
+    return rows.map(({ owner }) => owner);
+  };
 
   it('run a method with WithLock one at a time', async () => {
     const calls = Array.from({ length: 20 }, (_, index) => replicas[index % 2]?.call('count', index + 1));
@@ -125,15 +129,12 @@ describe.each([12, 11])('two replicas of an application on NestJS %i', (major) =
 
   it('do not repeat the method that succeeded after both were killed', async () => {
     await replicas[0]?.call('place', 4);
-    await vi.waitFor(
-      async () => {
-        const { rows } = await pool.query('select 1 from outbox_message where attempts > 0');
-        expect(rows).toHaveLength(1);
-      },
-      { timeout: 60_000 },
-    );
+    await expect
+      .poll(async () => (await pool.query('select 1 from outbox_message where attempts > 0')).rowCount)
+      .toBe(1);
     await Promise.all(replicas.map((replica) => replica.terminate('SIGKILL')));
     await pool.query("insert into notes (what) values ('paper')");
+    killedOwners = await leaseOwners();
     await startReplicas();
     await outboxIsEmpty();
     expect(await notes('mail')).toEqual(['1', '2', '3', '4']);
@@ -148,14 +149,13 @@ describe.each([12, 11])('two replicas of an application on NestJS %i', (major) =
 
   it('answer requests and get events over a transport of this toolkit', async () => {
     await replicas[0]?.call('buy', 3);
+    await expect.poll(() => notes('counted')).toEqual(['3']);
     await replicas[0]?.call('buy', 4);
     expect((await notes('bought')).map((answer) => JSON.parse(answer) as unknown)).toEqual([
       { reserved: 3 },
       { code: 'OUT_OF_STOCK', left: 3 },
     ]);
-    await vi.waitFor(async () => {
-      expect(await notes('counted')).toEqual(['3', '4']);
-    });
+    await expect.poll(() => notes('counted')).toEqual(['3', '4']);
   });
 
   it('run a scheduled method on one of them, with the decorators in either order', async () => {
@@ -167,9 +167,6 @@ describe.each([12, 11])('two replicas of an application on NestJS %i', (major) =
     const signals = await Promise.all(replicas.map((replica) => replica.terminate()));
     expect(signals).toEqual(['SIGTERM', 'SIGTERM']);
     expect(await notes('closed')).toHaveLength(2);
-    const { rows } = await pool.query<{ owners: string }>(
-      'select count(owner) as owners from outbox_partition where lease_until > now()',
-    );
-    expect(rows).toEqual([{ owners: '0' }]);
+    expect((await leaseOwners()).filter((owner) => !killedOwners.includes(owner))).toEqual([]);
   });
 });
