@@ -1,7 +1,8 @@
 import { type MeterProvider, metrics, trace, type TracerProvider } from '@opentelemetry/api';
-import { choiceOption, functionOption, optionNames, setTracer } from '@quorate/runtime';
+import { choiceOption, functionOption, numberOption, optionNames, setTracer } from '@quorate/runtime';
 import { hasOptedIn, namingOf } from './conventions.js';
 import { observeOutbox, type OutboxReading, recordMetrics } from './metrics.js';
+import { sampleRatioOf } from './sampling.js';
 import { createTracer, type MessageRelation } from './tracer.js';
 
 /** Options of {@link QuorateInstrumentation}. */
@@ -18,6 +19,12 @@ export interface QuorateInstrumentationConfig {
    * @defaultValue 'parent'
    */
   readonly messages?: MessageRelation;
+  /**
+   * The share of sagas that a parent-based sampler keeps, from 0 to 1. Processes with the same ratio keep the same sagas, each
+   * with all of its spans. Set it if you configure the SDK's sampler in code.
+   * @defaultValue the ratio of `OTEL_TRACES_SAMPLER` and `OTEL_TRACES_SAMPLER_ARG`, or else 1
+   */
+  readonly sagaSampleRatio?: number;
   /**
    * Reads the state of the outbox, `() => outbox.status(db)`, for the metrics of its length and age. It is called each time
    * metrics are collected.
@@ -50,12 +57,13 @@ export class QuorateInstrumentation {
   /** Begins to record; does nothing if it has begun. */
   enable(): void {
     if (this.#stop.length > 0) return;
-    const { messages = 'parent', outbox } = this.#config;
+    const { messages = 'parent', sagaSampleRatio = sampleRatioOf(process.env), outbox } = this.#config;
     const naming = namingOf(process.env);
+    const withDatabases = hasOptedIn(process.env, 'database');
     const tracer = (this.#tracers ?? trace.getTracerProvider()).getTracer(NAME);
     const meter = (this.#meters ?? metrics.getMeterProvider()).getMeter(NAME);
     this.#stop = [
-      setTracer(createTracer(tracer, meter, messages, naming, hasOptedIn(process.env, 'database'))),
+      setTracer(createTracer(tracer, meter, { messages, sagaSampleRatio, naming, withDatabases })),
       recordMetrics(meter, naming),
       ...(outbox === undefined ? [] : [observeOutbox(meter, outbox)]),
     ];
@@ -96,8 +104,10 @@ export class QuorateInstrumentation {
 }
 
 function checked(config: QuorateInstrumentationConfig): QuorateInstrumentationConfig {
-  optionNames('config', config, { enabled: true, messages: true, outbox: true });
+  optionNames('config', config, { enabled: true, messages: true, sagaSampleRatio: true, outbox: true });
   if (config.messages !== undefined) choiceOption('messages', config.messages, ['parent', 'link']);
+  if (config.sagaSampleRatio !== undefined)
+    numberOption('sagaSampleRatio', config.sagaSampleRatio, { min: 0, max: 1 });
   if (config.outbox !== undefined) functionOption('outbox', config.outbox);
   return config;
 }

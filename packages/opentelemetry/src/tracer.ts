@@ -24,6 +24,7 @@ import {
 } from '@quorate/runtime';
 import type { Naming } from './conventions.js';
 import { durations } from './metrics.js';
+import { isSampled } from './sampling.js';
 
 const KINDS: Readonly<Record<SpanKind, Kind>> = {
   internal: Kind.INTERNAL,
@@ -45,14 +46,16 @@ const COUNTED = [
   'db.operation.name',
 ];
 
+interface TracerSettings {
+  readonly messages: MessageRelation;
+  readonly sagaSampleRatio: number;
+  readonly naming: Naming;
+  readonly withDatabases: boolean;
+}
+
 /** Turns the operations of Quorate's packages into spans of `tracer`, and those on messages and databases into metrics as well. */
-export function createTracer(
-  tracer: OtelTracer,
-  meter: Meter,
-  messages: MessageRelation,
-  naming: Naming,
-  withDatabases: boolean,
-): Tracer {
+export function createTracer(tracer: OtelTracer, meter: Meter, settings: TracerSettings): Tracer {
+  const { naming, withDatabases } = settings;
   const histograms: Partial<Record<SpanKind, ReturnType<typeof durations>>> = {
     producer: durations(meter, naming('messaging.client.operation.duration'), 'Publishing of messages'),
     consumer: durations(meter, naming('messaging.process.duration'), 'Handling of messages'),
@@ -64,7 +67,7 @@ export function createTracer(
       const isDatabase = 'db.system.name' in attributes;
       // Loops that poll would begin a trace with each transaction.
       if (isDatabase && (!withDatabases || trace.getActiveSpan() === undefined)) return work();
-      const { parent, links } = causesOf(options, messages);
+      const { parent, links } = causesOf(options, settings);
       const named: Attributes = {};
       for (const key in attributes) named[naming(key)] = attributes[key];
       const span = tracer.startSpan(name, { kind: KINDS[kind], attributes: named, links }, parent);
@@ -93,11 +96,11 @@ export function createTracer(
  */
 function causesOf(
   { kind, causes = [], traceId }: SpanOptions,
-  messages: MessageRelation,
+  { messages, sagaSampleRatio }: TracerSettings,
 ): { readonly parent: Context; readonly links: Link[] } {
   if (causes.length === 0) {
     const active = context.active();
-    return { parent: traceId === undefined ? active : within(active, traceId), links: [] };
+    return { parent: traceId === undefined ? active : within(active, traceId, sagaSampleRatio), links: [] };
   }
   const origins = causes.map((headers) => propagation.extract(ROOT_CONTEXT, headers));
   const [first = ROOT_CONTEXT] = origins;
@@ -111,11 +114,11 @@ function causesOf(
 }
 
 /** The context of a trace that has no first span: its spans have the id in common, in whichever process they are. */
-function within(active: Context, traceId: string): Context {
+function within(active: Context, traceId: string, sampleRatio: number): Context {
   const origin: SpanContext = {
     traceId,
     spanId: traceId.slice(16),
-    traceFlags: TraceFlags.SAMPLED,
+    traceFlags: isSampled(traceId, sampleRatio) ? TraceFlags.SAMPLED : TraceFlags.NONE,
     isRemote: true,
   };
   return trace.setSpanContext(active, origin);

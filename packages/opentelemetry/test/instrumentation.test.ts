@@ -90,6 +90,36 @@ describe('spans', () => {
   });
 });
 
+it.each([
+  ['parentbased_traceidratio', '0.25', {}, 4],
+  ['parentbased_traceidratio', 'many', {}, 16],
+  ['parentbased_always_off', '', {}, 0],
+  ['parentbased_always_on', '0.25', {}, 16],
+  ['parentbased_always_off', '', { sagaSampleRatio: 0.5 }, 8],
+])('with %s %s and %j, %i of 16 sagas are kept, each one whole', (sampler, argument, config, kept) => {
+  vi.stubEnv('OTEL_TRACES_SAMPLER', sampler).stubEnv('OTEL_TRACES_SAMPLER_ARG', argument);
+  instrumentation.setConfig(config);
+  vi.unstubAllEnvs();
+  const ids = Array.from({ length: 16 }, (_, digit) => digit.toString(16).repeat(12).padStart(32, 'a'));
+  for (const traceId of ids) {
+    const headers = withSpan(
+      () => ({ name: 'step', kind: 'client', traceId }),
+      () => traceHeaders() ?? {},
+    );
+    withSpan(
+      () => ({ name: 'participant', kind: 'server', causes: [headers] }),
+      () => undefined,
+    );
+  }
+  expect(recorder.spans.map((span) => span.spanContext().traceId)).toEqual(
+    ids.slice(0, kept).flatMap((id) => [id, id]),
+  );
+});
+
+it('refuses a sample ratio in percent', () => {
+  expect(() => new QuorateInstrumentation({ sagaSampleRatio: 10 })).toThrow(/sagaSampleRatio/);
+});
+
 it('an event of the outbox belongs to the trace of the transaction that published it', async () => {
   const file = new Database(':memory:');
   const db = sqliteDatabase(file);
