@@ -1,5 +1,6 @@
 // Runs benchmarks and writes what they print into BENCHMARKS.md, with machine, versions and date. `npm run bench` runs all of them;
 // `npm run bench -- hash-ring shop` renews only these sections. A benchmark that fails keeps its old one, and stops no other.
+// Options after the names go to the benchmarks, and into their sections: `npm run bench -- transport --rounds 3`.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -25,7 +26,10 @@ const folders = new Map(
     .flatMap((place) => readdirSync(place).map((name) => [name, `${place}/${name}`]))
     .filter(([, folder]) => manifestIn(folder)?.scripts?.bench !== undefined),
 );
-const wanted = process.argv.length > 2 ? process.argv.slice(2) : [...folders.keys()];
+const names = process.argv.slice(2);
+const firstOption = names.findIndex((one) => one.startsWith('--'));
+const options = firstOption < 0 ? [] : names.splice(firstOption);
+const wanted = names.length > 0 ? names : [...folders.keys()];
 const unknown = wanted.find((name) => !folders.has(name));
 if (unknown !== undefined) {
   console.error(`${unknown} has no benchmark; these have: ${[...folders.keys()].join(', ')}`);
@@ -34,7 +38,7 @@ if (unknown !== undefined) {
 
 for (const name of wanted) {
   const folder = folders.get(name);
-  const child = spawn('npm', ['run', '--silent', 'bench'], {
+  const child = spawn('npm', ['run', '--silent', 'bench', '--', ...options], {
     cwd: folder,
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -69,7 +73,7 @@ function section(folder, output) {
     .replace(/ +$/gm, '')
     .replace(/^\n+|\n+$/g, '');
   return [
-    `${date}${commit}, Node ${process.versions.node}, ${machine}.`,
+    `${date}${commit}, Node ${process.versions.node}, ${machine}${options.length > 0 ? `, with \`${options.join(' ')}\`` : ''}.`,
     // Indented, so that no line of it can be taken for a heading.
     figures.replace(/^(?=.)/gm, '    '),
     ...(versions.length > 0 ? [`Installed: ${versions.join(', ')}.`] : []),

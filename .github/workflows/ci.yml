@@ -65,5 +65,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: >-
-          npm test -- --project integration
-          $(grep -rl "'mysql'" packages/*/test/integration examples/*/test/integration --include='*.test.ts')
+          grep -rl "'mysql'" packages/*/test/integration examples/*/test/integration --include='*.test.ts'
+          | xargs npm test -- --project integration

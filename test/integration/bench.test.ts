@@ -24,4 +24,5 @@ it('npm run bench renews the sections that it ran, and keeps the others and thos
   const page = run(1);
   expect(page).toMatch(/first\n\n## b.*second\n$/s);
   expect(run(2, 'c')).toBe(page);
+  expect(run(0, 'b', '--rounds', '3')).toMatch(/with `--rounds 3`\.\n\n +second --rounds 3\n$/);
 });
