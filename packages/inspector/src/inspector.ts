@@ -6,6 +6,8 @@ import {
   describeError,
   integerOption,
   InvalidOptionError,
+  optionNames,
+  QuorateError,
   type Runtime,
   sleep,
   systemRuntime,
@@ -24,7 +26,7 @@ export interface InspectorOptions {
   readonly panels: readonly Panel[];
   /**
    * The rights of people with this token, such as `outbox.retry`. For people with other rights make a second inspector with a
-   * token of its own.
+   * token of its own. A right that no action of `panels` takes is refused.
    * @defaultValue none: they can only look
    */
   readonly rights?: readonly string[];
@@ -53,10 +55,13 @@ export interface Inspector {
   readonly hono: (context: { readonly env: unknown }) => Response;
   /**
    * Opens a port on 127.0.0.1, 0 for any free one, and resolves with the page's address without its token; with undefined if the
-   * inspector is not enabled.
+   * inspector is not enabled. Rejects with `INSPECTOR_CLOSED` after `close`.
    */
   readonly listen: (port: number) => Promise<string | undefined>;
-  /** Ends all connections, closes the port and stops recording. */
+  /**
+   * Ends all connections, closes the port and stops recording. Later actions are answered with 503, and one that is under way
+   * begins no further row. Idempotent.
+   */
   readonly close: () => Promise<void>;
 }
 
@@ -87,11 +92,14 @@ const HEADERS = {
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
 export function createInspector(options: InspectorOptions): Inspector {
+  optionNames('options', options, { token: true, panels: true, rights: true, enabled: true, runtime: true });
   const {
     rights = [],
     enabled = process.env['NODE_ENV'] !== 'production',
     runtime = systemRuntime,
   } = options;
+  // The text 'false' from an environment variable must not open the page.
+  if (typeof enabled !== 'boolean') throw new InvalidOptionError('enabled', enabled, 'true or false');
   if (!enabled) {
     const handler: Inspector['handler'] = (_, response) => {
       reply(response, 404, 'not found');
@@ -102,6 +110,7 @@ export function createInspector(options: InspectorOptions): Inspector {
   const panels = new Map(options.panels.map((panel) => [panel.name, panel]));
   if (panels.size !== options.panels.length)
     throw new InvalidOptionError('panels', options.panels, 'panels of different names');
+  checkRights(rights, options.panels);
   const stops = options.panels.map((panel) => panel.start?.());
   const closing = new AbortController();
   // Every viewer listens.
@@ -206,7 +215,8 @@ export function createInspector(options: InspectorOptions): Inspector {
     const label = query.get('action') ?? '';
     const { actions = {} } = panel ?? {};
     const action = Object.hasOwn(actions, label) ? actions[label] : undefined;
-    if (panel === undefined || action === undefined) reply(response, 404, 'no such action');
+    if (closing.signal.aborted) reply(response, 503, describeError(closing.signal.reason));
+    else if (panel === undefined || action === undefined) reply(response, 404, 'no such action');
     else if (!mayRun(action)) reply(response, 403, `this takes the right ${action.right}`);
     else {
       const failures: { id: string; error: string }[] = [];
@@ -215,6 +225,7 @@ export function createInspector(options: InspectorOptions): Inspector {
         // Actions on memory or SQLite never leave the thread by themselves.
         await setImmediate();
         try {
+          closing.signal.throwIfAborted();
           await action.run(id);
         } catch (error) {
           failures.push({ id, error: describeError(error) });
@@ -237,11 +248,13 @@ export function createInspector(options: InspectorOptions): Inspector {
       const server = createServer(handler);
       server.listen(port, '127.0.0.1');
       await once(server, 'listening');
+      if (closing.signal.aborted) server.close();
+      closing.signal.throwIfAborted();
       servers.push(server);
       return `http://127.0.0.1:${String((server.address() as AddressInfo).port)}/`;
     },
     close: async () => {
-      closing.abort();
+      closing.abort(new QuorateError('INSPECTOR_CLOSED', 'this inspector was closed; create a new one'));
       for (const stop of stops.splice(0)) stop?.();
       await Promise.all(
         servers.splice(0).map((server) => {
@@ -253,6 +266,16 @@ export function createInspector(options: InspectorOptions): Inspector {
       );
     },
   };
+}
+
+function checkRights(rights: unknown, panels: readonly Panel[]): void {
+  if (!Array.isArray(rights)) throw new InvalidOptionError('rights', rights, 'an array');
+  const known = new Set(
+    panels.flatMap(({ actions = {} }) => Object.values(actions).map(({ right }) => right)),
+  );
+  const expected = `a right that an action of the panels takes (${[...known].join(', ') || 'there is none'})`;
+  for (const [index, right] of (rights as string[]).entries())
+    if (!known.has(right)) throw new InvalidOptionError(`rights[${index}]`, right, expected);
 }
 
 function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fastify' | 'hono'> {

@@ -16,9 +16,9 @@ import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import { memoryStore, replicate } from '@quorate/replication-adapters';
-import { systemRuntime } from '@quorate/runtime';
+import { deferred, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 
 const FIRST = { after: undefined, limit: 100 };
@@ -108,6 +108,8 @@ it('replicas: shows the lag of a replica that is away', async () => {
     });
   const [a, b, c] = await Promise.all([start('a'), start('b'), start('c')]);
   await expect.poll(() => a.write('apples', 0)).toBeDefined();
+  // A member without entries may have lost its disk, so it could not help to elect a successor of c.
+  await expect.poll(() => new Set([a, b, c].map((node) => node.status().seq)).size).toBe(1);
   await c.close();
   await expect.poll(() => a.write('apples', 1)).toBeDefined();
   const panel = replicaPanel({ a: () => a.status(), b: () => b.status() });
@@ -148,6 +150,18 @@ it('registry: shows instances, and services without one', async () => {
     ]);
 });
 
+const message = {
+  id: '1',
+  topic: 'placed',
+  key: 'k',
+  payload: { to: 'grace' },
+  headers: {},
+  createdAt: 1_000,
+  attempts: 0,
+  partition: 0,
+  seq: 1,
+};
+
 it('consumers: shows lag, blocked keys and dead letters with their causes', async () => {
   await using broker = memoryBroker({ onError });
   const panel = consumerPanel(broker, { runtime: { ...systemRuntime, now: () => 5_000 } });
@@ -164,17 +178,6 @@ it('consumers: shows lag, blocked keys and dead letters with their causes', asyn
   await broker.subscribe(['tax.dead'], 'tax.dead', ({ headers }) =>
     buried.push(headers['dead-letter-attempts']),
   );
-  const message = {
-    id: '1',
-    topic: 'placed',
-    key: 'k',
-    payload: { to: 'grace' },
-    headers: {},
-    createdAt: 1_000,
-    attempts: 0,
-    partition: 0,
-    seq: 1,
-  };
   await broker.publish([message], new AbortController().signal);
   await expect.poll(() => buried).toEqual(['10']);
   await expect
@@ -187,4 +190,41 @@ it('consumers: shows lag, blocked keys and dead letters with their causes', asyn
   await expect
     .poll(() => cells(panel))
     .toMatchObject([{ state: '1 handled, 0 dead' }, { state: '0 handled, 1 dead' }, { state: 'dead' }]);
+});
+
+it('consumers: retries a dead letter in its own group only, and one attempt at a time', async () => {
+  await using broker = memoryBroker({ onError });
+  const panel = consumerPanel(broker);
+  const [tax, mail] = [vi.fn().mockRejectedValue(new Error('no rate')), vi.fn()];
+  await panel.subscribe(['placed'], 'tax', tax, { retry: { attempts: 1 } });
+  await broker.subscribe(['placed'], 'mail', mail);
+  await broker.publish([message], new AbortController().signal);
+  await expect.poll(() => cells(panel, 'grace')).toMatchObject([{ state: 'dead' }]);
+  const retry = async () => panel.actions?.['retry']?.run('tax 1');
+  await expect(retry()).rejects.toThrow('no rate');
+  expect(await cells(panel)).toMatchObject([{ state: '0 handled, 1 dead' }, { state: 'dead', attempts: 2 }]);
+  tax.mockResolvedValue(undefined);
+  expect(await Promise.allSettled([retry(), retry()])).toMatchObject([
+    { status: 'fulfilled' },
+    { reason: { code: 'INVALID_OPTION' } },
+  ]);
+  expect(await cells(panel)).toMatchObject([{ state: '1 handled, 0 dead' }]);
+  expect([tax.mock.calls.length, mail.mock.calls.length]).toEqual([3, 1]);
+});
+
+it('consumers: counts what waits here and in the broker, and says why it cannot', async () => {
+  await using broker = memoryBroker({ onError });
+  const panel = consumerPanel(broker, {
+    backlog: (group) => (group === 'mail' ? 7 : Promise.reject(new Error('no such queue'))),
+  });
+  const gate = deferred();
+  for (const group of ['mail', 'tax']) await panel.subscribe(['placed'], group, () => gate.promise);
+  await broker.publish([message, { ...message, id: '2' }], new AbortController().signal);
+  await expect
+    .poll(() => cells(panel, 'handled'))
+    .toMatchObject([
+      { held: 2, backlog: 7 },
+      { held: 2, backlog: undefined, reason: 'no such queue' },
+    ]);
+  gate.resolve();
 });

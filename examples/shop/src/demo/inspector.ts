@@ -13,6 +13,7 @@ import { choiceOption, randomId, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator } from '@quorate/tcc-saga';
 import { type ServiceName, SERVICES } from '../lib/names.js';
+import { backlogOf } from '../lib/servers.js';
 import { SETTINGS, STATUS_LOCK } from '../lib/status-page.js';
 import { sql } from '../sql.gen.js';
 import { eachService } from './databases.js';
@@ -44,7 +45,13 @@ export async function openInspector(shown: Shown): Promise<AsyncDisposable & { r
   const inspector = createInspector({
     token,
     enabled: true,
-    rights: ['storm', 'sagas.retry', 'outbox.retry', 'config.rollback'],
+    rights: [
+      'storm',
+      'sagas.retry',
+      'outbox.retry',
+      'config.rollback',
+      ...(hasBroker ? ['consumers.retry'] : []),
+    ],
     panels: [
       stormPanel(shown),
       fencedPanel(db),
@@ -132,5 +139,11 @@ function fencedPanel(db: SqlDatabase): Panel {
 function remoteConsumerPanel(shop: ShopProcesses): Panel {
   const find: Panel['find'] = async (text, request) =>
     (await shop.ask('notification', 'consumers', { ...request, text })) ?? { rows: [] };
-  return { ...consumerPanel(memoryBroker()), refreshMs: 1_000, find, read: (request) => find('', request) };
+  return {
+    ...consumerPanel(memoryBroker(), { backlog: backlogOf }),
+    refreshMs: 1_000,
+    find,
+    read: (request) => find('', request),
+    actions: { retry: { right: 'consumers.retry', run: (id) => shop.ask('notification', 'retry', id) } },
+  };
 }

@@ -34,6 +34,19 @@ export async function openBroker(): Promise<{ broker: Broker<Topics>; group: str
   return { broker: rabbitmqBroker(() => connect(url), { exchange: prefix }), group: prefix };
 }
 
+/** The number of messages that wait for a group in RabbitMQ. */
+export async function backlogOf(group: string): Promise<number> {
+  const { connect } = await import('amqplib');
+  // The calls reject with the same errors.
+  const connection = (await connect(process.env['SHOP_AMQP_URL'] ?? '')).on('error', () => {});
+  try {
+    const channel = (await connection.createChannel()).on('error', () => {});
+    return (await channel.checkQueue(group)).messageCount;
+  } finally {
+    await connection.close();
+  }
+}
+
 /** The backend of configuration and registry: Redis if `SHOP_REDIS_URL` is set, otherwise `db`. */
 export async function openDirectory(
   db: SqlDatabase,

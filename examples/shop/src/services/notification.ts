@@ -6,7 +6,7 @@ import { formatCents } from '../catalogue.js';
 import { answer } from '../lib/calls.js';
 import { orderConfirmed, type Topics } from '../lib/contracts.js';
 import { offer } from '../lib/remote-control.js';
-import { openBroker } from '../lib/servers.js';
+import { backlogOf, openBroker } from '../lib/servers.js';
 import { runService } from '../lib/service.js';
 import { sql } from '../sql.gen.js';
 
@@ -43,9 +43,10 @@ await runService('notification', 'What customers were told.', async (service) =>
   if (rabbitmq === undefined) {
     answer(transport, orderConfirmed, (event) => notify(event.messageId, event).then(() => ({})));
   } else {
-    const consumers = consumerPanel(rabbitmq.broker);
+    const consumers = consumerPanel(rabbitmq.broker, { backlog: backlogOf });
     await consumers.subscribe(['order.confirmed'], rabbitmq.group, ({ id, payload }) => notify(id, payload));
     offer('consumers', (request) => consumers.find?.(request.text, request));
+    offer('retry', (id) => consumers.actions?.['retry']?.run(id));
     service.onClose(() => rabbitmq.broker.close());
   }
 

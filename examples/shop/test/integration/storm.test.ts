@@ -146,9 +146,9 @@ it('runs on PostgreSQL, MariaDB, Redis and RabbitMQ while services are killed, a
   let consumers = '';
   for await (const chunk of (await fetch(`${origin}?panel=Consumers`, { headers })).body ?? []) {
     consumers += Buffer.from(chunk as Uint8Array).toString();
-    if (/"[1-9]\d* handled, \d+ dead|"error"/.test(consumers)) break;
+    if (/"[1-9]\d* handled, \d+ dead.*"backlog":0|"error"/.test(consumers)) break;
   }
-  expect(consumers).toContain('handled, 0 dead');
+  expect(consumers).toMatch(/handled, 0 dead.*"backlog":0/);
 
   await using mariadb = await openDatabase(MYSQL_URL, 1);
   const [redis, rabbitmq] = [new Redis(REDIS_URL), await connect(AMQP_URL)];

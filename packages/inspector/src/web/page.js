@@ -234,6 +234,7 @@ function Rows({ panel, page, text, selected, all, scrolled }) {
 }
 
 function Pages({ page, number, limit }) {
+  const count = page?.rows?.length ?? 0;
   return html`<div id="pages">
     <button disabled=${number === 1} onClick=${() => showPage()}>First page</button>
     <button
@@ -249,7 +250,7 @@ function Pages({ page, number, limit }) {
     >
       ${PAGE_SIZES.map((size) => html`<option value=${size}>${size} a page</option>`)}
     </select>
-    <span id="range">${`page ${number}, ${page?.rows?.length ?? 0} rows`}</span>
+    <span id="range">${`page ${number}, ${count} ${count === 1 ? 'row' : 'rows'}`}</span>
   </div>`;
 }
 

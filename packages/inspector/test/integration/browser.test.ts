@@ -43,6 +43,7 @@ describe('the page', () => {
     await page.getByRole('searchbox').fill('onerror');
     await page.keyboard.press('Enter');
     await expect.poll(() => rows.count()).toBe(1);
+    expect(await page.locator('#range').textContent()).toBe('page 1, 1 row');
     await rows.first().getByRole('button').press('Enter');
     expect(await page.getByRole('dialog').locator('pre').textContent()).toContain(JSON.stringify(HOSTILE));
     await page.keyboard.press('Escape');

@@ -120,6 +120,15 @@ describe('access', () => {
     );
   });
 
+  it.each([
+    [{ rights: ['fix', 'fxi'] }, /rights\[1\] must be .*\(fix\).*"fxi"/],
+    [{ rights: 'prefix' }, /rights must be an array/],
+    [{ right: ['fix'] }, /INVALID_OPTION.*right/],
+    [{ enabled: 'false' }, /enabled must be true or false/],
+  ])('refuses %j', (options: object, message) => {
+    expect(() => createInspector({ token: TOKEN, panels: [failing], ...options })).toThrow(message);
+  });
+
   it('does not exist in production unless asked for', async () => {
     vi.stubEnv('NODE_ENV', 'production');
     const inspector = createInspector({ token: '', panels: [] });
@@ -139,6 +148,24 @@ describe('actions', () => {
     const { authorization } = headers;
     expect((await act(acting, 'panel=Failing&action=fix&id=1', { authorization })).status).toBe(403);
     expect((await act(acting, 'panel=Failing&action=toString&id=1')).status).toBe(404);
+  });
+
+  it('end with the close, also in the middle of a selection', async () => {
+    const run = vi.fn((): Promise<void> => inspector.close());
+    const panels = [{ ...failing, actions: { fix: { right: 'fix', run } } }];
+    const inspector = createInspector({ token: TOKEN, panels, rights: ['fix'] });
+    const server = createServer(inspector.handler).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const fix = () =>
+      act(
+        `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
+        'panel=Failing&action=fix&id=1&id=2',
+      );
+    expect(await (await fix()).json()).toMatchObject({ done: 1, failures: [{ id: '2' }] });
+    expect((await fix()).status).toBe(503);
+    expect(run).toHaveBeenCalledOnce();
+    await expect(inspector.listen(0)).rejects.toMatchObject({ code: 'INSPECTOR_CLOSED' });
+    server.close().closeAllConnections();
   });
 
   it('go on after a row that fails', async () => {
