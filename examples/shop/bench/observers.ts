@@ -19,6 +19,13 @@ import { openDatabase } from '../src/lib/servers.js';
 /** `sdk` is what a service with OpenTelemetry pays without us: the context follows every promise. */
 export type Observer = 'none' | 'inspector' | 'sdk' | 'telemetry';
 
+/** The answer to a switch: the inspector's address, and totals since the start. */
+export interface Reading {
+  readonly address: string;
+  readonly spans: number;
+  readonly cpuUs: number;
+}
+
 const { db } = await openDatabase(process.env['SHOP_DATABASE_URL'] ?? '', 1);
 let spans = 0;
 const processor = new BatchSpanProcessor({
@@ -35,31 +42,31 @@ const instrumentation = new QuorateInstrumentation({ enabled: false });
 instrumentation.setTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }));
 instrumentation.setMeterProvider(new MeterProvider({ readers: [reader] }));
 propagation.setGlobalPropagator(new W3CTraceContextPropagator());
-let closeInspector: (() => Promise<void>) | undefined;
 
-async function switchTo(observer: Observer, token: string): Promise<void> {
-  await closeInspector?.();
+// An inspector that nobody looks at does nothing but record events. So one serves all phases, and only its recording is switched.
+const { start: record, ...feed } = eventFeed();
+const inspector = createInspector({
+  token: process.env['INSPECTOR_TOKEN'] ?? '',
+  panels: [sagaPanel(createCoordinator({ db })), outboxPanel(db), feed],
+});
+const address = String(await inspector.listen(0));
+const contexts = new AsyncLocalStorageContextManager();
+let stopRecording: (() => void) | undefined;
+
+async function switchTo(observer: Observer): Promise<void> {
   await processor.forceFlush();
+  stopRecording?.();
   instrumentation.disable();
   context.disable();
-  let address;
-  if (observer === 'inspector') {
-    const inspector = createInspector({
-      token,
-      panels: [sagaPanel(createCoordinator({ db })), outboxPanel(db), eventFeed()],
-    });
-    closeInspector = inspector.close;
-    address = await inspector.listen(0);
-  } else if (observer !== 'none') {
-    context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  stopRecording = observer === 'inspector' ? record?.() : undefined;
+  if (observer === 'sdk' || observer === 'telemetry') {
+    context.setGlobalContextManager(contexts.enable());
     // Node begins to follow promises at the first use.
     context.with(context.active(), () => {});
     if (observer === 'telemetry') instrumentation.enable();
   }
-  process.send?.({ address, spans });
+  const { user, system } = process.cpuUsage();
+  process.send?.({ address, spans, cpuUs: user + system } satisfies Reading);
 }
 
-process.on(
-  'message',
-  ({ observer, token }: { observer: Observer; token: string }) => void switchTo(observer, token),
-);
+process.on('message', (observer: Observer) => void switchTo(observer));

@@ -1,12 +1,13 @@
-// The cost of the inspector and telemetry: confirmed orders a second, with each of them inside all four services, in
-// shuffled rounds of one run. The viewer is a client that follows the sagas; a browser would be on another machine.
+// The cost of the inspector and telemetry, inside all four services. The same small batch of orders goes through the warm shop
+// hundreds of times, with the variants in shuffled rounds. A batch is timed from its first request to its last answer, so no order
+// counts for two variants; a round is short, so a slow moment of the machine hits all of them. `--seconds` sets the duration.
 import { once, setMaxListeners } from 'node:events';
 import { get } from 'node:http';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
-import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
+import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
 import { readable } from '@quorate/testing/bench';
 import { embeddedDatabases } from '../src/demo/databases.js';
@@ -14,30 +15,29 @@ import { placeOrders, stockUp } from '../src/demo/drive.js';
 import { makePlan, shuffle } from '../src/demo/plan.js';
 import { ShopProcesses } from '../src/demo/processes.js';
 import { SERVICES } from '../src/lib/names.js';
-import type { Observer } from './observers.js';
+import type { Observer, Reading } from './observers.js';
 
-const { values } = parseArgs({ options: { rounds: { type: 'string', default: '14' } } });
-const ROUNDS = Number(values.rounds);
-const WARM_UP_ROUNDS = 2;
-/** The inspector reads once in this time. */
-const WINDOW_MS = 1_000;
-/** Enough to keep the machine busy: with time to spare, any overhead would hide. */
-const CLIENTS = 96;
+const { values } = parseArgs({ options: { seconds: { type: 'string', default: '170' } } });
+const TOTAL_MS = 1_000 * Number(values.seconds);
+const WARM_UP_MS = TOTAL_MS / 10;
+/** All are placed at once, to keep the machine busy: with time to spare, any overhead would hide. */
+const BATCH = 32;
+/** An open page reads once in this time. */
+const REFRESH_MS = 1_000;
 const token = 'only-for-this-benchmark';
 
-const mean = (numbers: readonly number[]): number =>
-  numbers.reduce((sum, one) => sum + one, 0) / numbers.length;
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+const mean = (numbers: readonly number[]): number => sum(numbers) / numbers.length;
 const variant = (name: string, observer: Observer, isWatched = false) => ({
   name,
   observer,
   isWatched,
-  rates: [] as number[],
+  ms: [] as number[],
+  cpuUs: [] as number[],
 });
-const [bare, sdk, telemetry] = [
-  variant('nothing', 'none'),
-  variant("the SDK's context alone", 'sdk'),
-  variant('telemetry, every span', 'telemetry'),
-];
+const bare = variant('nothing', 'none');
+const sdk = variant("the SDK's context alone", 'sdk');
+const telemetry = variant('telemetry, every span', 'telemetry');
 const variants = [
   bare,
   variant('inspector, closed', 'inspector'),
@@ -48,72 +48,97 @@ const variants = [
 
 await using databases = await embeddedDatabases();
 const preload = pathToFileURL(await compiled(join(import.meta.dirname, 'observers.ts'))).href;
-await using shop = await ShopProcesses.start(databases.urls, { nodeFlags: ['--import', preload] });
+await using shop = await ShopProcesses.start(databases.urls, {
+  nodeFlags: ['--import', preload],
+  env: { INSPECTOR_TOKEN: token },
+});
+const { signal } = new AbortController();
+setMaxListeners(0, signal);
+const plan = makePlan(300_000, 1);
+await stockUp(plan, shop.addresses, signal);
+const batch = plan.orders.filter(({ kind }) => kind === 'fine').slice(0, BATCH);
+let [batches, views, nextViewMs] = [0, 0, REFRESH_MS];
 
-const switchTo = (observer: Observer) =>
-  Promise.all(
+/** The address is that of the order service, the totals are those of all four. */
+async function switchTo(observer: Observer): Promise<Reading> {
+  const readings = await Promise.all(
     SERVICES.map(async (name) => {
       const child = shop.processOf(name);
       if (child === undefined) throw new Error(`${name} has died:\n${shop.logOf(name)}`);
-      child.send({ observer, token });
-      return (await once(child, 'message'))[0] as { address?: string; spans: number };
+      child.send(observer);
+      return (await once(child, 'message'))[0] as Reading;
     }),
   );
+  return {
+    address: readings[0]?.address ?? '',
+    spans: sum(readings.map(({ spans }) => spans)),
+    cpuUs: sum(readings.map(({ cpuUs }) => cpuUs)),
+  };
+}
 
-const stop = new AbortController();
-setMaxListeners(0, stop.signal);
-const plan = makePlan(100_000, 1);
-await stockUp(plan, shop.addresses, stop.signal);
-let [confirmed, viewedBytes] = [0, 0];
-const load = placeOrders(
-  plan.orders.filter(({ kind }) => kind === 'fine'),
-  shop.addresses,
-  0,
-  { placed: () => {}, ended: ({ order }) => (confirmed += Number(order.state === 'confirmed')) },
-  stop.signal,
-  CLIENTS,
-).then(
-  () => Promise.reject(new Error('the orders ran out: take fewer rounds')),
-  (error: unknown) => {
-    if (!stop.signal.aborted) throw error;
-  },
-);
+/** Resolves with the milliseconds until all orders are confirmed. */
+async function placeBatch(): Promise<number> {
+  batches++;
+  const orders = batch.map((order, index) => ({ ...order, idempotencyKey: `${batches}-${index}` }));
+  const startedMs = systemRuntime.monotonic();
+  const ended = await placeOrders(orders, shop.addresses, 0, { placed() {}, ended() {} }, signal, BATCH);
+  const failed = ended.find(({ order }) => order.state !== 'confirmed');
+  if (failed !== undefined) throw new Error(`an order was cancelled: ${String(failed.order.reason)}`);
+  return systemRuntime.monotonic() - startedMs;
+}
+
+/** Reads the sagas once for each second that watched batches take together, like a page on another machine. */
+async function placeWatchedBatch(address: string): Promise<number> {
+  const view = (): void => {
+    nextViewMs += REFRESH_MS;
+    get(`${address}?panel=Sagas`, { agent: false, headers: { authorization: `Bearer ${token}` } }, (rows) =>
+      rows.once('data', (chunk: Buffer) => {
+        if (!chunk.includes('"rows"')) throw new Error(`the inspector answered ${chunk.toString()}`);
+        views++;
+        rows.destroy();
+      }),
+    );
+  };
+  const timer = systemRuntime.setTimer(Math.max(0, nextViewMs), view);
+  const ms = await placeBatch();
+  timer.cancel();
+  nextViewMs -= ms;
+  return ms;
+}
 
 const idleMs = (): number => mean(cpus().map(({ times }) => times.idle));
 const [idleBefore, beganMs] = [idleMs(), systemRuntime.monotonic()];
+const elapsedMs = (): number => systemRuntime.monotonic() - beganMs;
 const random = seededRandom(1);
-for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
-  for (const { observer, isWatched, rates } of shuffle(variants, (bound) => Math.floor(random() * bound))) {
-    const [order] = await switchTo(observer);
-    const [before, startedMs] = [confirmed, systemRuntime.monotonic()];
-    if (isWatched) {
-      // The next switch ends the connection.
-      get(
-        `${String(order?.address)}?panel=Sagas`,
-        { agent: false, headers: { authorization: `Bearer ${token}` } },
-        (rows) => rows.on('data', (chunk: Buffer) => (viewedBytes += chunk.length)),
-      ).on('error', () => {});
-    }
-    await sleep(systemRuntime, WINDOW_MS);
-    if (round >= 0) rates.push((1_000 * (confirmed - before)) / (systemRuntime.monotonic() - startedMs));
+while (elapsedMs() < TOTAL_MS) {
+  const isWarm = elapsedMs() > WARM_UP_MS;
+  for (const { observer, isWatched, ms, cpuUs } of shuffle(variants, (bound) =>
+    Math.floor(random() * bound),
+  )) {
+    const before = await switchTo(observer);
+    const tookMs = await (isWatched ? placeWatchedBatch(before.address) : placeBatch());
+    const after = await switchTo('none');
+    if (!isWarm) continue;
+    ms.push(tookMs);
+    cpuUs.push(after.cpuUs - before.cpuUs);
   }
 }
-const busy = 100 * (1 - (idleMs() - idleBefore) / (systemRuntime.monotonic() - beganMs));
-const spans = (await switchTo('none')).reduce((sum, one) => sum + one.spans, 0);
-stop.abort();
-await load;
+const busy = 100 * (1 - (idleMs() - idleBefore) / elapsedMs());
+const { spans } = await switchTo('none');
 
-/** The ratio of the means, with two standard errors from the differences within rounds. */
+/** The geometric mean of the ratios within rounds, with two standard errors. */
 function compared(own: readonly number[], base: readonly number[]): string {
-  const differences = own.map((rate, round) => (rate - (base[round] ?? 0)) / mean(base));
-  const error = Math.sqrt(mean(differences.map((one) => (one - mean(differences)) ** 2)) / (own.length - 1));
-  return `${(1 + mean(differences)).toFixed(3)} ± ${(2 * error).toFixed(3)}`;
+  const logs = own.map((value, round) => Math.log(value / (base[round] ?? Number.NaN)));
+  const centre = mean(logs);
+  const error = Math.sqrt(mean(logs.map((one) => (one - centre) ** 2)) / (logs.length - 1));
+  return `${Math.exp(centre).toFixed(3)} ± ${(2 * error * Math.exp(centre)).toFixed(3)}`;
 }
 console.log(
-  `${databases.description.replace(/ \(.*/, '')}, ${ROUNDS} rounds, CPUs ${busy.toFixed(0)} % busy, ${spans} spans, ${viewedBytes} bytes viewed; ± is two standard errors`,
+  `${databases.description.replace(/ \(.*/, '')}, ${bare.ms.length} rounds of ${BATCH} orders, CPUs ${busy.toFixed(0)} % busy, ${spans} spans, ${views} views; ± is two standard errors`,
 );
-for (const { name, rates } of variants)
+for (const { name, ms, cpuUs } of variants)
   console.log(
-    `${name.padEnd(26)} ${readable(mean(rates)).padStart(5)} orders/s  ${compared(rates, bare.rates)}`,
+    `${name.padEnd(24)} ${readable((1_000 * BATCH) / mean(ms)).padStart(5)} orders/s  ${compared(bare.ms, ms)}` +
+      `   services' CPU ${(mean(cpuUs) / BATCH).toFixed(0).padStart(5)} µs an order  ${compared(cpuUs, bare.cpuUs)}`,
   );
-console.log(`${"telemetry to the SDK's context alone".padEnd(42)} ${compared(telemetry.rates, sdk.rates)}`);
+console.log(`${"telemetry to the SDK's context alone".padEnd(40)} ${compared(sdk.ms, telemetry.ms)}`);
