@@ -10,7 +10,7 @@ export interface Questions {
   member: [undefined, CoreStatus & NodeStatus];
   lock: [key: string, status: LockStatus];
   consumers: [PageRequest & { readonly text: string }, PanelPage | undefined];
-  retry: [deadLetter: string, outcome: unknown];
+  retry: [deadLetter: string, nothing: undefined];
   freeze: [ms: number, outcome: string];
   cut: [ms: number, untilMs: number];
 }
