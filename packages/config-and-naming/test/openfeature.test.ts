@@ -24,9 +24,7 @@ it('OpenFeature answers with the values of a configuration, and tells when they 
   });
   expect(await flags.getBooleanValue('new-checkout', true)).toBe(false);
   await config.publish({ 'new-checkout': true, theme: { colour: 'blue' } });
-  await vi.waitFor(() => {
-    expect(changed).toHaveBeenCalledWith(['new-checkout', 'theme']);
-  });
+  await expect.poll(() => changed).toHaveBeenCalledWith(['new-checkout', 'theme']);
   expect(await flags.getBooleanDetails('new-checkout', false)).toMatchObject({
     value: true,
     reason: 'STATIC',
@@ -51,8 +49,6 @@ it('the ConfigService of NestJS has the newest values', async () => {
   followInConfigService(service, config);
   expect(service.get('limit')).toBe(10);
   await config.publish({ limit: 20 });
-  await vi.waitFor(() => {
-    expect(service.get('limit')).toBe(20);
-  });
+  await expect.poll((): unknown => service.get('limit')).toBe(20);
   expect(service.get('theme.colour')).toBe('red');
 });

@@ -46,7 +46,9 @@ await runService('notification', 'What customers were told.', async (service) =>
     const consumers = consumerPanel(rabbitmq.broker, { backlog: backlogOf });
     await consumers.subscribe(['order.confirmed'], rabbitmq.group, ({ id, payload }) => notify(id, payload));
     offer('consumers', (request) => consumers.find?.(request.text, request));
-    offer('retry', async (id) => void (await consumers.actions?.['retry']?.run(id)));
+    offer('retry', async (id): Promise<undefined> => {
+      await consumers.actions?.['retry']?.run(id);
+    });
     service.onClose(() => rabbitmq.broker.close());
   }
 
