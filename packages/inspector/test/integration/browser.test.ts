@@ -21,6 +21,7 @@ afterAll(async () => {
 /** Opens the page as somebody does who was given its address; collects what the browser complains about. */
 async function enter(address: string | undefined): Promise<{ page: Page; complaints: string[] }> {
   const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
   const complaints: string[] = [];
   page.on('pageerror', (error) => complaints.push(error.message));
   page.on('console', (message) => {
@@ -42,6 +43,7 @@ describe('the page', () => {
     await page.getByRole('searchbox').fill('onerror');
     await page.keyboard.press('Enter');
     await expect.poll(() => rows.count()).toBe(1);
+    expect(await page.locator('#range').textContent()).toBe('page 1, 1 row');
     await rows.first().getByRole('button').press('Enter');
     expect(await page.getByRole('dialog').locator('pre').textContent()).toContain(JSON.stringify(HOSTILE));
     await page.keyboard.press('Escape');

@@ -16,6 +16,7 @@ import {
 } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
+import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
 import express from 'express';
 import Fastify from 'fastify';
@@ -55,10 +56,10 @@ async function look(address: string, query: Record<string, string>): Promise<Sho
   let text = '';
   for await (const chunk of body ?? []) {
     text += Buffer.from(chunk as Uint8Array).toString();
-    if (text.endsWith('\n\n')) break;
+    if (text.includes('\n\n')) break;
   }
   leave.abort();
-  return JSON.parse(text.slice('data: '.length)) as Shown;
+  return JSON.parse(text.slice('data: '.length, text.indexOf('\n\n'))) as Shown;
 }
 
 async function act(
@@ -119,6 +120,15 @@ describe('access', () => {
     );
   });
 
+  it.each([
+    [{ rights: ['fix', 'fxi'] }, /rights\[1\] must be .*\(fix\).*"fxi"/],
+    [{ rights: 'prefix' }, /rights must be an array/],
+    [{ right: ['fix'] }, /INVALID_OPTION.*right/],
+    [{ enabled: 'false' }, /enabled must be true or false/],
+  ])('refuses %j', (options: object, message) => {
+    expect(() => createInspector({ token: TOKEN, panels: [failing], ...options })).toThrow(message);
+  });
+
   it('does not exist in production unless asked for', async () => {
     vi.stubEnv('NODE_ENV', 'production');
     const inspector = createInspector({ token: '', panels: [] });
@@ -140,6 +150,24 @@ describe('actions', () => {
     expect((await act(acting, 'panel=Failing&action=toString&id=1')).status).toBe(404);
   });
 
+  it('end with the close, also in the middle of a selection', async () => {
+    const run = vi.fn((): Promise<void> => inspector.close());
+    const panels = [{ ...failing, actions: { fix: { right: 'fix', run } } }];
+    const inspector = createInspector({ token: TOKEN, panels, rights: ['fix'] });
+    const server = createServer(inspector.handler).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const fix = () =>
+      act(
+        `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
+        'panel=Failing&action=fix&id=1&id=2',
+      );
+    expect(await (await fix()).json()).toMatchObject({ done: 1, failures: [{ id: '2' }] });
+    expect((await fix()).status).toBe(503);
+    expect(run).toHaveBeenCalledOnce();
+    await expect(inspector.listen(0)).rejects.toMatchObject({ code: 'INSPECTOR_CLOSED' });
+    server.close().closeAllConnections();
+  });
+
   it('go on after a row that fails', async () => {
     const address = await listening({ panels: [failing], rights: ['fix'] });
     const outcome = await act(address, 'panel=Failing&action=fix&id=bad&id=good');
@@ -151,6 +179,25 @@ describe('panels', () => {
   it('say why they cannot be read', async () => {
     const address = await listening({ panels: [failing] });
     expect(await look(address, { panel: 'Failing' })).toEqual({ error: 'the database is away' });
+  });
+
+  it('are read less often if they are slow, but not after a single stall', async () => {
+    const readsMs = [3_000, 1, 300, 300];
+    const pausesMs: number[] = [];
+    let nowMs = 0;
+    const runtime: Runtime = {
+      ...systemRuntime,
+      monotonic: () => nowMs,
+      setTimer: (ms, run) => systemRuntime.setTimer(pausesMs.push(ms) < readsMs.length ? 0 : 600_000, run),
+    };
+    const read = () => {
+      nowMs += readsMs[pausesMs.length] ?? 0;
+      return { rows: [] };
+    };
+    const address = await listening({ runtime, panels: [{ name: 'P', columns: [], read }] });
+    const { body } = await fetch(`${address}?panel=P`, { headers });
+    await expect.poll(() => pausesMs).toEqual([1_000, 1_000, 1_000, 10_000]);
+    await body?.cancel();
   });
 
   it('show and find dead letters, and retry and skip them', async () => {
