@@ -172,7 +172,8 @@ async function withDatabase<T>(
   if (url === '') throw new InvalidOptionError('--database', url, 'given, or DATABASE_URL set');
   if (/^postgres(ql)?:/.test(url)) {
     const [{ pgDatabase }, { default: pg }] = await Promise.all([import('@quorate/sql/pg'), import('pg')]);
-    const pool = new pg.Pool({ connectionString: url, max: 2 });
+    // The loss of an idle connection is no failure of the command.
+    const pool = new pg.Pool({ connectionString: url, max: 2 }).on('error', () => undefined);
     return work(pgDatabase(pool)).finally(() => pool.end());
   }
   if (/^(mysql|mariadb):/.test(url)) {

@@ -34,8 +34,14 @@ export interface ConformancePlace {
 export interface ConformanceOptions {
   /** The name under which the checks are listed. */
   readonly name: string;
-  /** The server of one check. `alone` asks for one that the check may kill. */
-  readonly setup: (options: { readonly alone: boolean }) => Promise<ConformancePlace> | ConformancePlace;
+  /**
+   * The server of one check. `alone` asks for one that the check may kill. A check without `faults` accepts no copy of a
+   * message, so give its brokers leases and time limits that outlast any pause of the machine.
+   */
+  readonly setup: (options: {
+    readonly alone: boolean;
+    readonly faults: boolean;
+  }) => Promise<ConformancePlace> | ConformancePlace;
   readonly runner: ConformanceRunner;
   /**
    * Whether the server can be killed and started again.
@@ -51,7 +57,7 @@ export interface ConformanceOptions {
 
 interface Check {
   readonly name: string;
-  readonly alone?: boolean;
+  readonly fault?: 'cut' | 'kill';
   readonly run: (context: Context) => Promise<void>;
 }
 
@@ -381,6 +387,7 @@ const checks: readonly Check[] = [
   },
   {
     name: 'loses nothing, and keeps the order of each key, while connections are cut',
+    fault: 'cut',
     async run(context) {
       const { topic, group, place } = context;
       if (place.cut === undefined) return;
@@ -417,7 +424,7 @@ const checks: readonly Check[] = [
   },
   {
     name: 'goes on after the server was killed and started again, with all that it had confirmed',
-    alone: true,
+    fault: 'kill',
     async run(context) {
       const { topic, group, place } = context;
       const publisher = await context.open();
@@ -463,10 +470,10 @@ export function conformance(options: ConformanceOptions): void {
   const { name, runner, restarts = true, limitMs = 60_000 } = options;
   runner.describe(name, () => {
     for (const check of checks) {
-      const alone = check.alone === true;
+      const alone = check.fault === 'kill';
       if (alone && !restarts) continue;
       runner.it(check.name, async () => {
-        const place = await options.setup({ alone });
+        const place = await options.setup({ alone, faults: check.fault !== undefined });
         const context = new Context(place, limitMs);
         try {
           await check.run(context);

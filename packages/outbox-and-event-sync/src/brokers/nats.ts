@@ -85,8 +85,8 @@ export interface NatsBrokerOptions extends BrokerOptions {
 /** The default limit of a NATS server. */
 const MAX_BYTES = 2 ** 20;
 const NANOSECONDS = 1e6;
-/** The client drops what is published while it connects again, so an answer is not waited for much longer. */
-const PUBLISH_MS = 2_000;
+/** The client drops what is published while it connects again, so an answer is awaited for half a lease, or for this long. */
+const MIN_PUBLISH_MS = 2_000;
 /** The shortest time for which the client fetches. */
 const FETCH_MS = 1_000;
 /** Small, because a fetch that comes before the redeliveries brings new messages, which then wait in memory. */
@@ -114,6 +114,7 @@ export function natsBroker<T extends object = Topics>(
   identifierOption('stream', stream);
   numberOption('leaseMs', leaseMs, { min: 1_000, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
+  const timeout = Math.max(MIN_PUBLISH_MS, leaseMs / 2);
 
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
@@ -160,7 +161,7 @@ export function natsBroker<T extends object = Topics>(
       return publishByKey(records, async (record) => {
         if (!awaited.has(subjectOf(stream, record.topic))) throw noSubscriber(record.topic);
         // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
-        await client.publish(subjectOf(stream, record.topic), toEnvelope(record), { timeout: PUBLISH_MS });
+        await client.publish(subjectOf(stream, record.topic), toEnvelope(record), { timeout });
       });
     },
     declare,

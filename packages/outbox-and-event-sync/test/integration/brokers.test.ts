@@ -25,46 +25,49 @@ interface Opened {
 /** A broker over each client, as users configure it. */
 const brokers = {
   rabbitmq: (url: string): Opened => ({ broker: rabbitmqBroker(() => connectAmqp(url), QUIET) }),
-  redis(url: string): Opened {
+  redis(url: string, leaseMs: number): Opened {
     const redis = new Redis(url, { retryStrategy: () => 50, maxRetriesPerRequest: null });
     redis.on('error', () => undefined);
-    return { broker: redisBroker(redis, { ...QUIET, leaseMs: 3_000 }), end: () => redis.disconnect() };
+    return { broker: redisBroker(redis, { ...QUIET, leaseMs }), end: () => redis.disconnect() };
   },
-  async nats(url: string): Promise<Opened> {
+  async nats(url: string, leaseMs: number): Promise<Opened> {
     const connection = await connectNats({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 50 });
     return {
-      broker: natsBroker(jetstream(connection), { ...QUIET, leaseMs: 2_000 }),
+      broker: natsBroker(jetstream(connection), { ...QUIET, leaseMs }),
       end: () => connection.close(),
     };
   },
   mqtt: (url: string): Opened => ({
     broker: mqttBroker((options) => connectMqtt(url, options), {
       ...QUIET,
-      leaseMs: 2_000,
+      // The server notices a lost connection at once.
+      leaseMs: LEASE_MS.calm,
       member: `worker-${++members}`,
     }),
   }),
-  async postgres(url: string): Promise<Opened> {
+  async postgres(url: string, leaseMs: number): Promise<Opened> {
     const pool = new pg.Pool({ connectionString: url });
     pool.on('error', () => undefined);
     const db = pgDatabase(pool);
     await migrate(db, queueSchema);
     const listener = pgListener(pool);
     return {
-      broker: postgresBroker(db, { ...QUIET, listener, leaseMs: 2_000 }),
+      broker: postgresBroker(db, { ...QUIET, listener, leaseMs }),
       async end() {
         await listener.close();
         await pool.end();
       },
     };
   },
-} satisfies Partial<Record<ServiceName, (url: string) => Opened | Promise<Opened>>>;
+} satisfies Partial<Record<ServiceName, (url: string, leaseMs: number) => Opened | Promise<Opened>>>;
 
+/** A lease that lapses brings copies, which only the checks with faults accept. Those wait for leases to end. */
+const LEASE_MS = { calm: 30_000, faults: 2_000 };
 let members = 0;
 const QUIET = { onError: () => undefined };
 /** The settings by which a server keeps its messages when it is killed. */
 const SETTINGS: Partial<Record<ServiceName, Record<string, string>>> = {
-  redis: { appendonly: 'yes' },
+  redis: { appendonly: 'yes', appendfsync: 'always' },
   mqtt: { persistence: 'true' },
 };
 
@@ -72,14 +75,15 @@ for (const name of Object.keys(brokers) as (keyof typeof brokers)[]) {
   conformance({
     name: `a broker over ${name} conforms`,
     runner: { describe, it },
-    async setup({ alone }) {
+    limitMs: 200_000,
+    async setup({ alone, faults }) {
       const server = alone ? await isolated(name, { settings: SETTINGS[name] ?? {} }) : undefined;
       const database = name === 'postgres' && !alone ? await freshDatabase('postgres') : undefined;
       const proxy = await cuttingProxy(server?.url ?? database?.url ?? (await service(name)));
       const opened: Opened[] = [];
       return {
         async open() {
-          const one = await brokers[name](proxy.url);
+          const one = await brokers[name](proxy.url, faults ? LEASE_MS.faults : LEASE_MS.calm);
           opened.push(one);
           return one.broker;
         },

@@ -13,7 +13,7 @@ it('adds a job of BullMQ if and only if the transaction committed, and once howe
   const connection = { host, port: Number(port), maxRetriesPerRequest: null };
   const queue = new Queue(`mails-${process.pid}`, { connection });
   const database = await freshDatabase('postgres');
-  const pool = new pg.Pool({ connectionString: database.url });
+  const pool = new pg.Pool({ connectionString: database.url }).on('error', () => {});
   const db = pgDatabase(pool);
   await migrate(db, outboxSchema);
 

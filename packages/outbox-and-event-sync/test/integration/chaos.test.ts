@@ -9,8 +9,9 @@ import {
   type Handlers,
   inboxSchema,
   outboxSchema,
+  type Relay,
 } from '@quorate/outbox-and-event-sync';
-import { type Runtime, seededRandom, systemRuntime } from '@quorate/runtime';
+import { DeadlineError, type Runtime, seededRandom, systemRuntime } from '@quorate/runtime';
 import { isUniqueViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -88,10 +89,19 @@ it.each(['postgres', 'mysql', 'log'] as const)(
       kind === 'log'
         ? createLogRelay({ ...common, slot: 'chaos', connect, deadLetter: () => {} })
         : createRelay({ ...common, leaseMs: 3_000 });
-    await using first = relay();
-    await using second = relay();
-    await first.start();
-    await second.start();
+    // A start fails if the machine stalls for a whole lease.
+    const start = async (): Promise<Relay> => {
+      const one = relay();
+      try {
+        await one.start();
+        return one;
+      } catch (error) {
+        if (error instanceof DeadlineError) return start();
+        throw error;
+      }
+    };
+    await using first = await start();
+    await using second = await start();
     cutting = true;
 
     const outbox = createOutbox({ runtime, ...(kind === 'log' && { slot: 'chaos' }) });

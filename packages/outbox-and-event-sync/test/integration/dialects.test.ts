@@ -10,7 +10,7 @@ import { systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
-import { Collector, gate } from './support.js';
+import { Collector, gate, QUICK_HEARTBEATS, stealPartitions } from './support.js';
 
 /** Resolves when a transaction of this database waits for a lock. */
 async function untilSomebodyWaits(db: SqlDatabase<Dialect>): Promise<void> {
@@ -139,7 +139,6 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     await publish({ topic: 't', key: 'a', payload: 1 }, { topic: 't', key: 'b', payload: 2 });
     const late = relay({
       owner: 'late',
-      leaseMs: 60_000,
       publish: async (messages) => {
         handed.open();
         await finish.opened;
@@ -148,7 +147,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     });
     await late.start();
     await handed.opened;
-    await fixture.database.db.query(`update outbox_partition set owner = 'thief', fence = fence + 1`);
+    await stealPartitions(fixture.database.db);
     finish.open();
     await settled.count(1);
     expect(settled.items[0]).toMatchObject({ fenced: 2 });
@@ -160,7 +159,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     cleanup(outboxEvents.leases.subscribe((event) => changes.add(event)));
     const publisher = (messages: readonly Message[]) =>
       Promise.resolve(messages.map(() => 'published' as const));
-    const [a, b] = [0, 1].map(() => relay({ leaseMs: 1_500, publish: publisher }));
+    const [a, b] = [0, 1].map(() => relay({ ...QUICK_HEARTBEATS, publish: publisher }));
     await a?.start();
     await b?.start();
     await changes.until(() => b?.status().partitions.length === 4 && a?.status().partitions.length === 4);

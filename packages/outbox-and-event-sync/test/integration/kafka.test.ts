@@ -32,7 +32,9 @@ vi.setConfig({ maxConcurrency: 16 });
 
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
-const newKafka = (): Kafka => new Kafka({ brokers, logLevel: logLevel.NOTHING });
+/** By default KafkaJS gives a connection one second. */
+const CONFIG = { brokers, logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
+const newKafka = (): Kafka => new Kafka(CONFIG);
 
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
 
@@ -75,7 +77,7 @@ const clients = {
       sockets.push(socket);
       return socket;
     };
-    const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, socketFactory });
+    const kafka = new Kafka({ ...CONFIG, socketFactory });
     return kafkajsClient({
       producer: (config) => kafka.producer(config),
       consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),

@@ -2,7 +2,8 @@ import type { Message, ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { service } from '@quorate/testing';
 import { connect } from 'mqtt-newest';
-import { expect, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
+import { newName } from './broker-messages.js';
 
 const messages = Array.from({ length: 20 }, (_, index): Message => ({
   id: `m:${index}`,
@@ -18,8 +19,9 @@ const messages = Array.from({ length: 20 }, (_, index): Message => ({
 
 it('shares the work between members, and keeps what one of them held until its name is back', async () => {
   const url = await service('mqtt');
+  const prefix = newName();
   const subscribe = async (member: string, handle: (message: ReceivedMessage) => unknown) => {
-    const broker = mqttBroker((options) => connect(url, options), { prefix: 'sharing', member });
+    const broker = mqttBroker((options) => connect(url, options), { prefix, member });
     await broker.subscribe(['order.shared'], 'workers', handle, { orderBy: 'none' });
     return broker;
   };
@@ -33,16 +35,12 @@ it('shares the work between members, and keeps what one of them held until its n
   });
   const outcomes = await one.publish(messages, new AbortController().signal);
   expect(new Set(outcomes)).toEqual(new Set(['published']));
-  await vi.waitFor(() => {
-    expect(done.length + held.length).toBe(20);
-  });
+  await expect.poll(() => done.length + held.length).toBe(20);
   expect(done.length).toBeGreaterThan(0);
   expect(held.length).toBeGreaterThan(0);
 
   await two.close({ drainMs: 0 });
   const back = await subscribe('two', ({ payload }) => again.push(payload));
-  await vi.waitFor(() => {
-    expect(new Set(again)).toEqual(new Set(held));
-  });
+  await expect.poll(() => new Set(again)).toEqual(new Set(held));
   await Promise.all([one.close(), back.close()]);
 });

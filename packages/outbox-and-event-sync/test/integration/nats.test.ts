@@ -7,7 +7,7 @@ import { message, NEVER, newName } from './broker-messages.js';
 
 const connection = await connect({ servers: await service('nats') });
 afterAll(() => connection.close());
-const client = jetstream(connection);
+const client = jetstream(connection, { timeout: 60_000 });
 const { consumers } = await client.jetstreamManager();
 
 // JetStream redelivers in the order in which the times ran out: findings/jetstream-redelivery-order.sh.
@@ -15,7 +15,8 @@ it('keeps the order of a key when the messages of a dead member come back in ano
   const stream = newName();
   await using broker = natsBroker(client, { stream, leaseMs: 2_000 });
   await broker.declare(['placed'], 'mailer');
-  await broker.publish(
+  await using patient = natsBroker(client, { stream, leaseMs: 120_000 });
+  await patient.publish(
     [1, 2, 3, 4].map((n) => message('placed', 'a', n)),
     NEVER,
   );
@@ -34,7 +35,11 @@ it('keeps the order of a key when the messages of a dead member come back in ano
 it('says that somebody deleted its consumer, and creates it again', async () => {
   const stream = newName();
   const errors: unknown[] = [];
-  await using broker = natsBroker(client, { stream, onError: (error) => errors.push(error) });
+  await using broker = natsBroker(client, {
+    stream,
+    leaseMs: 20_000,
+    onError: (error) => errors.push(error),
+  });
   const seen: unknown[] = [];
   await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
   const all = await consumers.list(stream).next();

@@ -9,7 +9,7 @@ import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import { isolated, service } from '@quorate/testing';
 import pg from 'pg';
 import { expect, it } from 'vitest';
-import { Collector, outboxDatabase } from './support.js';
+import { Collector, outboxDatabase, QUICK_HEARTBEATS } from './support.js';
 
 it('publishes and delivers in order through PgBouncer in transaction mode; only the listener needs a direct connection', async () => {
   await using direct = await outboxDatabase();
@@ -29,7 +29,7 @@ it('publishes and delivers in order through PgBouncer in transaction mode; only 
       db,
       listener,
       pollMs: 3_600_000,
-      leaseMs: 1_500,
+      ...QUICK_HEARTBEATS,
       publish: (messages) => {
         arrived.add(...messages);
         return Promise.resolve(messages.map(() => 'published' as const));

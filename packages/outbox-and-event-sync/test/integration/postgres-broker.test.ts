@@ -9,7 +9,7 @@ import { message, NEVER } from './broker-messages.js';
 
 it('hears of a message that is published while the answer of an empty look is on its way', async () => {
   const database = await freshDatabase('postgres');
-  const pool = new pg.Pool({ connectionString: database.url });
+  const pool = new pg.Pool({ connectionString: database.url }).on('error', () => {});
   const db = pgDatabase(pool);
   const listener = pgListener(pool);
   onTestFinished(async () => {

@@ -5,8 +5,9 @@ import {
   type RelaySettledEvent,
 } from '@quorate/outbox-and-event-sync';
 import { expect, it } from 'vitest';
+import { newName } from './broker-messages.js';
 import { useRelays } from './relay-fixture.js';
-import { Collector } from './support.js';
+import { Collector, QUICK_HEARTBEATS } from './support.js';
 
 const fixture = useRelays();
 const { publish, relay, events, drained, cleanup } = fixture;
@@ -26,7 +27,7 @@ async function collectLate(): Promise<Collector<Message>> {
   const late = new Collector<Message>();
   const one = relay({
     owner: 'start',
-    leaseMs: 600,
+    ...QUICK_HEARTBEATS,
     publish: (messages) => {
       late.add(...messages.filter(({ topic }) => topic === 'late'));
       return Promise.resolve(messages.map(() => 'published' as const));
@@ -80,14 +81,16 @@ it('a message of a transaction that is open or prepared meanwhile is not passed 
   const late = await collectLate();
   await publishMany();
   await drained(settled);
-  await prepared.query(`prepare transaction 'late'`);
+  // The name has to be unique on the whole server.
+  const name = newName();
+  await prepared.query(`prepare transaction '${name}'`);
   await publishMany();
   await drained(settled);
   await open.query('commit');
   await late.count(1);
   await publishMany();
   await drained(settled);
-  await prepared.query(`commit prepared 'late'`);
+  await prepared.query(`commit prepared '${name}'`);
   await late.count(2);
   expect(late.items.map(({ key }) => key)).toEqual(['open', 'prepared']);
 });

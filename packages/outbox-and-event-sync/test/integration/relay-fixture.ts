@@ -12,6 +12,7 @@ import type { Dialect } from '@quorate/sql';
 import {
   type AnyOutboxDatabase,
   Collector,
+  LONG_LEASE_MS,
   type OutboxDatabase,
   outboxDatabase,
   outboxDatabaseOn,
@@ -29,7 +30,7 @@ export interface RelayFixture<Database extends AnyOutboxDatabase = OutboxDatabas
     channel: { subscribe(listen: (event: T) => void): () => void },
     owner: string,
   ) => Collector<T>;
-  /** Resolves when the outbox has no pending message. */
+  /** Resolves when the outbox has no pending message. The last event of `settled` may come later. */
   readonly drained: (settled: Collector<RelaySettledEvent>) => Promise<void>;
   /** Runs after the test, the last one first. */
   readonly cleanup: (run: () => unknown) => void;
@@ -67,7 +68,7 @@ function useRelaysOf<Database extends AnyOutboxDatabase>(
     publish: (...messages) => fixture.database.db.transaction((tx) => outbox.publish(tx, messages)),
     relay(options) {
       const { db } = fixture.database;
-      const made = createRelay({ db, backoff: { minMs: 1, maxMs: 20 }, ...options });
+      const made = createRelay({ db, leaseMs: LONG_LEASE_MS, backoff: { minMs: 1, maxMs: 20 }, ...options });
       cleanups.push(() => made.close({ drainMs: 0 }));
       return made;
     },

@@ -26,7 +26,7 @@ describe('a message that fails concerns its key only', () => {
     const one = relay({
       owner: 'crowd',
       concurrency: 4,
-      publishTimeoutMs: 60_000,
+      publishTimeoutMs: 180_000,
       publish: {
         hangs: (message) => {
           arrived.add(message);
@@ -89,21 +89,22 @@ describe('a message that fails concerns its key only', () => {
   it('when the sequence began anew, and an old dead letter has its number', async () => {
     const settled = events<RelaySettledEvent>(outboxEvents.settled, 'anew');
     const { db } = fixture.database;
-    const one = relay({
-      owner: 'anew',
-      publish: (messages) =>
-        Promise.resolve(messages.map(() => ({ failed: new Error('no'), retryAfterMs: Infinity }))),
-    });
-    await one.start();
-    const message = { topic: 't', key: 'k', payload: 1 };
-    const [first = ''] = await publish(message);
-    await drained(settled);
+    const bury = async (): Promise<string> => {
+      const [id = ''] = await publish({ topic: 't', key: 'k', payload: 1 });
+      await using one = relay({
+        owner: 'anew',
+        publish: (messages) =>
+          Promise.resolve(messages.map(() => ({ failed: new Error('no'), retryAfterMs: Infinity }))),
+      });
+      await one.start();
+      await drained(settled);
+      return id;
+    };
+    const first = await bury();
     await db.query('delete from outbox_key_block');
     // Simulates a restored dump without the state of the sequence.
     await db.query('alter table outbox_message alter seq restart with 1');
-    const [second = ''] = await publish(message);
-    await drained(settled);
-    await one.close();
+    const second = await bury();
     const [dead] = await listDead(db, { limit: 1 });
     expect((await listDead(db)).map(({ id }) => id).sort()).toEqual([first, second].sort());
     expect(await listDead(db, dead && { after: dead })).toHaveLength(1);
@@ -121,7 +122,7 @@ describe('a message that fails concerns its key only', () => {
     const one = relay({
       owner: 'refused',
       maxAttempts: 1,
-      backoff: { minMs: 60_000, maxMs: 60_000, jitter: 'none' },
+      backoff: { minMs: 180_000, maxMs: 180_000, jitter: 'none' },
       publish: (messages) => Promise.resolve(messages.map(() => ({ failed: new Error('no') }))),
     });
     await one.start();

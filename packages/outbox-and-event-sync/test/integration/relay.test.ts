@@ -17,7 +17,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { processIdentity } from '../../src/process-identity.js';
 import { useRelays } from './relay-fixture.js';
-import { Collector, gate } from './support.js';
+import { Collector, gate, QUICK_HEARTBEATS, stealPartitions } from './support.js';
 
 const fixture = useRelays();
 const { outbox, publish, relay, events, drained, cleanup } = fixture;
@@ -30,7 +30,7 @@ describe('leases', () => {
     await publish({ topic: 't', key: 'k', payload: 1 });
     const stale = relay({
       owner: 'stale',
-      leaseMs: 1_500,
+      ...QUICK_HEARTBEATS,
       publish: async (messages, signal) => {
         handed.open(signal);
         await finish.opened;
@@ -39,13 +39,9 @@ describe('leases', () => {
     });
     await stale.start();
     const signal = await handed.opened;
-    await fixture.database.pool.query(
-      `update outbox_partition set owner = 'thief', fence = fence + 1, lease_until = now() + interval '1 hour'`,
-    );
+    await stealPartitions(fixture.database.db);
     // The next heartbeat notices. The publisher's late success must not delete messages that the thief has to publish.
-    await new Promise<void>((resolve) => {
-      signal.addEventListener('abort', () => resolve(), { once: true });
-    });
+    await expect.poll(() => signal.aborted).toBe(true);
     expect(signal.reason).toBeInstanceOf(LeaseLostError);
     finish.open();
     await settled.count(1);
@@ -60,7 +56,6 @@ describe('leases', () => {
     await publish({ topic: 't', key: 'a', payload: 1 }, { topic: 't', key: 'b', payload: 2 });
     const late = relay({
       owner: 'late',
-      leaseMs: 60_000,
       publish: async (messages) => {
         handed.open();
         await finish.opened;
@@ -69,9 +64,7 @@ describe('leases', () => {
     });
     await late.start();
     await handed.opened;
-    await fixture.database.pool.query(
-      `update outbox_partition set owner = 'thief', fence = fence + 1, lease_until = now() + interval '1 hour'`,
-    );
+    await stealPartitions(fixture.database.db);
     finish.open();
     await settled.count(1);
     expect(settled.items[0]).toMatchObject({ fenced: 2 });
@@ -83,8 +76,8 @@ describe('leases', () => {
     cleanup(outboxEvents.leases.subscribe((event) => changes.add(event)));
     const publisher = (messages: readonly Message[]) =>
       Promise.resolve(messages.map(() => 'published' as const));
-    const a = relay({ leaseMs: 1_500, publish: publisher });
-    const b = relay({ leaseMs: 1_500, publish: publisher });
+    const a = relay({ ...QUICK_HEARTBEATS, publish: publisher });
+    const b = relay({ ...QUICK_HEARTBEATS, publish: publisher });
     await a.start();
     expect(a.status().partitions).toHaveLength(8);
     await b.start();
@@ -105,7 +98,7 @@ describe('leases', () => {
     const handed = gate<number>();
     const finish = gate();
     const a = relay({
-      leaseMs: 1_500,
+      ...QUICK_HEARTBEATS,
       publish: async (messages) => {
         handed.open(messages[0]?.partition ?? -1);
         await finish.opened;
@@ -113,7 +106,7 @@ describe('leases', () => {
       },
     });
     const taken: Message[] = [];
-    const b = relay({ leaseMs: 1_500, publish: { t: (message) => taken.push(message) } });
+    const b = relay({ ...QUICK_HEARTBEATS, publish: { t: (message) => taken.push(message) } });
     // Only some keys are in partitions that the second relay is to get; publish for all of them.
     await publish(
       ...Array.from({ length: 40 }, (_, n) => ({ topic: 't', key: `k${String(n)}`, payload: n })),
@@ -121,7 +114,15 @@ describe('leases', () => {
     await a.start();
     await handed.opened;
     await b.start();
-    await changes.until((items) => items.filter(({ owner }) => owner === a.status().owner).length > 0);
+    // Of three more heartbeats, the second has seen the other relay and is over.
+    const beats = new Set<unknown>();
+    const lease = 'select lease_until::text from outbox_relay where owner = $1';
+    await expect
+      .poll(async () => {
+        const { rows } = await fixture.database.db.query(lease, [a.status().owner]);
+        return beats.add(rows[0]?.['lease_until']).size;
+      })
+      .toBeGreaterThan(3);
     expect(a.status().partitions).toHaveLength(8);
     finish.open();
     await changes.until(() => b.status().partitions.length === 4);
@@ -135,7 +136,6 @@ describe('life cycle', () => {
     const finish = gate();
     await publish({ topic: 't', payload: 1 });
     const one = relay({
-      leaseMs: 60_000,
       publish: async (messages) => {
         handed.open();
         await finish.opened;
@@ -197,6 +197,7 @@ describe('life cycle', () => {
     });
     await one.start();
     await drained(settled);
+    await one.close();
     expect(most.inFlight).toBeGreaterThan(0);
     expect(most.inFlight).toBeLessThanOrEqual(25);
     expect(settled.items.reduce((sum, { published }) => sum + published, 0)).toBe(300);
@@ -291,7 +292,7 @@ describe('life cycle', () => {
     const one = createRelay({
       db,
       owner: 'restarted',
-      leaseMs: 1_000,
+      ...QUICK_HEARTBEATS,
       publish: { t: (message) => arrived.add(message) },
     });
     cleanup(() => one.close({ drainMs: 0 }));

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { abortable, deadline, systemRuntime } from '@quorate/runtime';
+import { abortable, deadline, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -82,6 +82,30 @@ async function openSqlite(): Promise<AnyOutboxDatabase> {
   };
 }
 
+/** A lease that no test outlives. Its relay has one heartbeat, at its start. */
+export const LONG_LEASE_MS = 900_000;
+
+/** The options of a relay with frequent heartbeats, whose lease still cannot lapse when the machine stalls. */
+export const QUICK_HEARTBEATS: { readonly leaseMs: number; readonly runtime: Runtime } = {
+  leaseMs: LONG_LEASE_MS,
+  runtime: {
+    ...systemRuntime,
+    setTimer(delayMs, run, options) {
+      const isHeartbeat = delayMs === LONG_LEASE_MS / 3 || delayMs === LONG_LEASE_MS / 20;
+      return systemRuntime.setTimer(isHeartbeat ? 100 : delayMs, run, options);
+    },
+  },
+};
+
+/** Gives all partitions to another relay. Locks them in a relay's order, so that the two cannot deadlock. */
+export function stealPartitions(db: SqlDatabase<Dialect>): Promise<void> {
+  return db.transaction(async (tx) => {
+    if (db.dialect === 'postgres')
+      await tx.query('select from outbox_partition order by partition for update');
+    await tx.query(`update outbox_partition set owner = 'thief', fence = fence + 1`);
+  });
+}
+
 /** A promise to settle from outside, so that a test waits for what happens and not for time. */
 export function gate<T = void>(): { readonly opened: Promise<T>; open(value: T): void } {
   let open: (value: T) => void = () => {};
@@ -101,7 +125,7 @@ export class Collector<T> {
     for (const check of this.#waiting) check();
   }
 
-  async until(done: (items: readonly T[]) => boolean, timeoutMs = 20_000): Promise<readonly T[]> {
+  async until(done: (items: readonly T[]) => boolean, timeoutMs = 60_000): Promise<readonly T[]> {
     using limit = deadline(systemRuntime, timeoutMs, {
       what: `the collector (${String(this.items.length)} items)`,
     });

@@ -11,7 +11,7 @@ const ROWS = 2_500;
 
 describe('a copy of a PostgreSQL table in MariaDB', async () => {
   const [source, target] = await Promise.all([freshDatabase('postgres'), freshDatabase('mysql')]);
-  const sourcePool = new pg.Pool({ connectionString: source.url });
+  const sourcePool = new pg.Pool({ connectionString: source.url }).on('error', () => {});
   const targetPool = createPool(target.url);
   const [from, to] = [pgDatabase(sourcePool), mysqlDatabase(targetPool)];
   const columns = { table: 'product', key: 'id', version: 'version', columns: ['name', 'cents'] };

@@ -13,7 +13,7 @@ it('a test waits for an event by its topic and a part of its payload', async () 
   const spy = outboxSpy<Shop>();
   const relay = fixture.relay({ publish: spy.publish as never });
   await relay.start();
-  const waiting = spy.published('order.placed', { orderId: 'o-2' });
+  const waiting = spy.published('order.placed', { orderId: 'o-2' }, { timeoutMs: 60_000 });
   await fixture.database.db.transaction((tx) =>
     createOutbox<Shop>().publish(
       tx,
