@@ -1,6 +1,5 @@
 // Everything that differs between the brokers: the client, as a service would configure it.
-import { jetstream } from '@nats-io/jetstream';
-import { connect as connectNats } from '@nats-io/transport-node';
+// Only the chosen client is loaded, because the services start again and again.
 import type { PublishBatch } from '@quorate/outbox-and-event-sync';
 import { bullmqPublisher } from '@quorate/outbox-and-event-sync/bullmq';
 import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
@@ -12,11 +11,6 @@ import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import type { ServiceName } from '@quorate/testing';
-import { connect } from 'amqplib';
-import { Queue, Worker } from 'bullmq';
-import { Redis } from 'ioredis';
-import { Kafka, logLevel } from 'kafkajs';
-import { connect as connectMqtt } from 'mqtt';
 import pg from 'pg';
 import type { ProductEvents } from './product.js';
 
@@ -36,7 +30,7 @@ interface Choice {
   /** The server to start, with the settings that it needs to keep its messages when it is killed. */
   readonly server: ServiceName;
   readonly settings?: Readonly<Record<string, string>>;
-  readonly open: (url: string) => Connection | Promise<Connection>;
+  readonly open: (url: string) => Promise<Connection>;
 }
 
 export const brokers: Readonly<Record<string, Choice>> = {
@@ -52,26 +46,33 @@ export const brokers: Readonly<Record<string, Choice>> = {
   nats: {
     server: 'nats',
     async open(url) {
-      const connection = await connectNats({ servers: url, maxReconnectAttempts: -1 });
+      const { jetstream } = await import('@nats-io/jetstream');
+      const { connect } = await import('@nats-io/transport-node');
+      const connection = await connect({ servers: url, maxReconnectAttempts: -1 });
       return natsBroker<ProductEvents>(jetstream(connection), { leaseMs: 2_000 });
     },
   },
   mqtt: {
     server: 'mqtt',
-    settings: { max_queued_messages: '0' },
-    open: (url) => mqttBroker<ProductEvents>((options) => connectMqtt(url, options), { leaseMs: 2_000 }),
+    settings: { max_queued_messages: '0', set_tcp_nodelay: 'true' },
+    async open(url) {
+      const { connect } = await import('mqtt');
+      return mqttBroker<ProductEvents>((options) => connect(url, options));
+    },
   },
   kafka: {
     server: 'kafka',
-    open(address) {
-      const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING });
+    async open(address) {
+      const { Kafka, logLevel } = await import('kafkajs');
+      const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING, connectionTimeout: 10_000 });
       return kafkaBroker<ProductEvents>(kafkajsClient(kafka), { sessionTimeoutMs: 6_000 });
     },
   },
   bullmq: {
     server: 'redis',
     settings: { appendonly: 'yes' },
-    open(url) {
+    async open(url) {
+      const { Queue, Worker } = await import('bullmq');
       const connection = { url };
       const queue = new Queue('products', { connection });
       return {
@@ -88,11 +89,19 @@ export const brokers: Readonly<Record<string, Choice>> = {
       };
     },
   },
-  rabbitmq: { server: 'rabbitmq', open: (url) => rabbitmqBroker<ProductEvents>(() => connect(url)) },
+  rabbitmq: {
+    server: 'rabbitmq',
+    async open(url) {
+      const { connect } = await import('amqplib');
+      return rabbitmqBroker<ProductEvents>(() => connect(url, { noDelay: true }));
+    },
+  },
   redis: {
     server: 'redis',
     settings: { appendonly: 'yes' },
-    open: (url) =>
-      redisBroker<ProductEvents>(new Redis(url, { maxRetriesPerRequest: null }), { leaseMs: 2_000 }),
+    async open(url) {
+      const { Redis } = await import('ioredis');
+      return redisBroker<ProductEvents>(new Redis(url, { maxRetriesPerRequest: null }), { leaseMs: 2_000 });
+    },
   },
 };

@@ -11,7 +11,7 @@ const { broker, changes, database } = await serviceArguments();
 const db = pgDatabase(new pg.Pool({ connectionString: database, max: 12 }));
 await migrate(db, outboxSchema);
 
-const relay = createRelay<ProductEvents>({ db, publish: broker.publish, leaseMs: 2_000 });
+const relay = createRelay<ProductEvents>({ db, publish: broker.publish });
 await relay.start();
 
 const outbox = createOutbox<ProductEvents>();

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
-import { compiled, isolated } from '@quorate/testing';
+import { compiled, freshDatabase, isolated } from '@quorate/testing';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
 import { brokers } from './brokers.js';
@@ -36,9 +36,11 @@ if (choice === undefined || !(changes >= 1) || !(killEvery >= 0) || !Number.isSa
 const STUCK_MS = 60_000;
 const started = systemRuntime.monotonic();
 const [postgres, mariadb, server] = await Promise.all([
-  isolated('postgres'),
-  isolated('mysql'),
-  isolated(choice.server, { settings: choice.settings ?? {} }),
+  freshDatabase('postgres'),
+  freshDatabase('mysql'),
+  choice.server === 'postgres'
+    ? freshDatabase('postgres')
+    : isolated(choice.server, { settings: choice.settings ?? {} }),
 ]);
 const source = new pg.Client({ connectionString: postgres.url });
 await source.connect();
@@ -56,7 +58,7 @@ const services = new Map<string, ChildProcess>();
 const kills = { catalogue: 0, storefront: 0 };
 let stopping = false;
 
-async function start(name: keyof typeof kills): Promise<void> {
+async function start(name: keyof typeof kills): Promise<ChildProcess> {
   const given: ServiceArguments = {
     database: name === 'catalogue' ? postgres.url : mariadb.url,
     broker: values.broker,
@@ -69,9 +71,13 @@ async function start(name: keyof typeof kills): Promise<void> {
   service.on('exit', (code) => {
     if (stopping) return;
     // A killed service has no exit code. One that fails by itself would fail again and again.
-    if (code !== null) process.exit(1);
+    if (code !== null) {
+      console.error(`the ${name} ended with code ${code}, seed ${seed}`);
+      process.exit(1);
+    }
     void start(name);
   });
+  return service;
 }
 
 async function count(): Promise<{ readonly made: number; readonly arrived: number }> {
@@ -81,7 +87,7 @@ async function count(): Promise<{ readonly made: number; readonly arrived: numbe
 }
 
 // The storefront first: its group has to exist before there is anything to publish.
-await start('storefront');
+await once(await start('storefront'), 'message');
 await start('catalogue');
 const random = seededRandom(seed);
 let killAt = killEvery;
@@ -110,7 +116,7 @@ for (const service of services.values()) {
 const faults = await audit();
 await source.end();
 await target.end();
-await Promise.all([postgres, mariadb, server].map((one) => one.stop()));
+await Promise.all([postgres, mariadb, server].map((one) => one[Symbol.asyncDispose]()));
 
 if (process.stdout.isTTY) console.log();
 const seconds = ((systemRuntime.monotonic() - started) / 1_000).toFixed(1);

@@ -25,3 +25,4 @@ await broker.subscribe(['product.changed'], 'storefront', async ({ id: messageId
     }),
   );
 });
+process.send?.('subscribed');

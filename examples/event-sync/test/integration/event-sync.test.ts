@@ -1,16 +1,19 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it } from 'vitest';
+import { it, vi } from 'vitest';
 
-it.each(['rabbitmq', 'redis', 'nats', 'mqtt', 'kafka', 'bullmq', 'postgres'])(
+// A run mostly waits for the leases of killed services, longest on Kafka, so two go side by side.
+vi.setConfig({ maxConcurrency: 2 });
+
+it.concurrent.for(['kafka', 'rabbitmq', 'nats', 'redis', 'mqtt', 'bullmq', 'postgres'])(
   'keeps two databases in step over %s, with services killed',
-  async (broker) => {
+  async (broker, { expect, signal }) => {
     const flags = ['--conditions=@quorate/source', '--import', 'tsx', 'src/main.ts'];
     const { stdout } = await promisify(execFile)(
       process.execPath,
       [...flags, '--broker', broker, '--changes', '1000', '--kill-every', '200'],
-      { cwd: join(import.meta.dirname, '../..') },
+      { cwd: join(import.meta.dirname, '../..'), signal },
     ).catch((error: unknown) => expect.fail(`${String(error)}${(error as { stdout: string }).stdout}`));
     expect(stdout).toMatch(
       /audit passed: both databases are equal, each event took effect once, in order\n$/,
