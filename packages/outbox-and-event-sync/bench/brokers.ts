@@ -62,6 +62,7 @@ async function compare(client: Contender, publish: PublishBatch, consume: Consum
     publishing: ratio(relayed, sent).toFixed(2),
     consuming: ratio(handled, received).toFixed(2),
     both: ratio(inSeries(relayed, handled), inSeries(sent, received)).toFixed(2),
+    'client, per second': readable(median(inSeries(sent, received))),
     'both, per second': readable(median(inSeries(relayed, handled))),
   };
 }
@@ -147,7 +148,10 @@ const BROKERS: Record<string, () => Promise<object>> = {
     }).finally(() => redis.quit());
   },
   async mqtt() {
-    await using server = await isolated('mqtt', { settings: { max_queued_messages: '0' } });
+    // With Nagle's algorithm in the server, the last confirmations of each batch wait 40 ms for a delayed ACK.
+    await using server = await isolated('mqtt', {
+      settings: { max_queued_messages: '0', set_tcp_nodelay: 'true' },
+    });
     const session = {
       protocolVersion: 5,
       clientId: 'raw',
@@ -167,6 +171,7 @@ const BROKERS: Record<string, () => Promise<object>> = {
           const receiver = connectMqtt(server.url, session).on('message', (_, bytes) =>
             parsing(handled)(bytes),
           );
+          (receiver.stream as Socket).setNoDelay();
           return Promise.resolve(() => receiver.endAsync());
         },
       },

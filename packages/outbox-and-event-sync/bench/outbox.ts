@@ -8,9 +8,17 @@ import { pool, server } from './stage.js';
 
 const PARTS = { producer, drain, processes, snapshot, peers, brokers, million };
 const names = Object.keys(PARTS) as (keyof typeof PARTS)[];
-const wanted = process.argv.slice(2).map((name) => choiceOption('part', name, names));
+const chosen = process.argv.slice(2).map((name) => choiceOption('part', name, names));
+const wanted = new Set(chosen.length > 0 ? chosen : names);
 
-for (const name of wanted.length > 0 ? wanted : names) {
+if (Number.parseInt(process.versions.node) < 24 && wanted.delete('peers')) {
+  console.error(
+    `The part "peers" (job queues and latency) is left out: it needs Node 24, and this is ${process.version}.`,
+  );
+  if (chosen.length > 0) process.exitCode = 1;
+}
+
+for (const name of wanted) {
   await pool.query(`truncate raw, outbox_message; update outbox_settings set notify_until = '-infinity'`);
   await PARTS[name]();
 }

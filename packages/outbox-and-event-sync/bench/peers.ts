@@ -19,10 +19,6 @@ interface Graphile {
 
 /** The peers by name. */
 export async function openPeers(): Promise<AsyncDisposable & { readonly all: Record<string, Contender> }> {
-  if (Number.parseInt(process.versions.node) < 22) {
-    console.log('The peers are left out: they need Node 22.18 or newer.');
-    return { all: {}, [Symbol.asyncDispose]: () => Promise.resolve() };
-  }
   const load = install();
   const connectionString = server.url;
 

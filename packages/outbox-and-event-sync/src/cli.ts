@@ -11,6 +11,7 @@ import {
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { NEVER, runPlain } from './plain-sql.js';
 
 const database: CliOption = {
   value: 'URL',
@@ -88,12 +89,13 @@ const skip: CliCommand = {
 };
 
 const replay: CliCommand = {
-  summary: 'Puts all dead messages back to their places, as after an outage or a repaired consumer.',
+  summary:
+    'Tries all failed messages again now, as after an outage: dead ones, and those that wait for an attempt.',
   options: { database, topic },
   run: (values) =>
     withDatabase(values, async (db) => {
       const wanted = values['topic'] === undefined ? {} : { topic: values['topic'] };
-      let replayed = 0;
+      let replayed = await endBackoff(db, values['topic']);
       let page = await listDead(db, wanted);
       // Each page begins after the last, so this ends even if the messages die again at once.
       for (let after = page.at(-1); after !== undefined; after = page.at(-1)) {
@@ -129,6 +131,16 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
 }
 
 type Values = Readonly<Record<string, string>>;
+
+/** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
+async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): Promise<number> {
+  const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
+  const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)`;
+  const { rowCount } = await (db.dialect === 'postgres'
+    ? db.query(text.replace('{now}', 'now()'), [topic ?? null])
+    : runPlain(db, text, [topic ?? null]));
+  return rowCount;
+}
 
 /** Messages in aligned columns, one on each line. */
 function table(messages: readonly FoundMessage[]): string {

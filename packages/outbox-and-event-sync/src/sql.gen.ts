@@ -883,6 +883,35 @@ create table queue_message (
   until timestamptz,
   primary key (group_name, seq)
 )`,
+  'queue-2.postgres': `-- Takes the first messages that nobody holds. A group in order must not skip a message that is locked for a moment.
+--
+-- The settings bind the planner to the primary key. A queue's statistics mostly say that it is empty, so it would read and
+-- sort the whole backlog for each batch.
+create function queue_take(wanted text, topics text[], member text, lease_ms float8, most integer, ordered boolean)
+returns setof queue_message
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set jit = off
+as $$
+declare
+  places tid[];
+begin
+  execute format(
+    'select array(
+      select ctid from queue_message
+      where group_name = $1 and topic = any ($2) and (holder is null or until < clock_timestamp())
+      order by seq limit $3 for update %s)',
+    case when not ordered then 'skip locked' end
+  ) into places using wanted, topics, most;
+  return query
+  update queue_message
+  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'
+  where ctid = any (places)
+  returning *;
+end
+$$`,
   'queue-free': `-- Parameters: group, topics, numbers to keep, holder; null for any. Frees messages that somebody took and has not finished.
 update queue_message
 set holder = null, until = null
@@ -906,19 +935,6 @@ with stored as (
   returning topic
 )
 select topic, pg_notify('quorate_queue', '') from stored group by topic`,
-  'queue-take': `-- Parameters: group, topics, holder, lease in milliseconds, most. Takes the first messages that nobody holds.
-update queue_message as m
-set holder = $3, until = clock_timestamp() + $4 * interval '1 ms'
-from (
-  select seq
-  from queue_message
-  where group_name = $1 and topic = any ($2::text[]) and (holder is null or until < clock_timestamp())
-  order by seq
-  limit $5
-  for update skip locked
-) as next
-where m.group_name = $1 and m.seq = next.seq
-returning m.seq, m.id, m.topic, m.key, m.payload, m.headers, m.created_at`,
   'redrive.plain': `-- Parameter: identifier. A place that was given away since, because the numbers began anew, is replaced by a new one.
 insert into outbox_message
   (seq, \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, last_error, created_at)

@@ -14,6 +14,7 @@ import type { Message, Topics } from '../message.js';
 import type { PublishBatch } from '../publisher.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
 import { BrokerError } from './errors.js';
+import { sizeOf } from './record-size.js';
 import {
   type ConsumerHandler,
   GOODBYE_MS,
@@ -165,13 +166,6 @@ async function publishRecords(
 /** The scope of the order. Identifiers hold no control characters. */
 export function orderOf(record: Pick<BrokerRecord, 'topic' | 'key'>): string {
   return `${record.topic}\u0000${record.key}`;
-}
-
-function sizeOf({ payload, headers }: BrokerRecord): number {
-  let bytes = Buffer.byteLength(payload);
-  for (const [name, value] of Object.entries(headers))
-    bytes += Buffer.byteLength(name) + Buffer.byteLength(value);
-  return bytes;
 }
 
 function toRecord({ id, topic, key, payload, headers, createdAt }: Message): BrokerRecord {

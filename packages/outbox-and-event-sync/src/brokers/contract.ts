@@ -28,6 +28,11 @@ export interface BrokerCapabilities {
 /** A message that has arrived, and stays with this consumer until it is acknowledged or the consumer closes. */
 export interface Delivery {
   readonly record: BrokerRecord;
+  /**
+   * Where the message stays after its acknowledgement, on a broker that keeps a log. A dead letter that would be too large
+   * names this place instead of carrying the message.
+   */
+  readonly origin?: string;
   /** Aborts when the broker may give the message to somebody else, as after a lost connection. */
   readonly signal: AbortSignal;
   /** Tells the broker that the group is done with it. A rejection means that it may arrive again. */

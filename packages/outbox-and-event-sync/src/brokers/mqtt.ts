@@ -5,6 +5,7 @@
  */
 import {
   abortable,
+  coalesce,
   deferred,
   describeError,
   identifierOption,
@@ -52,7 +53,7 @@ export interface MqttMessage {
 
 /** The members of a client of `mqtt` (5) that the broker uses. */
 export interface MqttBrokerClient {
-  readonly stream: { write(bytes: Uint8Array): unknown };
+  readonly stream: { write(bytes: Uint8Array): unknown; setNoDelay?(): unknown };
   handleMessage(message: MqttMessage, done: (error?: Error) => void): void;
   publishAsync(topic: string, payload: string, options: { qos: 1 }): Promise<unknown>;
   subscribeAsync(topics: string[], options: { qos: 1 }): Promise<unknown>;
@@ -318,6 +319,8 @@ class Line {
     readonly client: MqttBrokerClient,
     receive: ((message: MqttMessage, line: Line) => void) | undefined,
   ) {
+    // Each packet is small and awaited, so Nagle's algorithm would only delay it.
+    client.stream.setNoDelay?.();
     // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
     client.handleMessage = (message, done) => {
       if (message.messageId !== undefined) receive?.(message, this);
@@ -372,18 +375,24 @@ class Line {
   }
 
   /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged. */
-  readonly acknowledgement = ({ messageId: id = 0 }: MqttMessage): (() => void) => {
+  readonly acknowledgement = ({ messageId: id = 0 }: MqttMessage): (() => Promise<void>) => {
     const message = { id, isDone: false };
     this.#received.push(message);
     return () => {
       message.isDone = true;
-      while (!this.lost.aborted && this.#received[0]?.isDone === true) {
-        const { id: next } = this.#received.shift() as typeof message;
-        // PUBACK with two bytes that follow, and no reason code: success.
-        this.client.stream.write(Buffer.from([0x40, 2, next >> 8, next & 0xff]));
-      }
+      return this.#acknowledgeDone(undefined);
     };
   };
+
+  /** Acknowledgements of one turn of the event loop share a write. */
+  readonly #acknowledgeDone = coalesce<undefined, undefined>(() => {
+    const open = this.#received.findIndex(({ isDone }) => !isDone);
+    const done = this.#received.splice(0, open === -1 ? this.#received.length : open);
+    // PUBACK with two bytes that follow, and no reason code: success.
+    if (done.length > 0 && this.#closed === undefined)
+      this.client.stream.write(Buffer.from(done.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
+    return Promise.resolve([]);
+  });
 
   close(): Promise<void> {
     // The client may never report its own end when the connection is lost meanwhile.

@@ -31,7 +31,10 @@ import { headersOf } from './headers.js';
 /** The tables of the queue: `migrate(db, queueSchema)`. PostgreSQL. */
 export const queueSchema: MigrationSet = {
   name: 'quorate_queue',
-  migrations: [{ id: 1, name: 'queue', sql: { postgres: sql['queue-1.postgres'] } }],
+  migrations: [
+    { id: 1, name: 'queue', sql: { postgres: sql['queue-1.postgres'] } },
+    { id: 2, name: 'take by the primary key', sql: { postgres: sql['queue-2.postgres'] } },
+  ],
 };
 
 /** Options of {@link postgresBroker}. */
@@ -50,9 +53,16 @@ export interface PostgresBrokerOptions extends BrokerOptions {
   readonly leaseMs?: number;
 }
 
-/** Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock. */
+const TAKE = `select seq, id, topic, key, payload, headers, created_at
+  from queue_take($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean)`;
+
+/**
+ * Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock,
+ * and one by one, or the planner would read the group's whole backlog.
+ */
 const HELD_ROWS = `group_name = $1 and seq = any (array(
-  select seq from queue_message where group_name = $1 and seq = any ($2::bigint[]) and holder = $3 order by seq for update))`;
+  select (select seq from queue_message where group_name = $1 and seq = wanted and holder = $3 for update)
+  from (select unnest($2::bigint[]) as wanted order by 1) as numbers))`;
 
 interface Row {
   readonly seq: string;
@@ -134,8 +144,6 @@ export function postgresBroker<T extends object = Topics>(
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
-    // A group in order must not skip a message that is locked for a moment.
-    const take = ordered ? sql['queue-take'].replace('skip locked', '') : sql['queue-take'];
     const alarm = new Alarm(runtime);
     const remove = coalesce<string, undefined>(async (numbers) => {
       await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
@@ -161,7 +169,7 @@ export function postgresBroker<T extends object = Topics>(
         while (!open.aborted) {
           const most = await room();
           open.throwIfAborted();
-          const { rows } = await db.query<Row>(take, [group, topics, holder, leaseMs, most]);
+          const { rows } = await db.query<Row>(TAKE, [group, topics, holder, leaseMs, most, ordered]);
           if (rows.length === 0) await alarm.wait(pollMs);
           for (const row of [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
             const { seq, id, topic, key, payload, created_at: createdAt } = row;

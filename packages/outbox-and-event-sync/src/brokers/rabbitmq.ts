@@ -395,7 +395,7 @@ class RabbitmqConsumer implements DriverConsumer {
     const { consumerTag } = await channel.consume(group, (message) => {
       // The server has cancelled the consumer, as when somebody deletes the queue.
       if (message === null) void line.close();
-      else {
+      else if (!this.#closing.signal.aborted) {
         deliver({
           record: toRecord(message),
           signal: lost,
@@ -413,6 +413,8 @@ class RabbitmqConsumer implements DriverConsumer {
 
   readonly stop = async (): Promise<void> => {
     this.#closing.abort();
+    // A cancel would activate a standby, which would get later messages while this member still holds earlier ones.
+    if (this.request.ordered) return;
     if (this.#line?.lost.aborted === false) await this.#line.channel.cancel(this.#tag);
   };
 

@@ -30,6 +30,7 @@ import type { PayloadSchema } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, Delivery, DriverConsumer } from './contract.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
+import { sizeOf } from './record-size.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {
@@ -283,30 +284,32 @@ export class GroupSubscription implements Subscription {
   /** The life of one message: its turn, its attempts, its acknowledgement. Never rejects. */
   async #take(delivery: Delivery, predecessor: Promise<void> | undefined): Promise<void> {
     await predecessor;
-    using open = linkSignals(delivery.signal, this.#closing.signal);
     try {
-      await this.#handle(delivery, open.signal);
+      await this.#handle(delivery);
       await delivery.acknowledge();
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
-      if (!open.signal.aborted)
+      if (!delivery.signal.aborted && !this.#closing.signal.aborted)
         this.#report(error, `acknowledging message ${describeValue(delivery.record.id)} failed`);
     }
   }
 
-  /** Resolves when the group is done with the message. Rejects when `open` aborts: somebody else will get it. */
-  async #handle(delivery: Delivery, open: AbortSignal): Promise<void> {
+  /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
+  async #handle(delivery: Delivery): Promise<void> {
     const { attempts, growth } = this.#settings;
     for (let attempt = 1; ; attempt++) {
-      const failure = await this.#attempt(delivery, attempt, open);
+      const failure = await this.#attempt(delivery, attempt);
       if (failure === undefined) return;
+      using open = linkSignals(delivery.signal, this.#closing.signal);
       // A handler that was interrupted has not failed.
-      open.throwIfAborted();
+      open.signal.throwIfAborted();
       const { error } = failure;
-      if (attempt >= attempts || error instanceof UnusableMessageError)
-        return this.#bury(delivery.record, attempt, error, open);
+      if (attempt >= attempts || error instanceof UnusableMessageError) {
+        await this.#bury(delivery, attempt, error, open.signal);
+        return;
+      }
       this.#report(error, `handling ${describeValue(delivery.record.topic)} failed, and will be repeated`);
-      await sleep(this.#runtime, backoffDelayMs(this.#runtime, attempt, growth), { signal: open });
+      await sleep(this.#runtime, backoffDelayMs(this.#runtime, attempt, growth), { signal: open.signal });
     }
   }
 
@@ -314,12 +317,12 @@ export class GroupSubscription implements Subscription {
   async #attempt(
     { record, signal }: Delivery,
     attempt: number,
-    open: AbortSignal,
   ): Promise<{ readonly error: unknown } | undefined> {
     const place = await this.#place();
     using ending = linkSignals(signal, this.#ending.signal);
     try {
-      open.throwIfAborted();
+      signal.throwIfAborted();
+      this.#closing.signal.throwIfAborted();
       const message = await this.#read(record, attempt);
       await withSpan(
         () => processSpan(record),
@@ -377,20 +380,31 @@ export class GroupSubscription implements Subscription {
   }
 
   /** Publishes a message to the dead letters, however long the broker is away. */
-  async #bury(record: BrokerRecord, attempts: number, error: unknown, signal: AbortSignal): Promise<void> {
+  async #bury(
+    { record, origin }: Delivery,
+    attempts: number,
+    error: unknown,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { group, deadLetter } = this.#settings;
     const reason = describeError(error).slice(0, REASON_CHARACTERS);
-    const dead: BrokerRecord = {
-      ...record,
-      topic: deadLetter,
-      headers: {
-        ...record.headers,
-        'dead-letter-topic': record.topic,
-        'dead-letter-group': group,
-        'dead-letter-attempts': String(attempts),
-        'dead-letter-reason': reason,
-      },
+    const verdict = {
+      'dead-letter-topic': record.topic,
+      'dead-letter-group': group,
+      'dead-letter-attempts': String(attempts),
+      'dead-letter-reason': reason,
     };
+    let dead: BrokerRecord = { ...record, topic: deadLetter, headers: { ...record.headers, ...verdict } };
+    // Another producer's id and key can have any length.
+    const bytes = sizeOf(dead) + Buffer.byteLength(dead.id + dead.key);
+    if (origin !== undefined && bytes > this.#driver.capabilities.maxBytes)
+      dead = {
+        ...dead,
+        id: origin,
+        key: origin,
+        payload: 'null',
+        headers: { ...verdict, 'dead-letter-origin': origin },
+      };
     const publish = async (): Promise<void> => {
       const [outcome] = await this.#driver.publish([dead], signal);
       if (outcome !== 'published') throw typeof outcome === 'object' ? outcome.failed : outcome;

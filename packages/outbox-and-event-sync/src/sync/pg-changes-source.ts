@@ -9,6 +9,7 @@ import {
   UNCHANGED,
 } from '@quorate/sql/pg-changes';
 import type { Change, SyncSource } from './contract.js';
+import { fromJsonText, JSON_TYPE_OIDS } from './json-columns.js';
 import { versionOf } from './version.js';
 
 /** Options of {@link pgChangesSource}: those of `pgChanges`, and the table. */
@@ -30,6 +31,14 @@ export interface PgChangesSourceOptions extends Omit<PgChangesOptions, 'signal'>
  */
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
   const { table, key, version, ...stream } = options;
+  const { types } = stream;
+  if (types !== undefined)
+    stream.types = {
+      getTypeParser(oid) {
+        const parse = types.getTypeParser(oid);
+        return JSON_TYPE_OIDS.includes(oid) ? (text) => fromJsonText(text, parse) : parse;
+      },
+    };
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
   const isOurs = ({ schema, name }: PgTable): boolean => table === name || table === `${schema}.${name}`;
   const keyOf = (row: PgRow): string => {

@@ -1,6 +1,7 @@
 /** The statements on a synchronised table, for PostgreSQL, MySQL and MariaDB. */
 import { quoteIdentifier, type ServerDialect, type SqlConnection, type SqlRow } from '@quorate/sql';
 import type { Change, ChangeBatch, Version } from './contract.js';
+import { fromJsonText, jsonColumns, toJsonText } from './json-columns.js';
 import { versionOf } from './version.js';
 
 /** The names of a table and its columns. */
@@ -10,7 +11,10 @@ export interface TableNames {
   readonly key: string;
   /** A column with an integer that rises with every change of the row: a counter, or a hybrid time. */
   readonly version: string;
-  /** The other columns to synchronise, at most 100. Values are written as the source's driver returned them. */
+  /**
+   * The other columns to synchronise, at most 100. Values are written as the source's driver returned them. In a JSON column
+   * a string is JSON text: `'"a"'` is the JSON string, `'null'` is JSON's null, and `null` is SQL's.
+   */
   readonly columns: readonly string[];
   /**
    * A column without nulls that rises over the whole table, such as `updated_at`; index it together with the key. Each run then
@@ -33,6 +37,7 @@ export class TableRows {
   readonly #columns: readonly string[];
   /** Key and version as text, which no driver rounds and both databases write alike. */
   readonly #identity: string;
+  #json: readonly string[] | undefined;
 
   constructor(dialect: ServerDialect, names: TableNames) {
     this.#dialect = dialect;
@@ -62,7 +67,7 @@ export class TableRows {
       }
     } else if (after !== undefined) where = `${this.#key} > ${bind(after)}`;
     const { rows } = await db.query(
-      `select ${this.#identity}, ${mark} as sync_mark, ${this.#columns.join(', ')} from ${this.#table}
+      `select ${this.#identity}, ${mark} as sync_mark, ${await this.#selection(db)} from ${this.#table}
        where ${where} order by ${order} limit ${limit}`,
       values,
     );
@@ -80,11 +85,12 @@ export class TableRows {
     keys: readonly string[],
     lock: '' | 'for update' = '',
   ): Promise<Change<SqlRow>[]> {
+    const selection = await this.#selection(db);
     const rows = await this.#inParts(
       db,
       keys,
       (part, bind) =>
-        `select ${this.#identity}, ${this.#columns.join(', ')} from ${this.#table}
+        `select ${this.#identity}, ${selection} from ${this.#table}
        where ${this.#key} in (${part.map(bind).join(', ')}) order by ${this.#key} ${lock}`,
     );
     return rows.map((row) => this.#toChange(row));
@@ -101,16 +107,18 @@ export class TableRows {
       this.#dialect === 'postgres'
         ? `on conflict (${this.#key}) do update set ${others.map((name) => `${name} = excluded.${name}`).join(', ')}`
         : `on duplicate key update ${others.map((name) => `${name} = values(${name})`).join(', ')}`;
-    const json = await this.#jsonColumns(tx, changes);
-    const valuesOf = ({ key, version, row }: Change<SqlRow>): unknown[] => [
-      key,
-      version?.toString() ?? row?.[this.#names.version] ?? null,
-      ...this.#names.columns.map((name) =>
-        json.includes(name) && Array.isArray(row?.[name]) ? JSON.stringify(row[name]) : (row?.[name] ?? null),
-      ),
-    ];
+    const json = await this.#jsonColumns(tx);
+    const asJson = this.#dialect === 'postgres' ? '::text::json' : '';
     await this.#inParts(tx, changes, (part, bind) => {
-      const tuples = part.map((change) => `(${valuesOf(change).map(bind).join(', ')})`);
+      const valuesOf = ({ key, version, row }: Change<SqlRow>): string[] => [
+        bind(key),
+        bind(version?.toString() ?? row?.[this.#names.version] ?? null),
+        ...this.#names.columns.map((name) => {
+          const value = row?.[name] ?? null;
+          return json.includes(name) ? bind(toJsonText(value)) + asJson : bind(value);
+        }),
+      ];
+      const tuples = part.map((change) => `(${valuesOf(change).join(', ')})`);
       return `insert into ${this.#table} (${this.#columns.join(', ')}) values ${tuples.join(', ')} ${how === 'upsert' ? overwrite : ''}`;
     });
   }
@@ -150,16 +158,18 @@ export class TableRows {
     );
   }
 
-  /** The JSON columns, if the changes hold an array: `pg` reads a JSON array as an array, but writes that as one of SQL. */
-  async #jsonColumns(db: SqlConnection, changes: readonly Change<SqlRow>[]): Promise<unknown[]> {
-    const hasArray = ({ row }: Change<SqlRow>): boolean =>
-      this.#names.columns.some((name) => Array.isArray(row?.[name]));
-    if (this.#dialect !== 'postgres' || !changes.some(hasArray)) return [];
-    const { rows } = await db.query(
-      `select attname from pg_attribute where attrelid = $1::text::regclass and atttypid in ('json'::regtype, 'jsonb'::regtype)`,
-      [this.#table],
-    );
-    return rows.map((row) => row['attname']);
+  async #jsonColumns(db: SqlConnection): Promise<readonly string[]> {
+    return (this.#json ??= await jsonColumns(db, this.#dialect, this.#names));
+  }
+
+  /** The key and the other columns, JSON as text. */
+  async #selection(db: SqlConnection): Promise<string> {
+    const json = await this.#jsonColumns(db);
+    return [this.#names.key, ...this.#names.columns]
+      .map((name) =>
+        json.includes(name) ? `${this.#text(name)} as ${this.#quote(name)}` : this.#quote(name),
+      )
+      .join(', ');
   }
 
   /** Runs a statement for each part of the items. Parts are powers of two, so that the client prepares few statements. */
@@ -190,6 +200,7 @@ export class TableRows {
     const names = this.#names;
     const version = versionOf(names.version, found['sync_version']);
     const row = Object.fromEntries([names.key, ...names.columns].map((name) => [name, found[name]]));
+    for (const name of this.#json ?? []) row[name] = fromJsonText(row[name]);
     return { key: String(found['sync_key']), version, row: { ...row, [names.version]: version } };
   }
 

@@ -55,6 +55,24 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     expect(again).toMatchObject({ code: 1, error: expect.stringContaining('this one is waiting') as string });
   });
 
+  it('replays messages that wait for their next attempt', async () => {
+    await fixture.publish(...['mail', 'invoice'].map((topic) => ({ topic, payload: 0 })));
+    const later = { failed: new Error('down'), retryAfterMs: 3_600_000 };
+    const relay = fixture.relay({
+      onError: () => {},
+      publish: (all) => Promise.resolve(all.map(() => later)),
+    });
+    await relay.start();
+    const status = () => fixture.outbox.status(fixture.database.db);
+    await expect.poll(status).toMatchObject({ blockedKeys: 2 });
+    await relay.close();
+    expect(await json('replay', '--topic', 'mail')).toEqual({ replayed: 1 });
+    expect(await status()).toMatchObject({ pending: 2, blockedKeys: 1 });
+    expect(await json('replay')).toEqual({ replayed: 1 });
+    await fixture.relay({ publish: { mail: () => {}, invoice: () => {} } }).start();
+    await expect.poll(status).toMatchObject({ pending: 0 });
+  });
+
   it('lists messages as a table, and replays all dead ones of a topic', async () => {
     const messages = Array.from({ length: 120 }, (_, payload) => ({ topic: 'mail', payload }));
     await fixture.publish(...messages, { id: 'm-1', topic: 'invoice', key: 'k', payload: 0 });
@@ -64,7 +82,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
       publish: (all) => Promise.resolve(all.map(() => dead)),
     });
     await relay.start();
-    await expect.poll(() => json('status')).toMatchObject({ dead: 121 });
+    await expect.poll(() => fixture.outbox.status(fixture.database.db)).toMatchObject({ dead: 121 });
     await relay.close();
 
     expect(await json('replay', '--topic', 'mail')).toEqual({ replayed: 120 });

@@ -213,6 +213,26 @@ it.concurrent('gives a record of another producer its position as its id', async
   expect(await received.promise).toMatchObject({ id: `${topic}:0:0`, key: '', payload: null });
 });
 
+it.concurrent('names the position of a record that is too large for a dead letter, and goes on', async () => {
+  const topic = newName();
+  const producer = newKafka().producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  await producer.connect();
+  await producer.send({
+    topic,
+    messages: ['x'.repeat(999_000), '1'].map((value) => ({ partition: 0, value })),
+  });
+  await producer.disconnect();
+  const [next, dead] = [deferred<ReceivedMessage>(), deferred<ReceivedMessage>()];
+  await using broker = kafkaBroker(newClient(), OPTIONS);
+  await broker.subscribe([topic], topic, next.resolve);
+  expect(await next.promise).toMatchObject({ payload: 1 });
+  await broker.subscribe([`${topic}.dead`], `${topic}.dead`, dead.resolve);
+  expect(await dead.promise).toMatchObject({
+    payload: null,
+    headers: { 'dead-letter-origin': `${topic}:0:0` },
+  });
+});
+
 it('chooses the partition as the Java-compatible partitioner does, also among twelve', () => {
   const partitionMetadata = Array.from({ length: 12 }, (_, partitionId) => ({
     partitionId,

@@ -25,7 +25,7 @@ it('hears of a message that is published while the answer of an empty look is on
   const query = db.query.bind(db);
   vi.spyOn(db, 'query').mockImplementation(async (text, ...rest) => {
     const answer = await query(text, ...rest);
-    if (JSON.stringify(text).includes('skip locked')) {
+    if (JSON.stringify(text).includes('queue_take')) {
       looked.resolve();
       await notified.promise;
     }

@@ -58,6 +58,24 @@ it('passes expired messages to a dead-letter exchange, with their ids', async ()
   await expect.poll(() => ids).toEqual([sent.id]);
 });
 
+it('gives a standby nothing before the member that closes has given its messages back', async () => {
+  await using broker = open();
+  const group = newName();
+  const first = await broker.subscribe(['placed'], group, () => new Promise(() => undefined), {
+    maxInFlight: 1,
+  });
+  await broker.publish(
+    [1, 2, 3].map((n) => message('placed', 'a', n)),
+    NEVER,
+  );
+  await expect.poll(() => first.inFlight).toBe(1);
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], group, ({ payload }) => seen.push(payload));
+  await first.close({ drainMs: 100 });
+  await expect.poll(() => seen).toHaveLength(3);
+  expect(seen).toEqual([1, 2, 3]);
+});
+
 it('drops what nobody wants if it is told to', async () => {
   await using broker = open({ withoutSubscriber: 'drop' });
   expect(await broker.publish([message('placed', 'a', 1)], NEVER)).toEqual(['published']);

@@ -19,9 +19,11 @@ import {
   type Version,
 } from '@quorate/outbox-and-event-sync/sync';
 import { databaseOption, migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
+import { postgresDatabase } from '@quorate/sql/postgres';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';
-import { afterAll, beforeEach, describe, expect, it } from 'vitest';
+import connectPostgres from 'postgres';
+import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { outboxDatabaseOn } from './support.js';
 
 const opened = await Promise.all([outboxDatabaseOn('postgres'), outboxDatabaseOn('mysql')]);
@@ -198,6 +200,51 @@ it('writes an array as JSON to a JSON column, and as an array to an array column
     // The log leaves out a large value that did not change, so the stored one is written back.
     await carts.apply([{ key, version: 2, row: { tags: ['b'] }, base: key }]);
     expect((await carts.read([key]))[0]?.row).toEqual({ id, version: 2, lines, tags: ['b'] });
+  }
+});
+
+const DOCUMENTS = ['[]', '[1]', '["a"]', '{}', '"ä"', '"12"', '"[1]"', '""', '12', 'true', 'null', null];
+const FILL = 'select n as id, 1 as version, doc::jsonb from unnest($1::text[]) with ordinality as d (doc, n)';
+const documents = (db: SqlDatabase, name: string) => table(db, { table: name, columns: ['doc'] });
+const documentsOf = async (name: string) =>
+  (await postgres.query(`select doc::text from ${name} order by id`)).rows.map(({ doc }) => doc);
+
+it('every kind of JSON value stays the same through pg, postgres and mysql2', async () => {
+  const sql = connectPostgres(opened[0].url);
+  onTestFinished(() => sql.end());
+  await postgres.query(`create table doc as ${FILL}`, [DOCUMENTS]);
+  let from = documents(postgres, 'doc');
+  for (const [step, db] of [postgresDatabase(sql), mysql, postgres].entries()) {
+    const name = `doc${step}`;
+    await db.query(`create table ${name} (id int primary key, version int, doc json)`);
+    await synchronize({ name, from, to: documents(db, name) });
+    from = documents(db, name);
+    if (db !== mysql) expect(await documentsOf(name)).toEqual(DOCUMENTS);
+  }
+});
+
+it('every kind of JSON value stays the same through the log, parsed or not', async () => {
+  await using server = await isolated('postgres');
+  const source = new pg.Client({ connectionString: server.url });
+  await source.connect();
+  await source.query(`create table doc as ${FILL}`, [DOCUMENTS]);
+  await source.query('create publication docs for table doc');
+  await source.end();
+  const connect = () =>
+    new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig);
+  for (const [name, parsing] of Object.entries({ parsed: { types: pg.types }, unparsed: {} })) {
+    await postgres.query(`create table ${name} (id int primary key, version int, doc jsonb)`);
+    const from = pgChangesSource({
+      ...NAMES,
+      ...parsing,
+      table: 'doc',
+      slot: name,
+      publication: 'docs',
+      connect,
+    });
+    await following({ name, from, to: documents(postgres, name) }, async () => {
+      await expect.poll(() => documentsOf(name)).toEqual(DOCUMENTS);
+    });
   }
 });
 

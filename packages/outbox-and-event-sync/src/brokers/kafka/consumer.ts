@@ -122,6 +122,7 @@ export class KafkaConsumer implements DriverConsumer {
     progress.delivered = offset;
     this.request.deliver({
       record: fromKafka(record),
+      origin: `${nameOf(record)}:${offset}`,
       signal: progress.revoked.signal,
       acknowledge: () => {
         if (progress.unfinished.get(offset) === copy) progress.unfinished.delete(offset);
