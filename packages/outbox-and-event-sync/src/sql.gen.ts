@@ -253,7 +253,8 @@ select partition, seq::text as seq, id, topic, key, payload::text as payload, he
   extract(epoch from died_at)::float8 * 1000 as died_at
 from outbox_dead
 where ($1::text is null or topic = $1) and (partition, seq, id) > ($2::integer, $3::bigint, $4::text)
-order by partition, seq, id
+-- A bare \`seq\` would name the text above, and put 10 before 9.
+order by partition, outbox_dead.seq, id
 limit $5`,
   'outbox-1.mysql': `-- Times are milliseconds since the Unix epoch. Binary columns compare byte by byte: no collation makes two keys one.
 create table if not exists outbox_settings (

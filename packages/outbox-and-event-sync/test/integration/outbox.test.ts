@@ -70,6 +70,17 @@ describe('publishing in a transaction', () => {
     await database.pool.query(`delete from outbox_message where topic = 'place'`);
   });
 
+  it('a trigger publishes with the row that fired it', async () => {
+    await database.pool.query(`
+      create table invoice (id int);
+      create function announce() returns trigger language plpgsql as $$
+        begin perform outbox_publish('invoice.made', new.id::text, to_json(new)); return null; end $$;
+      create trigger announce after insert on invoice for each row execute function announce()`);
+    await database.pool.query('begin; insert into invoice values (6); rollback');
+    await database.pool.query('insert into invoice values (7)');
+    expect(await drain(1)).toMatchObject([{ topic: 'invoice.made', key: '7', payload: { id: 7 } }]);
+  });
+
   it('a transaction that began first and locked the key second is delivered second', async () => {
     const begun = gate();
     const otherPublished = gate();

@@ -154,6 +154,23 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('failures on %s', (diale
     expect(arrived.items.map(({ payload }) => payload)).toEqual([2, 2]);
   });
 
+  it('pages of dead letters follow their numbers, also from 9 to 10', async () => {
+    const ids = await publish(
+      ...Array.from({ length: 12 }, (_, n) => ({ topic: `t${n}`, key: 'k', payload: n })),
+    );
+    const settled = events<RelaySettledEvent>(outboxEvents.settled, 'pages');
+    const dead = { failed: 'no', retryAfterMs: Infinity };
+    await relay({
+      owner: 'pages',
+      onError: () => {},
+      publish: (all) => Promise.resolve(all.map(() => dead)),
+    }).start();
+    await drained(settled);
+    const first = await listDead(fixture.database.db, { limit: 4 });
+    const rest = await listDead(fixture.database.db, first[3] && { after: first[3] });
+    expect([...first, ...rest].map(({ id }) => id)).toEqual(ids);
+  });
+
   it('one message that makes the publisher throw does not stop its neighbours', async () => {
     const arrived = new Collector<Message>();
     await publish(
