@@ -32,7 +32,9 @@ vi.setConfig({ maxConcurrency: 16 });
 
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
-const newKafka = (): Kafka => new Kafka({ brokers, logLevel: logLevel.NOTHING });
+/** By default KafkaJS gives a connection one second. */
+const CONFIG = { brokers, logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
+const newKafka = (): Kafka => new Kafka(CONFIG);
 
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
 
@@ -75,7 +77,7 @@ const clients = {
       sockets.push(socket);
       return socket;
     };
-    const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, socketFactory });
+    const kafka = new Kafka({ ...CONFIG, socketFactory });
     return kafkajsClient({
       producer: (config) => kafka.producer(config),
       consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),
@@ -209,6 +211,26 @@ it.concurrent('gives a record of another producer its position as its id', async
   await using broker = kafkaBroker(newClient(), OPTIONS);
   await broker.subscribe([topic], topic, received.resolve);
   expect(await received.promise).toMatchObject({ id: `${topic}:0:0`, key: '', payload: null });
+});
+
+it.concurrent('names the position of a record that is too large for a dead letter, and goes on', async () => {
+  const topic = newName();
+  const producer = newKafka().producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  await producer.connect();
+  await producer.send({
+    topic,
+    messages: ['x'.repeat(999_000), '1'].map((value) => ({ partition: 0, value })),
+  });
+  await producer.disconnect();
+  const [next, dead] = [deferred<ReceivedMessage>(), deferred<ReceivedMessage>()];
+  await using broker = kafkaBroker(newClient(), OPTIONS);
+  await broker.subscribe([topic], topic, next.resolve);
+  expect(await next.promise).toMatchObject({ payload: 1 });
+  await broker.subscribe([`${topic}.dead`], `${topic}.dead`, dead.resolve);
+  expect(await dead.promise).toMatchObject({
+    payload: null,
+    headers: { 'dead-letter-origin': `${topic}:0:0` },
+  });
 });
 
 it('chooses the partition as the Java-compatible partitioner does, also among twelve', () => {
