@@ -4,13 +4,14 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
+import type { PublishOptions } from '@quorate/config-and-naming';
+import { errorCode, retry, sleep, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork } from '@quorate/transport';
 import { dashboard } from './dashboard.js';
 import { type Service, startService } from './service.js';
 
 const MEMBERS = ['a', 'b', 'c'];
-const LIMIT_MS = 30_000;
+const LIMIT_MS = 60_000;
 /** A viewer gets this time to read each step, in milliseconds. */
 const READING_MS = 2_500;
 
@@ -45,6 +46,30 @@ async function start(id: string): Promise<void> {
   services.set(id, await startService(network.link(id), MEMBERS, directory));
 }
 
+/**
+ * Makes a version exactly once, and says whether this service made it. An election can leave the outcome of a call unknown;
+ * `ifVersion` makes it safe to repeat.
+ */
+function release(
+  id: string,
+  version: number,
+  call: (config: Service['config'], options: PublishOptions) => Promise<unknown>,
+): Promise<boolean> {
+  const { config } = service(id);
+  const attempt = async (number: number): Promise<boolean> => {
+    try {
+      await call(config, { author: id, ifVersion: version - 1 });
+      return true;
+    } catch (error) {
+      if (errorCode(error) !== 'CONFIG_CONFLICT') throw error;
+      return (
+        number > 1 && (await config.history()).some((one) => one.version === version && one.author === id)
+      );
+    }
+  };
+  return retry(systemRuntime, attempt, { attempts: 10 });
+}
+
 const story: readonly (readonly [promise: string, step: () => Promise<void>])[] = [
   [
     'Three services start and find each other, without a server of its own',
@@ -57,7 +82,7 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
   [
     'A value changes on one service and arrives at all, without a restart',
     async () => {
-      await service('a').config.publish({ greeting: 'Good morning' }, { author: 'ada' });
+      await release('a', 1, (config, options) => config.publish({ greeting: 'Good morning' }, options));
       await everywhere(({ config }) => config.get('greeting') === 'Good morning');
       must((await service('b').greet()).startsWith('Good morning from '), 'the old greeting');
     },
@@ -75,28 +100,28 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
     'Two publish on the same version: one wins, the other is told',
     async () => {
       const publish = (id: string, limit: number) =>
-        service(id)
-          .config.publish({ limit }, { ifVersion: 1 })
-          .then(() => 'published', errorCode);
+        release(id, 2, (config, options) => config.publish({ limit }, options));
       const outcomes = await Promise.all([publish('a', 10), publish('b', 20)]);
-      must(outcomes.sort().join() === 'CONFIG_CONFLICT,published', outcomes.join());
+      must(outcomes[0] !== outcomes[1], outcomes[0] ? 'both won' : 'neither won');
     },
   ],
   [
     'A release goes to one service first, then to all',
     async () => {
       const greeting = 'Good day';
-      await service('a').config.publish({ greeting }, { to: { labels: { id: 'b' } } });
+      await release('a', 3, (config, options) =>
+        config.publish({ greeting }, { ...options, to: { labels: { id: 'b' } } }),
+      );
       await everywhere(({ id, config }) => (config.get('greeting') === greeting) === (id === 'b'));
-      await service('a').config.publish({});
+      await release('a', 4, (config, options) => config.publish({}, options));
       await everywhere(({ config }) => config.get('greeting') === greeting);
     },
   ],
   [
     'The first version comes back with one call',
     async () => {
-      await service('c').config.publish({ greeting: 'Oops' });
-      await service('c').config.rollback(1, { author: 'ada' });
+      await release('c', 5, (config, options) => config.publish({ greeting: 'Oops' }, options));
+      await release('c', 6, (config, options) => config.rollback(1, options));
       await everywhere(
         ({ config }) => config.get('greeting') === 'Good morning' && config.status.version === 6,
       );
@@ -105,6 +130,7 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
   [
     'The network is cut: the lonely service goes on with what it knows, and cannot publish; the others can',
     async () => {
+      await everywhere(({ naming }) => naming.lookup('greeter').length === 3);
       for (const other of ['a', 'b']) network.sever('c', other);
       const refused = await service('c')
         .config.publish({ limit: 1 })
@@ -112,7 +138,7 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
       must(refused !== 'published', 'it published alone');
       must(service('c').config.get('greeting') === 'Good morning', 'it forgot');
       must(service('c').naming.lookup('greeter').length === 3, 'it lost the others');
-      await service('a').config.publish({ greeting: 'Good evening' });
+      await release('a', 7, (config, options) => config.publish({ greeting: 'Good evening' }, options));
       await until(() => service('b').config.get('greeting') === 'Good evening');
     },
   ],

@@ -24,7 +24,7 @@ const schemas = {
 const noticeSchemas = { notice: z.string().default('') };
 
 /** Instances that were killed leave the list after this time. */
-const TTL_MS = 6_000;
+const TTL_MS = 9_000;
 
 /** A service that keeps the configuration together with the others, and greets over HTTP. */
 export interface Service {

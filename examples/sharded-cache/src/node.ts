@@ -52,8 +52,10 @@ answer(transport, 'release', (range) => {
 });
 // A node that has just joined may not be connected to every source yet.
 answer(transport, 'fetch', async ({ start, end, from }) => ({
-  entries: await retry(systemRuntime, (attempt) =>
-    fetchRange(from[(attempt - 1) % from.length] ?? '', start, end),
+  entries: await retry(
+    systemRuntime,
+    (attempt) => fetchRange(from[(attempt - 1) % from.length] ?? '', start, end),
+    { attempts: 20 },
   ),
 }));
 

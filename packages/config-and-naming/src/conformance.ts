@@ -119,10 +119,14 @@ const checks: Readonly<Record<string, (backend: Backend) => Promise<void>>> = {
     await watch.close();
   },
   async 'keeps what is renewed, without an event'(backend) {
-    const writes = ['kept', 'lost'].map((key) => ({ key, value: 'x', ttlMs: 10 * TTL_MS }));
-    await backend.publish(writes);
-    const { revision } = await backend.get('');
-    assert.deepEqual(await backend.renew(['kept', 'unknown'], 3_600_000), ['kept']);
+    let revision = 0;
+    let renewed: readonly string[] = [];
+    // On a busy machine the entry can expire before it is renewed. The next one lives longer.
+    for (let ttlMs = 2 * TTL_MS; renewed.length === 0 && ttlMs < 30_000; ttlMs *= 4) {
+      ({ revision } = await backend.publish(['kept', 'lost'].map((key) => ({ key, value: 'x', ttlMs }))));
+      renewed = await backend.renew(['kept', 'unknown'], 3_600_000);
+    }
+    assert.deepEqual(renewed, ['kept']);
     const watch = watcher(backend, '', revision);
     const event = await watch.next();
     assert.deepEqual(event.type === 'change' && event.removed, [{ key: 'lost', expired: true }]);

@@ -189,9 +189,10 @@ async function bodyOf(request: IncomingMessage): Promise<Body> {
   let size = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
     size += chunk.length;
-    if (size > MAX_BODY) throw new Refusal(413, 'TOO_LARGE', `a body has at most ${String(MAX_BODY)} bytes`);
-    chunks.push(chunk);
+    // The rest is read and dropped: left unread, it would break the next request on this connection.
+    if (size <= MAX_BODY) chunks.push(chunk);
   }
+  if (size > MAX_BODY) throw new Refusal(413, 'TOO_LARGE', `a body has at most ${String(MAX_BODY)} bytes`);
   try {
     return JSON.parse(Buffer.concat(chunks).toString()) as Body;
   } catch {

@@ -17,7 +17,7 @@ it('loses nothing and moves nothing unplanned while a node joins and one is kill
     process.execPath,
     ['--conditions=@quorate/source', '--import', 'tsx', 'src/main.ts', '--keys', '1500', '--html', html],
     { cwd: join(import.meta.dirname, '../..') },
-  );
+  ).catch((error: unknown) => expect.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`));
   expect(stderr).toBe('');
   expect(stdout).toMatch(/audit passed\n$/);
   expect(stdout).toContain('Four nodes, 1,500 entries on two nodes each\n');

@@ -29,6 +29,7 @@ export interface EtcdBackendOptions {
 
 /** Tombstones and receipts stay this long, in milliseconds: far longer than a client repeats a request. */
 const MARKERS_MS = 600_000;
+const LEASE_ATTEMPTS = 3;
 
 /**
  * Keeps configuration and registrations in etcd 3.4 or newer. Everything that was acknowledged survives as long as a majority
@@ -48,8 +49,17 @@ export function etcdBackend(client: EtcdClient, options: EtcdBackendOptions = {}
     name: 'etcd',
     capabilities: backendCapabilities.etcd,
     get: (below, call) => abortable(keys.snapshot(below), call?.signal),
-    publish: async (writes, call) =>
-      abortable(publish(keys, checkWrites(writes), randomId(runtime)), call?.signal),
+    async publish(writes, call) {
+      const [checked, id] = [checkWrites(writes), randomId(runtime)];
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await abortable(publish(keys, checked, id), call?.signal);
+        } catch (error) {
+          // A short lease can end before the transaction that uses it arrives. Nothing was written then.
+          if (attempt === LEASE_ATTEMPTS || !String(error).includes('requested lease not found')) throw error;
+        }
+      }
+    },
     async renew(renewed, ttlMs, call) {
       checkTtl(ttlMs);
       const renewals = checkKeys(renewed).map((key) => renew(keys, key, ttlMs, call?.signal));

@@ -36,6 +36,16 @@ describe('in etcd', () => {
     expect(result).toEqual({ state: 'published', revision: (await backend.get('')).entries[0]?.revision });
   });
 
+  it('a publish whose lease ends on the way takes a new one', async () => {
+    const grant = client.leaseClient.leaseGrant.bind(client.leaseClient);
+    vi.spyOn(client.leaseClient, 'leaseGrant').mockImplementationOnce(async (request) => {
+      const lease = await grant(request);
+      await client.leaseClient.leaseRevoke({ ID: lease.ID });
+      return lease;
+    });
+    expect((await fresh().publish([{ key: 'key', value: 'x' }])).state).toBe('published');
+  });
+
   it('an entry keeps its revision on a longer lease, and a watch says that nothing changed', async () => {
     const backend = fresh();
     const { revision } = await backend.publish([{ key: 'key', value: 'x', ttlMs: 600_000 }]);

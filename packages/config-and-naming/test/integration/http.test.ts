@@ -5,7 +5,7 @@ import { openConfig, openNaming, serviceFetch } from '@quorate/config-and-naming
 import { configMain, namingMain } from '@quorate/config-and-naming/cli';
 import { configHandler, grantAccess, revokeAccess } from '@quorate/config-and-naming/http';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
-import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { z } from 'zod';
 
 const backend = memoryBackend();
@@ -49,9 +49,7 @@ describe('the command line, over HTTP', () => {
     expect(await config('get')).toEqual({});
     await config('set', '--key', 'limit', '--value', '20', '--note', 'sale');
     await config('publish', '--values', '{"banner":"Sale!"}', '--if-version', '1');
-    await vi.waitFor(() => {
-      expect([service.get('limit'), service.get('banner')]).toEqual([20, 'Sale!']);
-    });
+    await expect.poll(() => [service.get('limit'), service.get('banner')]).toEqual([20, 'Sale!']);
     expect(await config('get', '--key', 'limit')).toEqual({ limit: '20' });
     expect(await config('diff')).toEqual({ banner: '(none) → "Sale!"' });
     expect(await config('rollback', '--version', '1')).toEqual({ version: 3, limit: '20' });
@@ -118,13 +116,9 @@ describe('the command line, over HTTP', () => {
     const lines: string[] = [];
     const print = (line: string): unknown => lines.push(line);
     const watching = namingMain(['watch', '--url', url, '--token', token], { out: print, error: print });
-    await vi.waitFor(() => {
-      expect(lines).toHaveLength(1);
-    });
+    await expect.poll(() => lines).toHaveLength(1);
     await naming.register('shop', { address: 'http://10.0.0.8' });
-    await vi.waitFor(() => {
-      expect(lines.at(-1)).toBe('{"stock":"http://10.0.0.7","shop":"http://10.0.0.8"}');
-    });
+    await expect.poll(() => lines.at(-1)).toBe('{"stock":"http://10.0.0.7","shop":"http://10.0.0.8"}');
     server.closeAllConnections();
     expect(await watching).toBe(1);
   });
@@ -133,9 +127,7 @@ describe('the command line, over HTTP', () => {
     const token = await grantAccess(backend, { name: 'web', role: 'reader', namespaces: ['*'] });
     await using naming = await openNaming({ backend });
     await naming.register('centre', { address: `${url}/` });
-    await vi.waitFor(() => {
-      expect(naming.lookup('centre')).toHaveLength(1);
-    });
+    await expect.poll(() => naming.lookup('centre')).toHaveLength(1);
     const headers = { authorization: `Bearer ${token}` };
     const response = await serviceFetch(naming)('http://centre/naming', { headers });
     expect(await response.json()).toMatchObject({ centre: [{ address: `${url}/` }] });
@@ -151,7 +143,8 @@ describe('the command line, over HTTP', () => {
     expect(await post('config/shop', '{"values":"text"}')).toBe(400);
     expect(await post('config/shop', '{"value":{}}')).toBe(400);
     expect(await post('config/shop', '[]')).toBe(400);
-    expect(await post('config/shop', `"${'x'.repeat(1_100_000)}"`)).toBe(413);
+    for (const size of [1_100_000, 3_000_000])
+      expect(await post('config/shop', `"${'x'.repeat(size)}"`)).toBe(413);
     expect(await post('elsewhere', '{}')).toBe(404);
     expect((await fetch(`${url}/config/%`, { headers })).status).toBe(400);
     expect((await fetch(`${url}/config/shop`, { headers })).status).toBe(200);
