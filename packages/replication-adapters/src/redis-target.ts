@@ -1,4 +1,4 @@
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, QuorateError } from '@quorate/runtime';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
 import { type PgChange, type PgRow, type PgTable, UNCHANGED } from '@quorate/sql/pg-changes';
 import type { ChainableCommander, Redis } from 'ioredis';
@@ -18,13 +18,16 @@ const PAGE = 1_000;
  * are null. Rows of other schemas than `public` begin with it, and several key columns are joined by `:`.
  *
  * The changes of a batch and the position in PostgreSQL's log are written in one atomic step. The position is in
- * `<prefix>postgres:position`. While a copy is made anew, the old rows stay until they are replaced.
+ * `<prefix>postgres:position`. While a copy is made anew, the old rows stay until they are replaced. If Redis has
+ * lost its data, the next batch rejects with `COPY_LOST`, and `followPostgres` makes a new copy.
  *
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
  * nobody notices. A warning says so.
  */
 export function redisTarget(client: Redis, { prefix = '' }: RedisTargetOptions = {}): PostgresTarget {
   const position = `${prefix}postgres:position`;
+  /** Exists while a copy is made, and then becomes the position. */
+  const begun = `${prefix}postgres:copying`;
   const tables = `${prefix}postgres:tables`;
   const nameOf = ({ schema, name }: PgTable): string =>
     `${prefix}${schema === 'public' ? '' : `${schema}.`}${name}`;
@@ -90,10 +93,10 @@ export function redisTarget(client: Redis, { prefix = '' }: RedisTargetOptions =
       if (snapshot && first) {
         const copied = (await client.smembers(tables)).map(copiedOf);
         if (copied.length > 0) await client.del(copied);
+        await client.set(begun, '');
       }
       let write = client.multi();
       for (const change of changes) write = await apply(change, write, snapshot);
-      if (reached !== undefined) write.set(position, String(reached));
       if (snapshot && reached !== undefined) {
         // The copy is complete: what it does not have was deleted meanwhile.
         for (const table of await client.smembers(tables)) {
@@ -101,7 +104,12 @@ export function redisTarget(client: Redis, { prefix = '' }: RedisTargetOptions =
           write.del(copiedOf(table));
         }
       }
-      await done(write);
+      // The client reconnects silently, so a batch can reach a server that came back empty. It must not get a position.
+      const mark = snapshot ? begun : position;
+      if (reached !== undefined) write.set(mark, String(reached), 'XX');
+      if ((await done(write.exists(mark))) === 0)
+        throw new QuorateError('COPY_LOST', `Redis has lost ${mark} and its rows: it needs a new copy`);
+      if (snapshot && reached !== undefined) await client.rename(begun, position);
     },
   };
 }
@@ -116,7 +124,9 @@ function rowName(table: string, { name, columns }: PgTable, row: PgRow): string 
 const textOf = (value: unknown): string =>
   typeof value === 'string' ? value : value instanceof Date ? value.toISOString() : JSON.stringify(value);
 
-/** Runs a transaction, and throws the first error of its commands. */
-async function done(write: ChainableCommander): Promise<void> {
-  for (const [error] of (await write.exec()) ?? []) if (error !== null) throw error;
+/** Runs a transaction. Returns the answer to its last command, or throws the first error. */
+async function done(write: ChainableCommander): Promise<unknown> {
+  const answers = (await write.exec()) ?? [];
+  for (const [error] of answers) if (error !== null) throw error;
+  return answers.at(-1)?.[1];
 }

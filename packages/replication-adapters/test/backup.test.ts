@@ -17,8 +17,10 @@ import {
   verifyBackup,
 } from '@quorate/replication-adapters/backup';
 import { sleep, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { chain, START } from '../src/core/position.js';
 
 let folder = '';
 let storage: BackupStorage;
@@ -64,7 +66,8 @@ it('has everything that was acknowledged before it began, while writes go on and
     }
   });
   for (let round = 0; round < 5; round++) {
-    while (acknowledged < (round + 1) * 30) await sleep(systemRuntime, 1);
+    const enough = acknowledged + 30;
+    while (acknowledged < enough) await sleep(systemRuntime, 1);
     const before = acknowledged;
     await backup(live, storage);
     const copy = memoryStore();
@@ -177,6 +180,30 @@ it('continues after an interruption, begins again after a fail-over, and forgets
   await pruneBackups(storage, { keep: 1 });
   expect(await listBackups(storage)).toHaveLength(1);
   await verifyBackup(storage, live);
+});
+
+it('begins again if a fail-over takes back entries while it runs', async () => {
+  const live = memoryStore();
+  const add = async (epoch: number, key: string, bytes: number): Promise<void> => {
+    const { last = START } = await live.load();
+    const entry = chain(last, { epoch, atMs: 0, key, value: new Uint8Array(bytes) });
+    await live.append({ epoch, notes: '' }, last.seq, [entry]);
+  };
+  await add(1, 'fills a file', 5_000_000);
+  await add(1, 'next', 1);
+  const failingOver: BackupStorage = {
+    ...storage,
+    async put(name, bytes) {
+      await storage.put(name, bytes);
+      if ((await live.load()).epoch === 2) return;
+      await live.truncate({ epoch: 2, notes: '' }, 2, 0);
+      for (const key of ['one', 'two']) await add(2, key, 1);
+    },
+  };
+  await backup(live, failingOver, { runtime: createVirtualRuntime() });
+  const copy = memoryStore();
+  await restore(storage, copy);
+  expect((await copy.read(0, Infinity)).map(({ key }) => key)).toEqual(['one', 'two']);
 });
 
 it('keeps a deletion that the store forgot before the next backup', async () => {

@@ -1,5 +1,5 @@
 import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import type { ReplicaStore } from '@quorate/replication-adapters';
+import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
 import { notesOf } from '../replica-log.js';
@@ -62,25 +62,31 @@ export async function backup(
       'the store has only a part of a backup: call `restore` again',
     );
   const begun = full ? undefined : await continued(store, storage);
-  const series = begun?.series ?? new Date(runtime.now()).toISOString().replaceAll(':', '.');
+  const series = begun?.series ?? (await nameOfNewSeries(storage, runtime.now()));
   let { after, previous } = begun ?? { after: 0, previous: '' };
+  let copied = begun?.end;
   const target = start.last?.seq ?? 0;
   const deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
   for (;;) {
     signal?.throwIfAborted();
     const entries = await store.read(after, CHUNK_BYTES);
+    // Loaded before the file is written, or a slow storage would chase compaction for ever.
+    const head = await store.load();
+    // A fail-over took back what was copied, so these entries do not follow it.
+    if (copied !== undefined && !(await isInLog(store, copied)))
+      return backup(store, storage, { ...options, full: true });
     const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
       await storage.put(`${series}/${String(after)}.chunk`, bytes);
-      [after, previous] = [end.seq, nameOfChunk(bytes)];
+      [after, previous, copied] = [end.seq, nameOfChunk(bytes), end];
       for (const { key } of entries) deleted.delete(key);
       onProgress?.({ seq: after, last: Math.max(target, after), bytes: bytes.length });
     }
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
-    const notes = notesOf(await store.load());
-    if (after < target || after < notes.compacted) continue;
-    const epoch = (await store.at(after))?.epoch ?? 0;
+    const notes = notesOf(head);
+    if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
+    const epoch = copied?.epoch ?? 0;
     const atMs = runtime.now();
     const point = {
       epoch,
@@ -104,6 +110,7 @@ interface Begun {
   /** The place and the name of its last chunk. */
   readonly after: number;
   readonly previous: string;
+  readonly end: Entry;
 }
 
 /**
@@ -141,11 +148,23 @@ async function continued(store: ReplicaStore, storage: BackupStorage): Promise<B
   if (last === undefined || file === undefined) return undefined;
   const { chunk, name } = await readChunk(storage, file);
   const end = chunk.entries.at(-1);
-  const stored = end && (await store.at(end.seq));
+  if (end === undefined || !(await isInLog(store, end))) return undefined;
+  return { series: last.id, files: last, after: end.seq, previous: name, end };
+}
+
+/** Whether the store's log still leads through an entry. */
+async function isInLog(store: ReplicaStore, { epoch, seq, hash }: Entry): Promise<boolean> {
+  const stored = await store.at(seq);
   // The entry itself may have been replaced and removed; the mark of its epoch never is.
-  const same = stored?.epoch === end?.epoch && (stored?.seq !== end?.seq || stored?.hash === end?.hash);
-  if (end === undefined || !same || ((await store.load()).last?.seq ?? 0) < end.seq) return undefined;
-  return { series: last.id, files: last, after: end.seq, previous: name };
+  const same = stored?.epoch === epoch && (stored.seq !== seq || stored.hash === hash);
+  return same && ((await store.load()).last?.seq ?? 0) >= seq;
+}
+
+/** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */
+async function nameOfNewSeries(storage: BackupStorage, nowMs: number): Promise<string> {
+  const last = (await listSeries(storage)).at(-1)?.id ?? '';
+  const lastMs = Date.parse(last.replace(/T(\d\d)\.(\d\d)\./, 'T$1:$2:'));
+  return new Date(lastMs >= nowMs ? lastMs + 1 : nowMs).toISOString().replaceAll(':', '.');
 }
 
 /** All backups that can be restored, the oldest first. */

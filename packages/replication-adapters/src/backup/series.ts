@@ -75,6 +75,8 @@ export const readChunk = (
 
 /** Reads the chunks of a series up to a point, and checks that none is missing or of another series. */
 export async function* chunksTo(storage: BackupStorage, series: Series, point: Point): AsyncGenerator<Chunk> {
+  // The backup of an empty store has no chunk.
+  if (point.chunk === '') return;
   let [previous, after] = ['', 0];
   for (const file of series.chunks) {
     const { chunk, name } = await readChunk(storage, file);

@@ -47,6 +47,12 @@ it('keeps Redis equal to PostgreSQL while each is killed, and after the server d
     }
   })();
 
+  /** Waits for the end of a copy: the lasting slot is made after the last row has arrived. */
+  const copied = () =>
+    expect
+      .poll(async () => (await pool.query<object>('select slot_name from pg_replication_slots')).rows)
+      .toEqual([{ slot_name: 'cache' }]);
+
   /** Waits until a change that is made now has arrived, and compares all rows. */
   const agree = async (what: string): Promise<void> => {
     written.going = false;
@@ -66,9 +72,11 @@ it('keeps Redis equal to PostgreSQL while each is killed, and after the server d
         .sort((a, b) => a.id - b.id);
     };
     await expect.poll(copies, { message: what }).toEqual(rows);
+    await copied();
   };
 
   await expect.poll(() => written.count).toBeGreaterThan(100);
+  await copied();
   // The cache comes back empty, and gets a new copy.
   await cache.kill();
   await cache.restart();
@@ -97,6 +105,23 @@ it('keeps Redis equal to PostgreSQL while each is killed, and after the server d
   await following;
   redis.disconnect();
   await pool.end();
+});
+
+it('notices that Redis lost its data between two batches, although no command failed', async () => {
+  await using cache = await isolated('redis');
+  const redis = new Redis(cache.url);
+  const target = redisTarget(redis);
+  const batch = { changes: [], committedAtMs: undefined, first: false };
+  // During a copy, and after one.
+  for (const position of [undefined, 1n]) {
+    await target.apply({ ...batch, snapshot: true, first: true, position });
+    expect(await target.hasCopy()).toBe(position !== undefined);
+    await redis.flushall();
+    const next = target.apply({ ...batch, snapshot: position === undefined, position: 2n });
+    await expect(next).rejects.toMatchObject({ code: 'COPY_LOST' });
+    expect(await target.hasCopy()).toBe(false);
+  }
+  await redis.quit();
 });
 
 it('waits for a server that is away when the first copy is due', async () => {

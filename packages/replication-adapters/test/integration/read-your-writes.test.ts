@@ -17,7 +17,12 @@ const pool = (at: number): pg.Pool => {
   return one;
 };
 /** Stops a replica's clock: it receives the log and does not apply it. */
-const freeze = (at: number) => pool(at).query('select pg_wal_replay_pause()');
+async function freeze(at: number): Promise<void> {
+  await pool(at).query('select pg_wal_replay_pause()');
+  await expect
+    .poll(async () => (await pool(at).query<object>('select pg_get_wal_replay_pause_state() as state')).rows)
+    .toEqual([{ state: 'paused' }]);
+}
 const thaw = (at: number) => pool(at).query('select pg_wal_replay_resume()');
 
 beforeAll(async () => {
@@ -34,7 +39,7 @@ afterAll(async () => {
 
 describe('a user of read replicas sees their own writes', () => {
   it('from a replica that has caught up, else from the primary', async () => {
-    const db = readYourWrites(pool(PRIMARY), [pool(FIRST), pool(SECOND)]);
+    const db = readYourWrites(pool(PRIMARY), [pool(FIRST), pool(SECOND)], { answerMs: 60_000 });
     await freeze(FIRST);
     await db.primary.query('insert into orders values (1)');
     const token = await db.token();
@@ -84,7 +89,7 @@ describe('a user of read replicas sees their own writes', () => {
     await servers[FIRST]?.restart();
     await pool(SECOND).query('select pg_promote()');
     await pool(SECOND).query('create table of_its_own (id int)');
-    const fresh = readYourWrites(pool(PRIMARY), [pool(SECOND)]);
+    const fresh = readYourWrites(pool(PRIMARY), [pool(SECOND)], { answerMs: 60_000 });
     expect(await fresh.reader(token)).toBe(pool(PRIMARY));
   });
 });

@@ -1,8 +1,7 @@
 import { redisStore, redisTarget } from '@quorate/replication-adapters/redis';
 import { isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
-import { once } from 'node:events';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 
 it.each([
   ['a store', (client: Redis) => redisStore(client).load()],
@@ -11,8 +10,11 @@ it.each([
   await using server = await isolated('redis');
   const client = new Redis(server.port, '127.0.0.1');
   await client.config('SET', 'maxmemory-policy', 'allkeys-lru');
-  const warned = once(process, 'warning') as Promise<[Error]>;
+  const warnings: string[] = [];
+  const hear = ({ message }: Error): void => void warnings.push(message);
+  process.on('warning', hear);
+  onTestFinished(() => void process.off('warning', hear));
   await use(client);
-  expect((await warned)[0].message).toMatch(/maxmemory-policy is allkeys-lru/);
+  await expect.poll(() => warnings.join()).toMatch(/maxmemory-policy is allkeys-lru/);
   await client.quit();
 });
