@@ -15,6 +15,7 @@ export function audit({ mode, copies, sold, takenBack }: Books): string[] {
   if (copies.some((copy) => JSON.stringify(copy) !== JSON.stringify(first))) {
     faults.push('the services do not have the same stock');
   }
+  if (Object.keys(first).length === 0) faults.push('a service cannot count its stock');
   for (const article of ARTICLES) {
     const { left = STOCK, orders = [] } = first[article] ?? {};
     if (left + orders.length !== STOCK || left < 0) {

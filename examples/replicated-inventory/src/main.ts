@@ -45,24 +45,23 @@ try {
 
   const endMs = systemRuntime.monotonic() + seconds * 1_000;
   const chart = showLag(endMs);
-  while (systemRuntime.monotonic() < endMs) {
-    await harm();
-    await sleep(systemRuntime, 500 + random() * 1_000);
+  // Kills and cuts take turns, and even a slow machine sees both.
+  for (let turn = 0; turn < 2 || systemRuntime.monotonic() < endMs; turn++) {
+    if (turn > 0) await sleep(systemRuntime, 500 + random() * 1_000);
+    await harm(turn % 2 === 0);
   }
-  // Taken while customers buy. The mode consensus has no store to back up: its data is in the replicated log.
-  if (mode !== 'consensus') await backUp();
+  await backUp('under load');
   await chart;
-  const copies = await shop.settle(60_000);
+  const copies = await closeBooks();
 
-  const faults = audit({ mode, copies, sold: shop.sold, takenBack: shop.takenBack });
+  const faults = faultsOf(copies);
   const degraded = [...shop.sold.values()].filter((order) => order.degraded).length;
   // The others were never confirmed: their customers were told to try again.
   const takenBack = [...shop.takenBack].filter((order) => shop.sold.has(order)).length;
   console.log(`\n${String(shop.sold.size)} orders confirmed, ${String(degraded)} of them as degraded`);
   console.log(`${String(takenBack)} confirmed orders taken back by fail-overs and handed to their service`);
   if (mode !== 'consensus') {
-    await backUp();
-    if (isDeepStrictEqual(await destroyAndRestore(), copies))
+    if (isDeepStrictEqual(await destroyAndRestore(copies), copies))
       console.log(
         'all three copies were destroyed; a backup under load and its increment restored the same stock',
       );
@@ -107,30 +106,48 @@ async function withDatabase<T>(service: string, work: (db: SqlDatabase) => Promi
   }
 }
 
-/** Backs up the first service's copy and verifies the backup. The second call only adds what is new. */
-function backUp(): Promise<void> {
-  return withDatabase('stock-1', async (db) => {
+function faultsOf(copies: readonly Stock[]): string[] {
+  return audit({ mode, copies, sold: shop.sold, takenBack: shop.takenBack });
+}
+
+/** Ends the sales, and returns the stock of each service at the time of a last backup. */
+async function closeBooks(): Promise<readonly Stock[]> {
+  const fits = (copies: readonly Stock[]): boolean => faultsOf(copies).length === 0;
+  let before: readonly Stock[] = [];
+  // A sale whose outcome was unknown may still take effect, so the stock is counted before and after the backup.
+  for (;;) {
+    const copies = await shop.settle(60_000, fits);
+    if (!fits(copies) || isDeepStrictEqual(copies, before)) return copies;
+    await backUp('at rest');
+    before = copies;
+  }
+}
+
+/** Backs up the first service's copy and verifies the backup. Later calls only add what is new. */
+async function backUp(when: 'under load' | 'at rest'): Promise<void> {
+  if (mode === 'consensus') return;
+  await withDatabase('stock-1', async (db) => {
     const store = await sqlStore(db);
     await backup(store, storage);
-    await verifyBackup(storage, store);
+    // Under load, a fail-over may take orders out of the store that the backup has.
+    await verifyBackup(storage, when === 'at rest' ? store : undefined);
   });
 }
 
 /** Kills all services and empties their databases, restores one, and returns the stock with which all come back. */
-async function destroyAndRestore(): Promise<readonly Stock[]> {
+async function destroyAndRestore(expected: readonly Stock[]): Promise<readonly Stock[]> {
   for (const self of SERVICES) await shop.kill(self);
   for (const self of SERVICES)
     await withDatabase(self, (db) => db.query('truncate quorate_replica, quorate_entry'));
   await withDatabase('stock-1', async (db) => restore(storage, await sqlStore(db)));
   await Promise.all(SERVICES.map((self) => shop.start(self)));
-  return shop.settle(60_000);
+  return shop.settle(60_000, (copies) => isDeepStrictEqual(copies, expected));
 }
 
 /** Kills a service or cuts it off for a moment: usually the primary, which does the most harm. */
-async function harm(): Promise<void> {
+async function harm(kills: boolean): Promise<void> {
   const any = SERVICES[Math.floor(random() * SERVICES.length)] ?? '';
   const victim = random() < 0.7 ? (shop.primary() ?? any) : any;
-  const kills = random() < 0.5;
   console.log(`           ${kills ? 'SIGKILL' : 'cut off'}: ${victim}`);
   if (kills) await shop.kill(victim);
   else shop.cutOff(victim);

@@ -8,7 +8,7 @@ export interface Article {
 export type Stock = Readonly<Record<string, Article>>;
 
 export const ARTICLES = ['apples', 'pears', 'plums'];
-export const STOCK = 1_000;
+export const STOCK = 6_000;
 /** Customers that buy at each service at the same time. */
 export const CUSTOMERS = 4;
 
@@ -49,8 +49,7 @@ export interface Status {
 export type Command =
   /** The addresses of the other services. Those that are missing cannot be reached. */
   | { readonly type: 'peers'; readonly peers: Readonly<Record<string, string>> }
-  | { readonly type: 'stop selling' }
-  /** Asks for every article as this service has it. */
+  /** Ends the sales and, once the last customer has an answer, asks for every article as this service has it. */
   | { readonly type: 'count' };
 
 /** From a service to the demo. */

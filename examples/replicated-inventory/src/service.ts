@@ -41,13 +41,16 @@ async function serve(customer: number): Promise<void> {
 /** A service that is cut off may not know. */
 const count = (): Promise<Stock> => shelves.count().catch(() => ({}));
 
+const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer)));
+
 process.on('message', (command: Command) => {
   if (command.type === 'peers') link.setPeers(command.peers);
-  else if (command.type === 'stop selling') selling = false;
-  else
-    void count().then((stock) => {
+  else {
+    selling = false;
+    void served.then(count).then((stock) => {
       report({ type: 'counted', stock });
     });
+  }
 });
 process.on('disconnect', () => process.exit(0));
 const address = link.address();
@@ -62,4 +65,4 @@ const tellStatus = async (): Promise<void> => {
     await sleep(systemRuntime, 100);
   }
 };
-await Promise.all([tellStatus(), ...Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer))]);
+await Promise.all([tellStatus(), served]);

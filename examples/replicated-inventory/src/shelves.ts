@@ -46,7 +46,8 @@ export async function openShelves(
   const store = await sqlStore(pgDatabase(new Pool({ connectionString: databaseUrl })));
   const common = { members, transport, store };
   const antiEntropyMs = 1_000;
-  if (mode === 'multi-primary') return withSets(await replicate({ ...common, mode, antiEntropyMs }));
+  if (mode === 'multi-primary')
+    return withSets(await replicate({ ...common, mode, antiEntropyMs }), settings);
   if (mode === 'quorum')
     return withLists(await replicate({ ...common, mode, antiEntropyMs }), settings, 'newest');
   if (mode === 'causal') return withLists(await replicate({ ...common, mode }), settings, 'eventual');
@@ -80,18 +81,20 @@ function withVersions(stock: Replicated<Article>): Shelves {
   };
 }
 
-/** The orders of an article are a set that merges by itself. If services are cut off, they can sell more than there is. */
-function withSets(stock: MultiPrimaryReplicated<unknown>): Shelves {
+/** The orders of an article are a set that merges by itself. Each service sells only its share of the stock. */
+function withSets(stock: MultiPrimaryReplicated<unknown>, { self, members }: Settings): Shelves {
   return {
     async sell(article, order) {
       const orders = stock.set<string>(article);
-      return (await orders.values()).length < STOCK ? orders.add([order]) : undefined;
+      const own = (await orders.values()).filter((one) => one.startsWith(`${self}-`));
+      // The other customers of this service may be buying at this moment.
+      return own.length + CUSTOMERS <= STOCK / members.length ? orders.add([order]) : undefined;
     },
     count: () => each((article) => stock.set<string>(article).values()),
   };
 }
 
-/** Each customer has a list of their own, so that nobody writes the same key at the same time. */
+/** Each customer has a list and a share of the stock, so that nobody writes the same key at the same time. */
 function withLists(stock: Replicated<string[]>, { self, members }: Settings, level: ReadLevel): Shelves {
   const keyOf = (article: string, service: string, customer: number): string =>
     `${article} ${service} ${String(customer)}`;
@@ -99,6 +102,7 @@ function withLists(stock: Replicated<string[]>, { self, members }: Settings, lev
     async sell(article, order, customer) {
       const key = keyOf(article, self, customer);
       const { value = [] } = await stock.read(key, { level });
+      if (value.length >= STOCK / members.length / CUSTOMERS) return undefined;
       return stock.write(key, [...value, order], { timeoutMs: 2_000 });
     },
     count: () =>

@@ -119,22 +119,15 @@ export class Shop implements AsyncDisposable {
     }
   }
 
-  /** Lets the services finish, and returns their stock when it is the same everywhere, or after `withinMs`. */
-  async settle(withinMs: number): Promise<readonly Stock[]> {
+  /** Lets the services finish, and returns their stock as soon as it `fits`, or after `withinMs`. */
+  async settle(withinMs: number, fits: (copies: readonly Stock[]) => boolean): Promise<readonly Stock[]> {
     this.#selling = false;
-    for (const { process } of this.#services.values()) send(process, { type: 'stop selling' });
     const dueMs = systemRuntime.monotonic() + withinMs;
-    // Sales that are under way may still take effect.
-    for (let same = 0; ; same++) {
-      await sleep(systemRuntime, 500);
+    for (;;) {
       if (this.#failure !== undefined) throw this.#failure;
       const copies = await this.#count();
-      if (
-        new Set(copies.map((copy) => JSON.stringify(copy))).size > 1 ||
-        Object.keys(copies[0] ?? {}).length === 0
-      )
-        same = 0;
-      if (same === 5 || systemRuntime.monotonic() > dueMs) return copies;
+      if (fits(copies) || systemRuntime.monotonic() > dueMs) return copies;
+      await sleep(systemRuntime, 100);
     }
   }
 

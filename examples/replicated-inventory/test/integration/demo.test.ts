@@ -16,7 +16,10 @@ const run = (...flags: string[]) =>
 it.each(['async', 'semi-sync', 'sync', 'quorum', 'multi-primary', 'causal', 'consensus'])(
   'sells with --mode %s through kills and cuts, and its books fit',
   async (mode) => {
-    const { stdout } = await run('--mode', mode, '--seconds', '6');
+    const { stdout } = await run('--mode', mode, '--seconds', '6').catch((error: unknown) =>
+      expect.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`),
+    );
+    for (const harm of ['SIGKILL: ', 'cut off: ']) expect(stdout).toContain(harm);
     expect(stdout).toMatch(/audit passed\n$/);
     expect(stdout.includes('restored the same stock')).toBe(mode !== 'consensus');
     expect(Number(/(\d+) orders confirmed/.exec(stdout)?.[1])).toBeGreaterThanOrEqual(30);
