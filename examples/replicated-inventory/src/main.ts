@@ -60,7 +60,7 @@ try {
   const takenBack = [...shop.takenBack].filter((order) => shop.sold.has(order)).length;
   console.log(`\n${String(shop.sold.size)} orders confirmed, ${String(degraded)} of them as degraded`);
   console.log(`${String(takenBack)} confirmed orders taken back by fail-overs and handed to their service`);
-  if (mode !== 'consensus') {
+  if (faults.length === 0) {
     if (isDeepStrictEqual(await destroyAndRestore(copies), copies))
       console.log(
         'all three copies were destroyed; a backup under load and its increment restored the same stock',
@@ -125,7 +125,7 @@ async function closeBooks(): Promise<readonly Stock[]> {
 
 /** Backs up the first service's copy and verifies the backup. Later calls only add what is new. */
 async function backUp(when: 'under load' | 'at rest'): Promise<void> {
-  if (mode === 'consensus') return;
+  if (mode === 'consensus') return shop.run('stock-1', 'back up');
   await withDatabase('stock-1', async (db) => {
     const store = await sqlStore(db);
     await backup(store, storage);
@@ -134,13 +134,19 @@ async function backUp(when: 'under load' | 'at rest'): Promise<void> {
   });
 }
 
-/** Kills all services and empties their databases, restores one, and returns the stock with which all come back. */
+/** Kills all services and destroys their copies, restores one, and returns the stock with which all come back. */
 async function destroyAndRestore(expected: readonly Stock[]): Promise<readonly Stock[]> {
   for (const self of SERVICES) await shop.kill(self);
-  for (const self of SERVICES)
-    await withDatabase(self, (db) => db.query('truncate quorate_replica, quorate_entry'));
-  await withDatabase('stock-1', async (db) => restore(storage, await sqlStore(db)));
+  if (mode === 'consensus') {
+    for (const self of SERVICES) await rm(join(folder, self), { recursive: true });
+  } else {
+    // One table at a time: the last statement of a killed service may still run, and lock them in the other order.
+    for (const table of ['quorate_replica', 'quorate_entry'])
+      for (const self of SERVICES) await withDatabase(self, (db) => db.query(`truncate ${table}`));
+    await withDatabase('stock-1', async (db) => restore(storage, await sqlStore(db)));
+  }
   await Promise.all(SERVICES.map((self) => shop.start(self)));
+  if (mode === 'consensus') await shop.run('stock-1', 'restore');
   return shop.settle(60_000, (copies) => isDeepStrictEqual(copies, expected));
 }
 

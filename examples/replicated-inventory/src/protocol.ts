@@ -31,7 +31,7 @@ export interface Settings {
   readonly clusterId: string;
   readonly secret: string;
   readonly databaseUrl: string;
-  /** The folder for the log of the mode consensus. */
+  /** The folder for backups, and for the logs of the mode consensus. */
   readonly folder: string;
   readonly mode: Mode;
   /** Whether customers come. */
@@ -45,10 +45,14 @@ export interface Status {
   readonly seq: number;
 }
 
+/** In the mode consensus, only a service reaches the data, so it does this work itself. */
+export type LogTask = 'back up' | 'restore';
+
 /** From the demo to a service. */
 export type Command =
   /** The addresses of the other services. Those that are missing cannot be reached. */
   | { readonly type: 'peers'; readonly peers: Readonly<Record<string, string>> }
+  | { readonly type: LogTask }
   /** Ends the sales and, once the last customer has an answer, asks for every article as this service has it. */
   | { readonly type: 'count' };
 
@@ -60,4 +64,5 @@ export type Report =
   | { readonly type: 'sold'; readonly order: string; readonly degraded: boolean }
   /** A fail-over took these orders back, and the service was told. */
   | { readonly type: 'taken back'; readonly orders: readonly string[] }
+  | { readonly type: 'task done' }
   | { readonly type: 'counted'; readonly stock: Stock };

@@ -45,10 +45,14 @@ const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => se
 
 process.on('message', (command: Command) => {
   if (command.type === 'peers') link.setPeers(command.peers);
-  else {
+  else if (command.type === 'count') {
     selling = false;
     void served.then(count).then((stock) => {
       report({ type: 'counted', stock });
+    });
+  } else {
+    void shelves.run?.(command.type).then(() => {
+      report({ type: 'task done' });
     });
   }
 });

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { createFileLog } from '@quorate/durable-log/file';
 import { createRaft, raftCodec } from '@quorate/raft-core';
-import { startNode } from '@quorate/replicated-log';
+import { ReplicatedLogError, startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import {
   type MultiPrimaryReplicated,
@@ -11,7 +11,15 @@ import {
   type Replicated,
   replicate,
 } from '@quorate/replication-adapters';
+import {
+  backup,
+  folderStorage,
+  type NodeData,
+  restore,
+  verifyBackup,
+} from '@quorate/replication-adapters/backup';
 import { sqlStore } from '@quorate/replication-adapters/sql';
+import { errorCode, retry, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import type { Transport } from '@quorate/transport';
 import { Pool } from 'pg';
@@ -19,6 +27,7 @@ import {
   type Article,
   ARTICLES,
   CUSTOMERS,
+  type LogTask,
   type Settings,
   type Status,
   type Stock,
@@ -33,6 +42,8 @@ export interface Shelves {
   count(): Promise<Stock>;
   /** Undefined if the mode has no primary. */
   status?(): Status;
+  /** Only in the mode consensus. */
+  run?(task: LogTask): Promise<void>;
 }
 
 export async function openShelves(
@@ -41,8 +52,13 @@ export async function openShelves(
   takenBack: (orders: readonly string[]) => void,
 ): Promise<Shelves> {
   const { mode, members, databaseUrl } = settings;
-  if (mode === 'consensus')
-    return withVersions(await replicate<Article>({ mode, log: await startLog(settings, transport) }));
+  if (mode === 'consensus') {
+    const log = await startLog(settings, transport);
+    return {
+      ...withVersions(await replicate<Article>({ mode, log })),
+      run: (task) => run(task, log, settings),
+    };
+  }
   const store = await sqlStore(pgDatabase(new Pool({ connectionString: databaseUrl })));
   const common = { members, transport, store };
   const antiEntropyMs = 1_000;
@@ -123,6 +139,26 @@ async function each(ordersOf: (article: string) => Promise<readonly string[]>): 
     }),
   );
   return Object.fromEntries(articles);
+}
+
+/** Backs up or restores a log, and tries again while it has no leader. */
+function run(task: LogTask, log: NodeData, { folder }: Settings): Promise<void> {
+  const storage = folderStorage(join(folder, 'backup'));
+  const attempt = async (number: number): Promise<void> => {
+    if (task === 'back up') {
+      await backup(log, storage);
+      await verifyBackup(storage, log);
+      return;
+    }
+    await restore(storage, log).catch((error: unknown) => {
+      // An earlier attempt was complete, and only its last answer got lost.
+      if (number === 1 || errorCode(error) !== 'STORE_NOT_EMPTY') throw error;
+    });
+  };
+  return retry(systemRuntime, attempt, {
+    attempts: 15,
+    retryable: (error) => error instanceof ReplicatedLogError,
+  });
 }
 
 async function startLog({ self, members, folder }: Settings, transport: Transport) {

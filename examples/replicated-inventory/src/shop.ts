@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { type Deferred, deferred, randomId, sleep, systemRuntime } from '@quorate/runtime';
-import type { Command, Mode, Report, Settings, Status, Stock } from './protocol.js';
+import type { Command, LogTask, Mode, Report, Settings, Status, Stock } from './protocol.js';
 
 interface Service {
   readonly process: ChildProcess;
@@ -20,6 +20,7 @@ export class Shop implements AsyncDisposable {
   readonly #services = new Map<string, Service>();
   readonly #cutOff = new Set<string>();
   #selling = true;
+  #taskDone = false;
   #failure: Error | undefined;
   readonly #group = { clusterId: randomId(systemRuntime), secret: randomId(systemRuntime) };
 
@@ -71,6 +72,7 @@ export class Shop implements AsyncDisposable {
       else if (report.type === 'sold') this.sold.set(report.order, report);
       else if (report.type === 'taken back') for (const order of report.orders) this.takenBack.add(order);
       else if (report.type === 'status') service.status = report.status;
+      else if (report.type === 'task done') this.#taskDone = true;
       else service.counting?.resolve(report.stock);
     });
     const { members, mode, folder } = this;
@@ -107,6 +109,15 @@ export class Shop implements AsyncDisposable {
   reconnect(self: string): void {
     this.#cutOff.delete(self);
     this.#connect();
+  }
+
+  /** Lets a service back up or restore the replicated log. */
+  async run(self: string, task: LogTask): Promise<void> {
+    const service = this.#services.get(self);
+    if (service === undefined) throw new Error(`${self} does not run`);
+    this.#taskDone = false;
+    send(service.process, { type: task });
+    await this.until(task, 200_000, () => this.#taskDone);
   }
 
   /** Resolves when `holds` does. Rejects after `withinMs`, or when a service ended that nobody killed. */

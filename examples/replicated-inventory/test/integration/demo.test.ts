@@ -21,7 +21,7 @@ it.each(['async', 'semi-sync', 'sync', 'quorum', 'multi-primary', 'causal', 'con
     );
     for (const harm of ['SIGKILL: ', 'cut off: ']) expect(stdout).toContain(harm);
     expect(stdout).toMatch(/audit passed\n$/);
-    expect(stdout.includes('restored the same stock')).toBe(mode !== 'consensus');
+    expect(stdout).toContain('restored the same stock');
     expect(Number(/(\d+) orders confirmed/.exec(stdout)?.[1])).toBeGreaterThanOrEqual(30);
   },
 );

@@ -3,6 +3,7 @@ import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
 import { notesOf } from '../replica-log.js';
+import { isLog, isOfAnotherLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, listSeries, readChunk, readPoint, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
 
@@ -45,15 +46,19 @@ export interface BackupOptions {
  *
  * Only writes since the last backup are copied. If a fail-over has taken back what that one has, this one is full. A
  * backup that was interrupted, also by a crash, is continued by the next call.
+ *
+ * The backup of a replicated log is exactly the state of one moment, with every write that any node acknowledged before
+ * the call. It needs a majority, and rejects with the log's error otherwise.
  * @throws BackupError if restoring into the store was interrupted, or the last backup is corrupt
  */
 export async function backup(
-  store: ReplicaStore,
+  data: NodeData,
   storage: BackupStorage,
   options: BackupOptions = {},
 ): Promise<BackupPoint> {
   optionNames('options', options, { full: true, signal: true, onProgress: true, runtime: true });
   const { full = false, signal, onProgress, runtime = systemRuntime } = options;
+  const store = isLog(data) ? await snapshotOf(data, () => runtime.now()) : data;
   const start = await store.load();
   const { reaped, restoring } = notesOf(start);
   if (restoring !== undefined)
@@ -61,7 +66,8 @@ export async function backup(
       'RESTORE_UNFINISHED',
       'the store has only a part of a backup: call `restore` again',
     );
-  const begun = full ? undefined : await continued(store, storage);
+  const anew = full || (isLog(data) && (await isOfAnotherLog(storage, store)));
+  const begun = anew ? undefined : await continued(store, storage);
   const series = begun?.series ?? (await nameOfNewSeries(storage, runtime.now()));
   let { after, previous } = begun ?? { after: 0, previous: '' };
   let copied = begun?.end;
@@ -74,7 +80,7 @@ export async function backup(
     const head = await store.load();
     // A fail-over took back what was copied, so these entries do not follow it.
     if (copied !== undefined && !(await isInLog(store, copied)))
-      return backup(store, storage, { ...options, full: true });
+      return backup(data, storage, { ...options, full: true });
     const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
@@ -95,6 +101,7 @@ export async function backup(
       exactFrom: notes.compacted,
       atMs,
       causal: notes.causal !== undefined,
+      consensus: isLog(data),
       reaped,
       deleted: [...deleted],
     };
@@ -125,7 +132,7 @@ async function deletedSince(
 ): Promise<Map<string, number>> {
   const last = files.points.at(-1);
   const point = last === undefined ? undefined : await readPoint(storage, last);
-  if (reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
+  if (point?.consensus !== true && reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
   const copied = new Map<string, number>();
   for (const file of files.chunks) {
     for (const { key, seq, value } of (await readChunk(storage, file)).chunk.entries) {

@@ -6,6 +6,7 @@ import { decodeChange } from '../core/causal.js';
 import { chain, formatToken, parseToken } from '../core/position.js';
 import { type LogNotes, notesOf } from '../replica-log.js';
 import type { BackupPoint } from './backup.js';
+import { fillLog, isLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
 
@@ -13,7 +14,8 @@ import type { BackupStorage } from './storage.js';
 export interface RestoreOptions {
   /**
    * The place to restore: the token of a write or the position of a backup, or a time. A time stands for the last state
-   * before the first write that came later, by the clock of the node that took it.
+   * before the first write that came later, by the clock of the node that took it. A replicated log can only be
+   * restored to the position of a backup.
    * @defaultValue the last backup
    */
   readonly to?: string | Date;
@@ -31,23 +33,57 @@ export interface RestoreOptions {
  *
  * If it was interrupted, also by a crash, call it again: for the same place it continues, for another one it begins anew. No
  * node starts with the store before that.
+ *
+ * In the mode consensus, start a new group and pass the log of one node. Keep users away until the call has resolved:
+ * they would see a part of the data. Tokens and versions of the old group mean nothing in the new one.
  * @throws BackupError if the backup is corrupt, has no such place, or the store is not empty
  */
 export async function restore(
   storage: BackupStorage,
-  store: ReplicaStore,
+  data: NodeData,
   options: RestoreOptions = {},
 ): Promise<Pick<BackupPoint, 'series' | 'position'>> {
   optionNames('options', options, { to: true, signal: true, onProgress: true, runtime: true });
+  return isLog(data) ? restoreLog(storage, data, options) : restoreStore(storage, data, options);
+}
+
+async function restoreLog(
+  storage: BackupStorage,
+  log: Exclude<NodeData, ReplicaStore>,
+  { onProgress, ...options }: RestoreOptions,
+): ReturnType<typeof restore> {
+  const place = await find(storage, options.to);
+  checkMode(place, log);
+  const scratch = memoryStore();
+  await copy(storage, place, scratch, options);
+  await fillLog(log, scratch, nameOf(place), (seq) => {
+    onProgress?.({ seq, last: place.seq });
+    options.signal?.throwIfAborted();
+  });
+  return { series: place.series.id, position: formatToken(place.point) };
+}
+
+async function restoreStore(
+  storage: BackupStorage,
+  store: ReplicaStore,
+  options: RestoreOptions,
+): ReturnType<typeof restore> {
   const head = await store.load();
   const { restoring } = notesOf(head);
   if (restoring === undefined && (head.last !== undefined || head.epoch > 0))
     throw new BackupError('STORE_NOT_EMPTY', 'the store has data: restore into an empty one');
   const place = await find(storage, options.to);
+  checkMode(place, store);
   if (restoring !== undefined && restoring !== nameOf(place))
     await store.truncate(head, head.last?.seq ?? 0, 0);
   const end = await copy(storage, place, store, options);
   return { series: place.series.id, position: formatToken(end) };
+}
+
+function checkMode({ series, point: { consensus = false } }: Place, data: NodeData): void {
+  if (consensus === isLog(data)) return;
+  const kind = consensus ? 'a replicated log' : 'a store';
+  throw new BackupError('WRONG_MODE', `${series.id} is the backup of ${kind}: pass ${kind}`);
 }
 
 /** The result of {@link verifyBackup}. */
@@ -59,12 +95,15 @@ export interface VerifiedBackup {
 
 /**
  * Checks the last backup: reads all its files, restores it into a store in memory, and compares that with `live`, the
- * store that it was made from.
+ * store or log that it was made from.
  * @throws BackupError `BACKUP_CORRUPT` with the file or the key that differs
  */
-export async function verifyBackup(storage: BackupStorage, live?: ReplicaStore): Promise<VerifiedBackup> {
+export async function verifyBackup(storage: BackupStorage, live?: NodeData): Promise<VerifiedBackup> {
   const scratch = memoryStore();
-  const { series, position } = await restore(storage, scratch);
+  const place = await find(storage, undefined);
+  if (live !== undefined) checkMode(place, live);
+  const position = formatToken(await copy(storage, place, scratch, {}));
+  const store = live !== undefined && isLog(live) ? await snapshotOf(live, () => 0) : live;
   const keys = new Set<string>();
   for (let after = 0; ;) {
     const page = await scratch.read(after, Infinity);
@@ -74,13 +113,13 @@ export async function verifyBackup(storage: BackupStorage, live?: ReplicaStore):
     after = end.seq;
   }
   for (const key of live === undefined ? [] : keys) {
-    const [copied, original] = [await scratch.get(key), await live?.get(key)];
+    const [copied, original] = [await scratch.get(key), await store?.get(key)];
     // The key may have been written again, or deleted and forgotten, since the backup.
     if (original === undefined || copied === undefined || original.seq > copied.seq) continue;
     if (original.seq < copied.seq || original.hash !== copied.hash)
       throw new BackupError('BACKUP_CORRUPT', `${JSON.stringify(key)} is not what the store has`);
   }
-  return { series, position, keys: keys.size };
+  return { series: place.series.id, position, keys: keys.size };
 }
 
 interface Place {

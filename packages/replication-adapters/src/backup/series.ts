@@ -16,8 +16,10 @@ import type { BackupStorage } from './storage.js';
  * - `BACKUP_MISSING`: there is no backup, or none for the wanted place; the message names what there is
  * - `RESTORE_UNFINISHED`: the store to back up has only a part of a backup; call `restore` again first
  * - `STORE_NOT_EMPTY`: data is only restored into an empty store
+ * - `WRONG_MODE`: the backup of a replicated log only fits a log, and that of a store only a store
  */
-export type BackupErrorCode = 'BACKUP_CORRUPT' | 'BACKUP_MISSING' | 'RESTORE_UNFINISHED' | 'STORE_NOT_EMPTY';
+export type BackupErrorCode =
+  'BACKUP_CORRUPT' | 'BACKUP_MISSING' | 'RESTORE_UNFINISHED' | 'STORE_NOT_EMPTY' | 'WRONG_MODE';
 
 /** A backup cannot be used. See {@link BackupErrorCode}. */
 export class BackupError extends QuorateError {

@@ -69,6 +69,8 @@ export interface Point {
   readonly atMs: number;
   /** Whether the data is that of a causal group. */
   readonly causal: boolean;
+  /** Whether the data is that of a replicated log. */
+  readonly consensus?: boolean;
   /** Deletions up to here may be missing in the files, because the store had already forgotten them. */
   readonly reaped: number;
   /** The keys that such deletions deleted, with their last places in the files. They are not restored. */

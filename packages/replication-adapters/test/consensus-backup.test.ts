@@ -1,0 +1,160 @@
+import { createMemoryLog } from '@quorate/durable-log';
+import { createRaft, raftCodec } from '@quorate/raft-core';
+import { startNode } from '@quorate/replicated-log';
+import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
+import { memoryStore, replicate } from '@quorate/replication-adapters';
+import { backup, type BackupStorage, restore, verifyBackup } from '@quorate/replication-adapters/backup';
+import { sleep } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { createMemoryNetwork, createTransport } from '@quorate/transport';
+import { expect, it } from 'vitest';
+
+let runtime = createVirtualRuntime();
+const files = new Map<string, Uint8Array>();
+const storage: BackupStorage = {
+  async put(name, bytes) {
+    await sleep(runtime, 10);
+    files.set(name, bytes);
+  },
+  get: (name) => Promise.resolve(files.get(name)),
+  list: () => Promise.resolve([...files.keys()]),
+  delete: (name) => Promise.resolve(void files.delete(name)),
+};
+
+const inVirtualTime = (story: () => Promise<void>) => async (): Promise<void> => {
+  runtime = createVirtualRuntime();
+  files.clear();
+  let done = false;
+  await Promise.all([story().finally(() => (done = true)), runtime.runUntil(() => done, 600_000)]);
+};
+
+/** Starts a new group. `node` writes through one member, and `log` is that of another. */
+async function group() {
+  const network = createMemoryNetwork({ runtime, latencyMs: 1 });
+  const membership = { voters: ['a', 'b', 'c'], learners: [] };
+  const start = async (id: string) => {
+    const transport = createTransport(network.link(id), { runtime });
+    const log = await startNode({
+      core: (recovered, seed) => createRaft({ id, membership, recovered, seed }),
+      codec: raftCodec({ group: 'kv' }),
+      transport,
+      storage: createMemoryLog(),
+      stateMachine: new KvMachine(),
+    });
+    await transport.start();
+    return log;
+  };
+  const [log, other] = await Promise.all([start('a'), start('b'), start('c')]);
+  const node = await replicate<number>({ mode: 'consensus', log: other });
+  const values = (...keys: string[]) =>
+    Promise.all(keys.map(async (key) => (await node.read(key, { level: 'newest' })).value));
+  return { log, node, values };
+}
+
+it(
+  'backs up one moment of a log while writes go on',
+  inVirtualTime(async () => {
+    const { log, node } = await group();
+    const load = { acknowledged: 0, going: true };
+    const writer = (async () => {
+      for (let n = 1; load.going; load.acknowledged = n++)
+        for (const key of ['x', 'y']) await node.write(key, n);
+    })();
+    while (load.acknowledged < 5) await sleep(runtime, 1);
+    const before = load.acknowledged;
+    await backup(log, storage);
+    expect((await verifyBackup(storage, log)).keys).toBe(2);
+    load.going = false;
+    await writer;
+    const next = await group();
+    await restore(storage, next.log);
+    const [x = 0, y = 0] = await next.values('x', 'y');
+    expect(y).toBeGreaterThanOrEqual(before);
+    expect([y, y + 1]).toContain(x);
+  }),
+);
+
+it(
+  'adds changes and deletions to a backup, and restores each backup',
+  inVirtualTime(async () => {
+    const { log, node } = await group();
+    const keys = ['same', 'changed', 'deleted', 'forgotten'];
+    for (const key of keys) await node.write(key, 1);
+    const first = await backup(log, storage);
+    await node.write('changed', 2);
+    await node.delete('deleted');
+    // Leaves no marker, like a deletion of an hour ago.
+    await createKvClient(log).delete('forgotten');
+    const second = await backup(log, storage);
+    expect(second.series).toBe(first.series);
+    expect([...files.values()].filter((bytes) => Buffer.from(bytes).includes('same'))).toHaveLength(1);
+    for (const [{ position }, expected] of [
+      [first, [1, 1, 1, 1]],
+      [second, [1, 2, undefined, undefined]],
+    ] as const) {
+      const next = await group();
+      await restore(storage, next.log, { to: position });
+      expect(await next.values(...keys)).toEqual(expected);
+    }
+  }),
+);
+
+it(
+  'does not continue the backup of another log that ends with the same entry',
+  inVirtualTime(async () => {
+    const series = new Set<string>();
+    for (const value of [1, 2]) {
+      const { log, node } = await group();
+      await node.write('x', value);
+      await node.write('last', 0);
+      series.add((await backup(log, storage)).series);
+    }
+    expect(series.size).toBe(2);
+  }),
+);
+
+it(
+  'continues a restore that was interrupted, unless another place is wanted',
+  inVirtualTime(async () => {
+    const { log, node } = await group();
+    await node.write('first', 1);
+    const first = await backup(log, storage);
+    await Promise.all(Array.from({ length: 300 }, (_, n) => node.write(String(n), n)));
+    const second = await backup(log, storage);
+    for (const [{ position }, keys] of [
+      [first, 1],
+      [second, 301],
+    ] as const) {
+      const next = await group();
+      const stop = new AbortController();
+      const onProgress = (): void => {
+        stop.abort(new Error('interrupted'));
+      };
+      await expect(restore(storage, next.log, { signal: stop.signal, onProgress })).rejects.toThrow(
+        'interrupted',
+      );
+      await expect(backup(next.log, storage)).rejects.toMatchObject({ code: 'RESTORE_UNFINISHED' });
+      await restore(storage, next.log, { to: position });
+      expect(await createKvClient(next.log).list('')).toHaveLength(keys);
+    }
+  }),
+);
+
+it(
+  'refuses a log with data, a store, a time between backups and a flipped bit',
+  inVirtualTime(async () => {
+    const [{ log, node }, next] = [await group(), await group()];
+    await backup(log, storage, { runtime });
+    expect((await verifyBackup(storage, log)).keys).toBe(0);
+    await node.write('x', 1);
+    const to = new Date(runtime.now());
+    await node.write('x', 2);
+    await backup(log, storage, { runtime });
+    await expect(restore(storage, log)).rejects.toMatchObject({ code: 'STORE_NOT_EMPTY' });
+    await expect(restore(storage, memoryStore())).rejects.toMatchObject({ code: 'WRONG_MODE' });
+    await expect(restore(storage, next.log, { to })).rejects.toMatchObject({ code: 'BACKUP_MISSING' });
+    for (const [name, bytes] of files) if (name.endsWith('.chunk')) bytes[40] = (bytes[40] ?? 0) ^ 1;
+    await expect(restore(storage, next.log)).rejects.toMatchObject({ code: 'BACKUP_CORRUPT' });
+    expect(await createKvClient(next.log).list('')).toEqual([]);
+  }),
+);
