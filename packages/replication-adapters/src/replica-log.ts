@@ -71,6 +71,8 @@ export class ReplicaLog {
   #last: Position & { readonly hash: string } = START;
   /** Whether the fields above match the store. */
   #known = false;
+  /** How many cuts have begun, and how many of them the fields above reflect. */
+  readonly #cuts = { begun: 0, loaded: 0 };
   #lastTurn: Promise<unknown> = Promise.resolve();
 
   private constructor(
@@ -164,11 +166,22 @@ export class ReplicaLog {
   cut(epoch: number, last: Position, keep: number, notes: Partial<LogNotes> = {}): Promise<void> {
     return this.#inTurn(async () => {
       this.#expect(epoch, last);
+      this.#cuts.begun++;
       const changed = { ...this.#notes, ...notes };
       await this.#attempt(() => this.store.truncate(this.#headOf(epoch, changed), last.seq, keep));
       this.#known = false;
       await this.#load();
     });
+  }
+
+  /** Repeats a read of several steps until no cut came between them. */
+  async withoutCut<T>(read: () => Promise<T>): Promise<T> {
+    for (;;) {
+      const { loaded } = this.#cuts;
+      const result = await read();
+      if (this.#cuts.begun === loaded) return result;
+      await this.ready();
+    }
   }
 
   /** Removes replaced entries up to `to`, and tombstones up to `reap`. Writes go on meanwhile. */
@@ -228,6 +241,7 @@ export class ReplicaLog {
     this.#epoch = head.epoch;
     this.#notes = notesOf(head);
     this.#last = head.last ?? START;
+    this.#cuts.loaded = this.#cuts.begun;
     this.#known = true;
   }
 

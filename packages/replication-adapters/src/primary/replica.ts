@@ -46,17 +46,10 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
   ): Promise<ReadResult<T>> {
     identifierOption('key', key);
     const { level = 'eventual' } = options;
-    const { entry, position } = await this.#within(options, async (limit) => {
-      // A node that is still catching up for the first time would miss keys that all others have.
-      if (level === 'newest' || !this.node.log.complete) return this.#readNewest(key, limit);
-      if (level !== 'eventual') await this.#reach(parseToken(level.atLeast), limit.signal);
-      const found = await this.node.log.get(key);
-      const { last } = this.node.log;
-      // A write may already be in the store before its call has returned.
-      return {
-        entry: found,
-        position: found !== undefined && comparePositions(found, last) > 0 ? found : last,
-      };
+    const { entry, position } = await this.#within(options, (limit) => {
+      if (level === 'newest') return this.#readNewest(key, limit);
+      const token = level === 'eventual' ? undefined : parseToken(level.atLeast);
+      return this.node.log.withoutCut(() => this.#readCopy(key, token, limit));
     });
     const value = entry?.value;
     return {
@@ -113,6 +106,21 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
     );
     const token = formatToken(position);
     return { token, version: token, degraded };
+  }
+
+  async #readCopy(key: string, token: Position | undefined, limit: Deadline): Promise<Found> {
+    const { log } = this.node;
+    // A node that is still catching up for the first time would miss keys that all others have.
+    if (!log.complete) {
+      const found = await this.#readNewest(key, limit);
+      // After a fail-over, only the log tells whether the token's write has survived.
+      if (token === undefined || token.epoch === found.position.epoch) return found;
+    }
+    if (token !== undefined) await this.#reach(token, limit.signal);
+    const entry = await log.get(key);
+    const { last } = log;
+    // A write may already be in the store before its call has returned.
+    return { entry, position: entry !== undefined && comparePositions(entry, last) > 0 ? entry : last };
   }
 
   #readNewest(key: string, limit: Deadline): Promise<Found> {

@@ -104,7 +104,7 @@ class World {
   /**
    * Reads that missed an earlier write of the same session. That is only allowed if a fail-over took the write back.
    */
-  readonly #missed: { readonly own: string; readonly what: string }[] = [];
+  readonly #missed: { readonly own: string; readonly token: string; readonly what: string }[] = [];
   readonly #handedOver = new Set<string>();
   readonly #disks = new Map<string, ReplicaStore>();
   readonly #nodes = new Map<string, PrimaryReplicated<string>>();
@@ -231,7 +231,11 @@ class World {
           const found = await node.read(key, { level: { atLeast: token }, timeoutMs: 300 });
           const own = versions.get(key);
           if (own !== undefined && found.version !== null && seqOf(found.version) < seqOf(own)) {
-            this.#missed.push({ own, what: `${name} wrote ${key} at ${own} and read ${found.version}` });
+            this.#missed.push({
+              own,
+              token,
+              what: `${name} wrote ${key} at ${own} and read ${found.version}`,
+            });
           }
           token = found.token;
         }
@@ -301,8 +305,12 @@ class World {
       const [epoch, seq] = version.split('.').map(Number) as [number, number];
       return (await first.at(seq))?.epoch === epoch;
     };
-    for (const { own, what } of this.#missed) {
-      if (await survived(own)) this.simulation.fail('read your writes', what);
+    for (const { own, token, what } of this.#missed) {
+      // A token covers the earlier writes of its epoch, even if they are lost later. That of another epoch covers only
+      // its own branch of the log, and a write can be missing there and return with the next fail-over.
+      const covered =
+        own.split('.')[0] === token.split('.')[0] || ((await survived(own)) && (await survived(token)));
+      if (covered) this.simulation.fail('read your writes', what);
     }
     for (const { value, version, degraded, by } of this.acknowledged) {
       if (await survived(version)) continue;
