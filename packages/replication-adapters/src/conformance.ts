@@ -133,6 +133,15 @@ export function storeConformance(options: StoreConformanceOptions): void {
       assert.equal(await found.get('a'), undefined);
     });
 
+    it('takes thousands of entries at once, several of them for one key', async () => {
+      const store = await setup();
+      const entries = Array.from({ length: 4_200 }, (_, at) => entry(at + 1, String(at % 300), String(at)));
+      await store.append(head(1), 0, entries);
+      same(await store.get('299'), entries.at(-1));
+      await store.truncate(head(1), 4_200, 700);
+      for (const at of [400, 499, 500, 699]) same(await store.get(String(at % 300)), entries[at]);
+    });
+
     it('reads in order from any place, in pages of about as many bytes as asked for', async () => {
       const store = await setup();
       const entries = [1, 2, 4, 5, 9].map((seq) => entry(seq, `key ${String(seq)}`, 'x'.repeat(100)));

@@ -2,17 +2,22 @@ import { ANSWER_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, type PullAnswer } from './
 import type { ReplicaLog } from './replica-log.js';
 import type { Entry } from './store.js';
 
-/** Entries after `after` in a log, as many as fit into one message. */
+/**
+ * Entries after `after` in a log, as many as fit into one message. If they are among the `recent` batches, the store is
+ * not asked: with two replicas, that saves two of the five calls to stores for each batch.
+ */
 export async function stretchOf(
   log: ReplicaLog,
   after: number,
   maxBytes: number,
+  recent: readonly (readonly Entry[])[] = [],
 ): Promise<Omit<PullAnswer, 'commit'>> {
   const last = log.last.seq;
   const most = maxBytes - ANSWER_OVERHEAD_BYTES;
   const entries: Entry[] = [];
   let bytes = 0;
-  for (const entry of await log.read(after, most)) {
+  const first = after < log.notes.compacted ? -1 : recent.findIndex(([entry]) => entry?.seq === after + 1);
+  for (const entry of first === -1 ? await log.read(after, most) : recent.slice(first).flat()) {
     bytes += ENTRY_OVERHEAD_BYTES + Buffer.byteLength(entry.key) + (entry.value?.length ?? 0);
     if (entry.seq > last || (bytes > most && entries.length > 0)) break;
     entries.push(entry);

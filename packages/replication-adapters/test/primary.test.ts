@@ -6,10 +6,10 @@ import {
   type ReplicaStore,
   replicate,
 } from '@quorate/replication-adapters';
-import { InvalidOptionError } from '@quorate/runtime';
+import { deferred, InvalidOptionError } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport, type Transport } from '@quorate/transport';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
 type Options = Partial<PrimaryOptions<unknown>>;
 
@@ -126,6 +126,45 @@ describe('a group with a primary', () => {
       code: 'TOKEN_LOST',
     });
     expect(primary()).not.toBe(leader);
+    await close();
+  });
+
+  it.each(['while the node reads', 'before the node has a copy'])(
+    'says that a token was lost %s',
+    async (when) => {
+      const { at, isolate, leader, one, runtime, settled, start, storeOf, stores, close } = await group();
+      await settled(at(leader).write('apples', 1));
+      isolate(leader, 'sever');
+      const { token } = await settled(at(leader).write('apples', 2, { ack: 'async' }));
+      await runtime.runUntil(() => ![leader, undefined].includes(at(one).status().primary));
+      const gate = deferred();
+      const slow = storeOf(leader);
+      const get = slow.get.bind(slow);
+      slow.get = (key) => gate.promise.then(() => get(key));
+      if (when === 'before the node has a copy') {
+        stores.delete(leader);
+        await settled(at(leader).close());
+        await start(leader);
+      }
+      const reading = at(leader)
+        .read('apples', { level: { atLeast: token } })
+        .catch((error: unknown) => error);
+      isolate(leader, 'restore');
+      await runtime.advance(1_000);
+      gate.resolve();
+      expect(await settled(reading)).toMatchObject({ code: 'TOKEN_LOST' });
+      await close();
+    },
+  );
+
+  it('stores writes that arrive together in one step, and sends them on without reading them', async () => {
+    const { at, leader, runtime, settled, storeOf, close } = await group();
+    await runtime.advance(100);
+    const { seq } = at(leader).status();
+    const [append, read] = [vi.spyOn(storeOf(leader), 'append'), vi.spyOn(storeOf(leader), 'read')];
+    await settled(Promise.all(['x', 'y', 'z'].map((key) => at(leader).write(key, 1))));
+    expect(append).toHaveBeenCalledOnce();
+    expect(read).not.toHaveBeenCalledWith(seq, expect.anything());
     await close();
   });
 

@@ -20,15 +20,30 @@ if keep < last then
   last = tonumber(redis.call('ZREVRANGE', order, 0, 0)[1] or 0)
 end
 
-for at = 5, #ARGV, 3 do
-  local seq, key = ARGV[at], ARGV[at + 1]:sub(2)
-  local earlier = redis.call('HGET', newest, key)
-  if earlier then redis.call('HSET', before, seq, earlier) end
-  redis.call('ZADD', order, seq, seq)
-  redis.call('HSET', keys, seq, ARGV[at + 1])
-  redis.call('HSET', bodies, seq, ARGV[at + 2])
-  redis.call('HSET', newest, key, seq)
-  last = tonumber(seq)
+-- Six commands for 500 entries, where each entry would need six of its own. `unpack` takes fewer than 8,000 values.
+for from = 5, #ARGV, 1500 do
+  local names, toOrder, toKeys, toBodies, toNewest, toBefore, written = {}, {}, {}, {}, {}, {}, {}
+  for at = from, math.min(from + 1499, #ARGV), 3 do names[#names + 1] = ARGV[at + 1]:sub(2) end
+  local stored = redis.call('HMGET', newest, unpack(names))
+  for n, key in ipairs(names) do
+    local at, field, value = from + 3 * (n - 1), 2 * n - 1, 2 * n
+    local seq, earlier = ARGV[at], written[key] or stored[n]
+    if earlier then
+      table.insert(toBefore, seq)
+      table.insert(toBefore, earlier)
+    end
+    written[key] = seq
+    toOrder[field], toOrder[value] = seq, seq
+    toKeys[field], toKeys[value] = seq, ARGV[at + 1]
+    toBodies[field], toBodies[value] = seq, ARGV[at + 2]
+    toNewest[field], toNewest[value] = key, seq
+  end
+  if #toBefore > 0 then redis.call('HSET', before, unpack(toBefore)) end
+  redis.call('ZADD', order, unpack(toOrder))
+  redis.call('HSET', keys, unpack(toKeys))
+  redis.call('HSET', bodies, unpack(toBodies))
+  redis.call('HSET', newest, unpack(toNewest))
+  last = tonumber(toOrder[#toOrder])
 end
 redis.call('HSET', head, 'epoch', ARGV[1], 'notes', ARGV[2], 'last', string.format('%.0f', last))
 return {}

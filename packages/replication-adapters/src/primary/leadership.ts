@@ -22,6 +22,7 @@ import { stretchOf } from '../stretch.js';
 
 /** The most bytes that are stored in one step. */
 const BATCH_BYTES = 1024 * 1024;
+const RECENT_BATCHES = 4;
 
 interface QueuedWrite {
   readonly change: Change;
@@ -54,6 +55,8 @@ export class Leadership {
   /** Bytes of the writes that are not settled yet. */
   #waitingBytes = 0;
   #storing = false;
+  /** The batches that were stored last, which replicas ask for next. */
+  readonly #recent: (readonly Entry[])[] = [];
   /** Writes that are stored but not yet on enough replicas, in the order of the log. */
   #uncopied: UncopiedWrite[] = [];
   readonly #deadlines: Deadlines;
@@ -168,6 +171,8 @@ export class Leadership {
   /** Stores queued writes in batches as large as possible: while one is being stored, the next one gathers. */
   async #storeAll(): Promise<void> {
     this.#storing = true;
+    // Writers that were answered together come back together. Without this wait, the first gets a batch of its own.
+    await Promise.resolve();
     while (this.#queue.length > 0 && !this.stopped.aborted) {
       const batch = this.#nextBatch();
       try {
@@ -198,8 +203,14 @@ export class Leadership {
     const writes = await this.#withoutConflicts(batch);
     if (writes.length === 0) return;
     const atMs = this.group.runtime.now();
-    const changes = writes.map(({ change: { key, value } }) => ({ atMs, key, value }));
+    // The values are copied, because they are kept after their writers have an answer.
+    const changes = writes.map(({ change: { key, value } }) => ({
+      atMs,
+      key,
+      value: value && Buffer.from(value),
+    }));
     const entries = await this.log.extend(this.epoch, changes, { commit: this.#progress.commit });
+    if (this.#recent.push(entries) > RECENT_BATCHES) this.#recent.shift();
     if (this.#progress.advance(this.log.last.seq)) this.#copied();
     writes.forEach((write, at) => {
       const entry = entries[at];
@@ -305,7 +316,7 @@ export class Leadership {
     if (after >= log.last.seq) await this.#moved.wait(heartbeatMs, signal);
     if (this.stopped.aborted) return undefined;
     const { maxPayload } = this.group.transport.capabilities;
-    return { ...(await stretchOf(log, after, maxPayload)), commit: this.#progress.commit };
+    return { ...(await stretchOf(log, after, maxPayload, this.#recent)), commit: this.#progress.commit };
   }
 
   /**

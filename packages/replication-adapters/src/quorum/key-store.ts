@@ -152,6 +152,8 @@ export class KeyStore {
   /** Writes in batches: while one is being stored, the next one gathers. */
   async #writeAll(): Promise<void> {
     this.#writing = true;
+    // Writers that were answered together come back together. Without this wait, the first gets a batch of its own.
+    await Promise.resolve();
     while (this.#queue.length > 0) {
       const batch = this.#queue.splice(0);
       try {
