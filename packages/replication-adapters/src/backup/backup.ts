@@ -1,8 +1,9 @@
 import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import type { ReplicaStore } from '@quorate/replication-adapters';
+import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
 import { notesOf } from '../replica-log.js';
+import { isLog, isOfAnotherLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, listSeries, readChunk, readPoint, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
 
@@ -45,15 +46,19 @@ export interface BackupOptions {
  *
  * Only writes since the last backup are copied. If a fail-over has taken back what that one has, this one is full. A
  * backup that was interrupted, also by a crash, is continued by the next call.
+ *
+ * The backup of a replicated log is exactly the state of one moment, with every write that any node acknowledged before
+ * the call. It needs a majority, and rejects with the log's error otherwise.
  * @throws BackupError if restoring into the store was interrupted, or the last backup is corrupt
  */
 export async function backup(
-  store: ReplicaStore,
+  data: NodeData,
   storage: BackupStorage,
   options: BackupOptions = {},
 ): Promise<BackupPoint> {
   optionNames('options', options, { full: true, signal: true, onProgress: true, runtime: true });
   const { full = false, signal, onProgress, runtime = systemRuntime } = options;
+  const store = isLog(data) ? await snapshotOf(data, () => runtime.now()) : data;
   const start = await store.load();
   const { reaped, restoring } = notesOf(start);
   if (restoring !== undefined)
@@ -61,26 +66,33 @@ export async function backup(
       'RESTORE_UNFINISHED',
       'the store has only a part of a backup: call `restore` again',
     );
-  const begun = full ? undefined : await continued(store, storage);
-  const series = begun?.series ?? new Date(runtime.now()).toISOString().replaceAll(':', '.');
+  const anew = full || (isLog(data) && (await isOfAnotherLog(storage, store)));
+  const begun = anew ? undefined : await continued(store, storage);
+  const series = begun?.series ?? (await nameOfNewSeries(storage, runtime.now()));
   let { after, previous } = begun ?? { after: 0, previous: '' };
+  let copied = begun?.end;
   const target = start.last?.seq ?? 0;
   const deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
   for (;;) {
     signal?.throwIfAborted();
     const entries = await store.read(after, CHUNK_BYTES);
+    // Loaded before the file is written, or a slow storage would chase compaction for ever.
+    const head = await store.load();
+    // A fail-over took back what was copied, so these entries do not follow it.
+    if (copied !== undefined && !(await isInLog(store, copied)))
+      return backup(data, storage, { ...options, full: true });
     const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
       await storage.put(`${series}/${String(after)}.chunk`, bytes);
-      [after, previous] = [end.seq, nameOfChunk(bytes)];
+      [after, previous, copied] = [end.seq, nameOfChunk(bytes), end];
       for (const { key } of entries) deleted.delete(key);
       onProgress?.({ seq: after, last: Math.max(target, after), bytes: bytes.length });
     }
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
-    const notes = notesOf(await store.load());
-    if (after < target || after < notes.compacted) continue;
-    const epoch = (await store.at(after))?.epoch ?? 0;
+    const notes = notesOf(head);
+    if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
+    const epoch = copied?.epoch ?? 0;
     const atMs = runtime.now();
     const point = {
       epoch,
@@ -89,6 +101,7 @@ export async function backup(
       exactFrom: notes.compacted,
       atMs,
       causal: notes.causal !== undefined,
+      consensus: isLog(data),
       reaped,
       deleted: [...deleted],
     };
@@ -104,6 +117,7 @@ interface Begun {
   /** The place and the name of its last chunk. */
   readonly after: number;
   readonly previous: string;
+  readonly end: Entry;
 }
 
 /**
@@ -118,7 +132,7 @@ async function deletedSince(
 ): Promise<Map<string, number>> {
   const last = files.points.at(-1);
   const point = last === undefined ? undefined : await readPoint(storage, last);
-  if (reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
+  if (point?.consensus !== true && reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
   const copied = new Map<string, number>();
   for (const file of files.chunks) {
     for (const { key, seq, value } of (await readChunk(storage, file)).chunk.entries) {
@@ -141,11 +155,23 @@ async function continued(store: ReplicaStore, storage: BackupStorage): Promise<B
   if (last === undefined || file === undefined) return undefined;
   const { chunk, name } = await readChunk(storage, file);
   const end = chunk.entries.at(-1);
-  const stored = end && (await store.at(end.seq));
+  if (end === undefined || !(await isInLog(store, end))) return undefined;
+  return { series: last.id, files: last, after: end.seq, previous: name, end };
+}
+
+/** Whether the store's log still leads through an entry. */
+async function isInLog(store: ReplicaStore, { epoch, seq, hash }: Entry): Promise<boolean> {
+  const stored = await store.at(seq);
   // The entry itself may have been replaced and removed; the mark of its epoch never is.
-  const same = stored?.epoch === end?.epoch && (stored?.seq !== end?.seq || stored?.hash === end?.hash);
-  if (end === undefined || !same || ((await store.load()).last?.seq ?? 0) < end.seq) return undefined;
-  return { series: last.id, files: last, after: end.seq, previous: name };
+  const same = stored?.epoch === epoch && (stored.seq !== seq || stored.hash === hash);
+  return same && ((await store.load()).last?.seq ?? 0) >= seq;
+}
+
+/** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */
+async function nameOfNewSeries(storage: BackupStorage, nowMs: number): Promise<string> {
+  const last = (await listSeries(storage)).at(-1)?.id ?? '';
+  const lastMs = Date.parse(last.replace(/T(\d\d)\.(\d\d)\./, 'T$1:$2:'));
+  return new Date(lastMs >= nowMs ? lastMs + 1 : nowMs).toISOString().replaceAll(':', '.');
 }
 
 /** All backups that can be restored, the oldest first. */
