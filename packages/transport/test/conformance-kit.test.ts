@@ -344,16 +344,20 @@ describe('the conformance kit finds a transport that', () => {
 });
 
 describe('the conformance kit', () => {
-  // In virtual time, because a stall makes a deadline that is early look right.
-  it('fails check 8 for a transport that is impatient', async () => {
+  // In virtual time, because a stall makes an early deadline look right, and a right one late.
+  it.each([
+    [0.5, /fired early/],
+    [1, /^undefined$/],
+    [4, /fired late/],
+  ])('judges in check 8 a transport whose deadlines take %d times as long', async (factor, verdict) => {
     const runtime = createVirtualRuntime();
-    const impatient = (t: Transport): Partial<Transport> => ({
+    const scaled = (t: Transport): Partial<Transport> => ({
       request: (to, channel, body, options) =>
-        t.request(to, channel, body, { ...options, timeoutMs: options.timeoutMs / 2 }),
+        t.request(to, channel, body, { ...options, timeoutMs: options.timeoutMs * factor }),
     });
-    const failure = check(8, (nodes) => memoryNodes(nodes, (inner) => spoilt(inner, impatient), { runtime }));
+    const failure = check(8, (nodes) => memoryNodes(nodes, (inner) => spoilt(inner, scaled), { runtime }));
     await runtime.advance(1_000);
-    expect(String(await failure)).toContain('fired early');
+    expect(String(await failure)).toMatch(verdict);
   });
 
   it('fails when setup neither offers a hook nor declares it impossible, and when it does both', async () => {

@@ -1,8 +1,11 @@
+import { deadline } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 import type { RequestContext } from '../contract.js';
 import { type Check, type CheckContext, numbered, numberOf, rejects } from './harness.js';
 
 const DEADLINE_MS = 100;
+/** How late a deadline may fire, however long the kit waits for other things. */
+const LATE_MS = 800;
 const MANY = 1_000;
 
 /** A handler that answers on command. */
@@ -46,11 +49,13 @@ export const requestChecks: readonly Check[] = [
       gated(check, 1, 'never');
       const before = a.runtime.monotonic();
       const failed = a.request(b.self, 'never', numbered(0), { timeoutMs: DEADLINE_MS });
+      // A race against a timer instead of a measured time: a stall of the process delays both alike.
+      const toleratedMs = DEADLINE_MS + Math.min(LATE_MS, check.limits.limitMs / 5);
+      using limit = deadline(a.runtime, toleratedMs);
       await rejects(check.within(failed, 'the deadline'), 'TIMEOUT', false);
       const elapsedMs = a.runtime.monotonic() - before;
       assert.ok(elapsedMs >= DEADLINE_MS, `fired early, after ${String(elapsedMs)} ms`);
-      const tolerated = DEADLINE_MS + check.limits.limitMs / 5;
-      assert.ok(elapsedMs <= tolerated, `fired late, after ${String(elapsedMs)} ms`);
+      assert.ok(!limit.signal.aborted, `fired late, after ${String(elapsedMs)} ms`);
     },
   },
   {
