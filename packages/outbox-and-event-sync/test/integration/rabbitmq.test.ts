@@ -1,6 +1,10 @@
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { promisify } from 'node:util';
 import type { Broker } from '@quorate/outbox-and-event-sync';
 import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/outbox-and-event-sync/rabbitmq';
-import { service } from '@quorate/testing';
+import { deferred } from '@quorate/runtime';
+import { isolated, service } from '@quorate/testing';
 import { connect } from 'amqplib-newest';
 import { afterAll, expect, it } from 'vitest';
 import { message, NEVER, newName } from './broker-messages.js';
@@ -44,6 +48,59 @@ it('says that a queue is full, and holds back the rest of the key', async () => 
     NEVER,
   );
   expect(outcomes).toMatchObject(['published', { failed: { code: 'BROKER_REFUSED' } }, 'skipped']);
+});
+
+it('keeps the id when one full queue makes it repeat a message for all queues', async () => {
+  const exchange = newName();
+  const queueArguments = { 'x-max-length': 1, 'x-overflow': 'reject-publish' };
+  await using full = open({ exchange, queueType: 'classic', queueArguments });
+  await full.declare(['placed'], newName());
+  await full.publish([message('placed', 'a', 1)], NEVER);
+  await using broker = open({ exchange });
+  const ids: string[] = [];
+  await broker.subscribe(['placed'], newName(), ({ id }) => ids.push(id));
+  const sent = message('placed', 'a', 2);
+  for (let attempt = 0; attempt < 2; attempt++)
+    expect(await broker.publish([sent], NEVER)).toMatchObject([{ failed: { code: 'BROKER_REFUSED' } }]);
+  await expect.poll(() => ids).toEqual([sent.id, sent.id]);
+});
+
+it('goes on consuming while a memory alarm holds its publishing up', async () => {
+  await using server = await isolated('rabbitmq');
+  // The server's environment has its name, its port mapper and the folder of its cookie.
+  const variables = readFileSync(`/proc/${server.pid}/environ`, 'utf8').split('\0').slice(0, -1);
+  const allowMemory = (share: string) =>
+    promisify(execFile)('env', [
+      ...variables,
+      '/usr/lib/rabbitmq/bin/rabbitmqctl',
+      'set_vm_memory_high_watermark',
+      share,
+    ]);
+  const blocked = deferred<unknown>();
+  await using broker = rabbitmqBroker(async () => (await connect(server.url)).on('blocked', blocked.resolve));
+  const seen: unknown[] = [];
+  await broker.subscribe(
+    ['placed'],
+    'mailer',
+    ({ payload }) => blocked.promise.then(() => seen.push(payload)),
+    { maxInFlight: 1 },
+  );
+  await broker.publish(
+    [1, 2, 3].map((n) => message('placed', 'a', n)),
+    NEVER,
+  );
+
+  await allowMemory('0');
+  // A connection is blocked by the first message that it publishes after it has heard of the alarm.
+  const held: Promise<unknown>[] = [];
+  await expect
+    .poll(() => {
+      held.push(broker.publish([message('placed', 'b', 0)], NEVER));
+      return seen.slice(0, 3);
+    })
+    .toEqual([1, 2, 3]);
+  await allowMemory('0.4');
+  expect(new Set((await Promise.all(held)).flat())).toEqual(new Set(['published']));
 });
 
 it('passes expired messages to a dead-letter exchange, with their ids', async () => {
