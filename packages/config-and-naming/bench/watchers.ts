@@ -82,6 +82,8 @@ async function etcd(): Promise<Contender> {
   const put = await connectEtcd(port);
   const session = connect(`http://127.0.0.1:${String(port)}`);
   await once(session, 'connect');
+  // The servers are killed at the end, with the watches still open.
+  session.on('error', () => undefined);
   // `WatchRequest { WatchCreateRequest create_request = 1 { bytes key = 1 } }`
   const create = Buffer.from([0, 0, 0, 0, 5, 0x0a, 3, 0x0a, 1, KEY.charCodeAt(0)]);
   return {
@@ -95,7 +97,7 @@ async function etcd(): Promise<Contender> {
       });
       stream.write(create);
       await once(stream, 'data'); // it says that the watch was created
-      stream.on('data', seen);
+      stream.on('data', seen).on('error', () => undefined);
     },
   };
 }

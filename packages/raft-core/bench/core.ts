@@ -101,7 +101,9 @@ function ours(): Contender[] {
 
 function ports(): Contender[] {
   if (!existsSync(join(PEERS, 'node_modules'))) {
-    console.log(`The npm ports are not installed, and are left out: npm ci --prefix ${PEERS}`);
+    console.log(
+      'The npm ports are not installed, and are left out: npm ci --prefix packages/raft-core/bench/peers',
+    );
     return [];
   }
   return [
