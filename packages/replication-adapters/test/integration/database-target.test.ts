@@ -81,7 +81,7 @@ async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTar
         }),
     }),
     signal: stop.signal,
-    onError: () => void refused++,
+    onError: () => refused++,
   });
 
   let [written, writing] = [0, true];
