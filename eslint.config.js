@@ -123,6 +123,11 @@ export default defineConfig(
     },
   },
   {
+    files: ['packages/*/src/**', 'examples/*/src/**'],
+    ignores: ['**/*.gen.ts'],
+    rules: { 'max-lines': ['error', 500] },
+  },
+  {
     // The options of Nest are classes in its types, and everybody passes objects.
     files: ['packages/nestjs/**', 'examples/existing-service/**'],
     rules: { '@typescript-eslint/no-unsafe-class-instance-assignment': 'off' },

@@ -13,16 +13,12 @@ import type {
 } from './contract.js';
 import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
 import { encodeCommand, MAX_HEADER_BYTES } from './core/commands.js';
-import {
-  lostLog,
-  otherQuorumsThan,
-  refusal,
-  ReplicatedLogError,
-  type ReplicatedLogErrorCode,
-} from './errors.js';
+import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from './errors.js';
 import { nodeEvents } from './events.js';
 import { HandOver } from './hand-over.js';
+import { catchUpMembership, PendingChanges } from './membership-changes.js';
 import { type CheckedNodeOptions, checkNodeOptions, type NodeOptions } from './options.js';
+import { PendingCalls } from './pending-calls.js';
 import type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';
 import { Replica } from './replica.js';
 import { Retention } from './retention.js';
@@ -32,7 +28,6 @@ import { Snapshots } from './snapshots.js';
 import { StatusStream } from './status-stream.js';
 import { Ticker } from './ticker.js';
 import { Troubles } from './troubles.js';
-import { WaitingCalls } from './waiting.js';
 import { Writer } from './writer.js';
 
 /**
@@ -79,9 +74,9 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   readonly #writer: Writer<M>;
   readonly #snapshots: Snapshots<M>;
   readonly #replica: Replica<M, R, Q, A>;
-  readonly #proposals: WaitingCalls<Outcome<R>>;
-  readonly #barriers: WaitingCalls<Index>;
-  readonly #changes: WaitingCalls<Membership>;
+  readonly #proposals: PendingCalls<Outcome<R>>;
+  readonly #barriers: PendingCalls<Index>;
+  readonly #changes: PendingChanges;
   readonly #statuses: StatusStream<S>;
   readonly #troubles: Troubles;
   readonly #handOver: HandOver<M, S>;
@@ -97,16 +92,10 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   readonly #ticker: Ticker;
   #pumpDue = false;
   #staged: StagedSnapshot | undefined;
-  /** The change of membership whose joint configuration is being left. */
-  #leaving: string | undefined;
-  /** The change of membership that asked for a joint configuration itself. */
-  #staysJoint: string | undefined;
   /** The leader when refused calls were last retried. */
   #askedOf: NodeId | undefined;
   /** Whether a command that only carries time is under way. */
   #ticking = false;
-  #hasLostLog = false;
-  #hasOtherQuorums = false;
   /** Set once the node accepts no more calls. */
   #closes = false;
   #closing: Promise<void> | undefined;
@@ -129,9 +118,9 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#hasSessions = stateMachine.results !== undefined;
     this.#life = `${core.id}/${randomId(runtime).slice(0, 12)}`;
     this.#maxCommandBytes = transport.capabilities.maxPayload - MESSAGE_OVERHEAD_BYTES;
-    this.#proposals = new WaitingCalls(runtime, 'the proposal', true);
-    this.#barriers = new WaitingCalls(runtime, 'the read', false);
-    this.#changes = new WaitingCalls(runtime, 'the change of membership', true);
+    this.#proposals = new PendingCalls(runtime, 'the proposal', true);
+    this.#barriers = new PendingCalls(runtime, 'the read', false);
+    this.#changes = new PendingChanges(runtime);
     this.#statuses = new StatusStream(() => core.status());
     this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#wake() });
     this.#writer = new Writer(storage, {
@@ -170,7 +159,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
         stopped: this.#stop.signal,
         installing: () => this.#writer.installing,
         outcome: (id, outcome) => this.#proposals.resolve(id, outcome),
-        configured: (id) => this.#configurationApplied(id),
+        configured: (id) => this.#changes.applied(id, core.status().membership),
         reached: (index) => this.#barriers.reached(index),
         failed: (code, message, cause) => this.#fail(code, message, cause),
       },
@@ -257,27 +246,15 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
-    const { voters, outgoing, learners, witnesses = [] } = this.#core.status().membership;
-    const present = [...voters, ...learners];
-    const joining = next.voters.filter(
-      (id) => !present.includes(id) && next.witnesses?.includes(id) !== true,
-    );
-    // New voters get the log first. A new voter that does not vote could cost the majority, and without one the change
-    // cannot be undone.
-    if (this.#core.status().leader === this.id && outgoing === undefined && joining.length > 0) {
-      const before = {
-        voters,
-        learners: [...learners, ...joining],
-        ...(witnesses.length > 0 && { witnesses }),
-      };
-      await this.#change(before, options);
-    }
+    const { leader, membership } = this.#core.status();
+    const before = catchUpMembership(membership, next);
+    if (leader === this.id && before !== undefined) await this.#change(before, options);
     return this.#change(next, options);
   }
 
   #change(next: Membership, options: CallOptions): Promise<Membership> {
     const id = this.#nextId();
-    if (next.outgoing !== undefined) this.#staysJoint = id;
+    if (next.outgoing !== undefined) this.#changes.staysJoint = id;
     return this.#call(this.#changes, id, () => this.#core.changeMembership(next, id), options);
   }
 
@@ -339,7 +316,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     }
   }
 
-  #call<T>(calls: WaitingCalls<T>, id: string, ask: () => void, options: CallOptions, bytes = 0): Promise<T> {
+  #call<T>(calls: PendingCalls<T>, id: string, ask: () => void, options: CallOptions, bytes = 0): Promise<T> {
     if (this.#closes || this.#stop.signal.aborted) return Promise.reject(refusal('closed'));
     const { maxWaiting, maxWaitingBytes } = this.#options;
     if (calls.size >= maxWaiting || (calls.bytes > 0 && calls.bytes + bytes > maxWaitingBytes)) {
@@ -357,15 +334,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
 
   #tick(): void {
     this.#core.tick();
-    const { lostUpTo, otherQuorums } = this.#core.status();
-    if (lostUpTo !== undefined && !this.#hasLostLog) {
-      this.#hasLostLog = true;
-      this.#troubles.report('lost-log', lostLog(this.id, lostUpTo));
-    }
-    if (otherQuorums !== undefined && !this.#hasOtherQuorums) {
-      this.#hasOtherQuorums = true;
-      this.#troubles.report('quorums', otherQuorumsThan(this.id, otherQuorums), otherQuorums);
-    }
+    this.#troubles.inspect(this.#core.status());
     this.#askAgain();
     void this.#advanceTime();
     this.#wake();
@@ -477,27 +446,13 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#wake();
   }
 
-  #configurationApplied(id: string | undefined): void {
-    const { membership } = this.#core.status();
-    const change = id !== undefined && this.#changes.has(id) ? id : this.#leaving;
-    if (change === undefined) return;
-    if (membership.outgoing === undefined || change === this.#staysJoint) {
-      this.#leaving = undefined;
-      this.#changes.resolve(change, membership);
-    } else {
-      this.#leaving = change;
-    }
-  }
-
   #settle(result: Result): void {
     if (result.ok) {
       this.#barriers.waitFor(result.id, result.index);
       this.#barriers.reached(this.#replica.applied);
       return;
     }
-    this.#proposals.refuse(result);
-    this.#barriers.refuse(result);
-    this.#changes.refuse(result);
+    for (const calls of [this.#proposals, this.#barriers, this.#changes]) calls.refuse(result);
   }
 
   #arrived(from: NodeId, message: M, staged: StagedSnapshot): boolean {
@@ -514,7 +469,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   #fail(code: ReplicatedLogErrorCode, message: string, cause: unknown): void {
     if (this.#stop.signal.aborted) return;
     const error = new ReplicatedLogError(code, message, { definite: false, cause });
-    if (nodeEvents.failed.active) nodeEvents.failed.publish({ node: this.id, error });
+    nodeEvents.failed.publish({ node: this.id, error });
     this.#options.report(error, `node ${describeValue(this.id)} has stopped; start it again`);
     this.#halt(error);
     for (const calls of [this.#proposals, this.#barriers, this.#changes]) calls.fail(code, message, cause);

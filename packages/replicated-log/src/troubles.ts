@@ -1,5 +1,7 @@
 import { asError, describeValue, type ErrorReporter } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
+import type { CoreStatus } from './contract.js';
+import { lostLog, otherQuorumsThan } from './errors.js';
 import { nodeEvents } from './events.js';
 
 /** A failure that the node retries or can live with. */
@@ -47,6 +49,19 @@ export class Troubles {
     this.#open.set(key, trouble);
     if (nodeEvents.trouble.active) nodeEvents.trouble.publish({ node: this.node, ...trouble });
     this.reportError(thrown, `node ${describeValue(this.node)} ${FAILED[kind]}`);
+  }
+
+  /** Reports the lasting troubles that the core has found, each kind once. */
+  inspect({ lostUpTo, otherQuorums }: CoreStatus): void {
+    if (lostUpTo !== undefined && !this.#has('lost-log'))
+      this.report('lost-log', lostLog(this.node, lostUpTo));
+    if (otherQuorums !== undefined && !this.#has('quorums')) {
+      this.report('quorums', otherQuorumsThan(this.node, otherQuorums), otherQuorums);
+    }
+  }
+
+  #has(kind: Trouble['kind']): boolean {
+    return this.all.some((trouble) => trouble.kind === kind);
   }
 
   over(kind: Trouble['kind'], peer?: NodeId): void {

@@ -32,7 +32,7 @@ export interface WaitOptions {
  * The calls that wait for an answer from the core, by id. Each settles once: with its value, with the core's refusal,
  * or on its timeout, with an error that says whether it may still happen.
  */
-export class WaitingCalls<T> {
+export class PendingCalls<T> {
   readonly #runtime: Runtime;
   readonly #what: string;
   /** Whether giving up leaves the outcome open: it does for a proposal, and not for a read. */
@@ -65,7 +65,7 @@ export class WaitingCalls<T> {
     return this.#calls.has(id);
   }
 
-  /** Calls `ask`, and waits for {@link WaitingCalls.resolve} or a refusal. */
+  /** Calls `ask`, and waits for {@link PendingCalls.resolve} or a refusal. */
   add(id: ProposalId, ask: () => void, options: WaitOptions): Promise<T> {
     const { timeoutMs, signal, bytes = 0 } = options;
     numberOption('timeoutMs', timeoutMs);
@@ -110,7 +110,7 @@ export class WaitingCalls<T> {
     this.#take(id)?.reject(error);
   }
 
-  /** Settles the call once {@link WaitingCalls.reached} reports `index`. */
+  /** Settles the call once {@link PendingCalls.reached} reports `index`. */
   waitFor(id: ProposalId, index: Index): void {
     const waiter = this.#calls.get(id);
     if (waiter === undefined) return;
@@ -120,7 +120,7 @@ export class WaitingCalls<T> {
   }
 
   /** The state machine has applied everything up to `index`. */
-  reached(this: WaitingCalls<Index>, index: Index): void {
+  reached(this: PendingCalls<Index>, index: Index): void {
     if (index < this.#lowest) return;
     this.#lowest = Number.POSITIVE_INFINITY;
     for (const id of this.#indexed) {
