@@ -87,7 +87,7 @@ export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const [area = '', ...path] = pathOf(request.url);
     const route = `${request.method ?? ''} ${area}`;
-    /** The name of whoever asks. */
+    /** The caller's name. */
     const checkAccess = async (role: Grant['role'], namespace: string): Promise<string> => {
       const [, token = ''] = /^Bearer (.+)$/.exec(request.headers.authorization ?? '') ?? [];
       const grant = await grantOf(backend, token);

@@ -88,7 +88,7 @@ const HEADERS = {
 };
 
 /**
- * Makes a web page that shows `panels` live. Whoever opens it needs the token: `http://127.0.0.1:PORT/?token=…`.
+ * Makes a web page that shows `panels` live. Visitors need the token: `http://127.0.0.1:PORT/?token=…`.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
 export function createInspector(options: InspectorOptions): Inspector {

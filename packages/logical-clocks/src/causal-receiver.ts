@@ -1,4 +1,4 @@
-import { abortable, functionOption } from '@quorate/runtime';
+import { abortable, deferred, functionOption } from '@quorate/runtime';
 import { type CausalInbox, type CausalInboxOptions, createCausalInbox } from './core/causal-inbox.js';
 import type { MissingEvents } from './core/dot.js';
 import type { CausalEvent } from './core/causal-event.js';
@@ -88,15 +88,12 @@ class Receiver<T> implements CausalReceiver<T> {
 
   /** Waits until the buffer may have room again. A call that aborts is removed. */
   async #room(signal: AbortSignal | undefined): Promise<void> {
-    let wake: (() => void) | undefined;
-    const room = new Promise<void>((resolve) => {
-      wake = resolve;
-      this.#waiters.add(resolve);
-    });
+    const room = deferred();
+    this.#waiters.add(room.resolve);
     try {
-      await abortable(room, signal);
+      await abortable(room.promise, signal);
     } finally {
-      if (wake !== undefined) this.#waiters.delete(wake);
+      this.#waiters.delete(room.resolve);
     }
   }
 

@@ -1,5 +1,5 @@
 import type { ConsensusCore, MessageCodec } from '@quorate/replicated-log';
-import { integerOption } from '@quorate/runtime';
+import { describeError, integerOption } from '@quorate/runtime';
 import { checks } from './conformance/checks.js';
 import type { CoreSetup } from './conformance/cluster.js';
 
@@ -50,12 +50,9 @@ export function conformance<M>(options: ConformanceOptions<M>): void {
           try {
             check.run(make, codec, seed);
           } catch (cause) {
-            throw new Error(
-              `with seed ${String(seed)}: ${cause instanceof Error ? cause.message : String(cause)}`,
-              {
-                cause,
-              },
-            );
+            throw new Error(`with seed ${String(seed)}: ${describeError(cause)}`, {
+              cause,
+            });
           }
         }
       });

@@ -67,7 +67,7 @@ export abstract class Run {
   #leaseEnd: number;
   #leaseTimer: Timer | undefined;
   #deadlineTimer: Timer | undefined;
-  #finish!: (end: RunEnd) => void;
+  readonly #outcome = deferred<RunEnd>();
 
   /** `claimedAt` is the monotonic time before the claim was sent. */
   constructor(host: RunHost, instance: ClaimedInstance, claimedAt: number) {
@@ -77,9 +77,7 @@ export abstract class Run {
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
     this.#leaseEnd = validUntilMs(claimedAt, host.leaseMs);
-    this.finished = new Promise((resolve) => {
-      this.#finish = resolve;
-    });
+    this.finished = this.#outcome.promise;
   }
 
   abstract start(): void;
@@ -164,7 +162,7 @@ export abstract class Run {
   protected end(end: RunEnd): void {
     this.#leaseTimer?.cancel();
     this.#deadlineTimer?.cancel();
-    this.#finish(end);
+    this.#outcome.resolve(end);
   }
 
   protected endDeadline(): void {

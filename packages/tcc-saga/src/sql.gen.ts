@@ -244,7 +244,7 @@ where ($1::text[] is null or id = any ($1::text[]))
   and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0)
 order by created_at, id
 limit $8`,
-  'post': `-- Whoever works on it learns of the message with its next write or renewal; otherwise it is due at once.
+  'post': `-- Its coordinator learns of the message with its next write or renewal; otherwise it is due at once.
 update saga_instance
 set mail = mail || $2 || E'\\n',
   mail_count = mail_count + 1,

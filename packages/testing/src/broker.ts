@@ -1,6 +1,6 @@
 import { createServer, request as httpRequest, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { QuorateError, randomId, systemRuntime } from '@quorate/runtime';
+import { describeError, QuorateError, randomId, systemRuntime } from '@quorate/runtime';
 import { descriptorOf, ServiceRegistry, type SharedService } from './registry.js';
 import { type Source, sourceOf } from './source.js';
 
@@ -36,7 +36,7 @@ export async function startBroker(): Promise<Broker> {
         answer(200, body);
       },
       (error: unknown) => {
-        answer(500, { error: error instanceof Error ? error.message : String(error) });
+        answer(500, { error: describeError(error) });
       },
     );
   });

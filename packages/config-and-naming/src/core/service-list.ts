@@ -84,7 +84,7 @@ export class ServiceList {
     this.#instances = undefined;
   }
 
-  /** Replaces the list by one that was read anew. Whoever is missing has expired. */
+  /** Replaces the list by one that was read anew. Missing instances have expired. */
   replace(registered: readonly Instance[], nowMs: number): void {
     const present = new Set(registered.map(({ id }) => id));
     this.update({ registered, expired: [...this.#live.keys()].filter((id) => !present.has(id)) }, nowMs);

@@ -228,7 +228,7 @@ export function advanceSaga(machine: SagaMachine, event: SagaEvent, nowMs: numbe
       return settle(orders.reduce(follow, { ...machine, record: asked }), nowMs);
     }
     case 'stored':
-      // Given up or over: whoever claims it next goes on.
+      // Given up or over: the next coordinator to claim it goes on.
       if (machine.storing !== 'decision')
         return { machine: { ...machine, storing: undefined }, commands: [] };
       return settle({ ...machine, storing: undefined }, nowMs);

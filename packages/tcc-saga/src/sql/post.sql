@@ -1,4 +1,4 @@
--- Whoever works on it learns of the message with its next write or renewal; otherwise it is due at once.
+-- Its coordinator learns of the message with its next write or renewal; otherwise it is due at once.
 update saga_instance
 set mail = mail || $2 || E'\n',
   mail_count = mail_count + 1,
