@@ -228,7 +228,7 @@ function watcher(
 /** Lets virtual time pass while the check runs; real time passes by itself. */
 async function drive(runtime: Runtime | undefined, check: Promise<void>): Promise<void> {
   const { runUntil } = (runtime ?? {}) as {
-    readonly runUntil?: (done: () => boolean, limitMs: number) => Promise<void>;
+    readonly runUntil?: (done: () => boolean, timeoutMs: number) => Promise<void>;
   };
   if (runUntil !== undefined) {
     let settled = false;

@@ -47,7 +47,7 @@ export interface LockConformanceOptions {
    * Milliseconds after which something that must happen counts as not happening. Keep it below the runner's own limit.
    * @defaultValue 60_000 and ten leases
    */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
   /**
    * Milliseconds after which a claim that was sent has reached the server.
    * @defaultValue 100
@@ -71,7 +71,7 @@ export function lockConformance(options: LockConformanceOptions): void {
   const leaseMs = numberOption('leaseMs', options.leaseMs ?? Math.max(min, Math.min(max, 400)), { min, max });
   const manner: Manner = {
     leaseMs,
-    limitMs: numberOption('limitMs', options.limitMs ?? 60_000 + 10 * leaseMs, { min: 1 }),
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 60_000 + 10 * leaseMs, { min: 1 }),
     settleMs: numberOption('settleMs', options.settleMs ?? 100),
   };
   for (const hook of Object.keys(impossible)) {
@@ -121,7 +121,7 @@ async function run(check: Check, options: LockConformanceOptions, manner: Manner
 /** Lets virtual time pass while the check runs; real time passes by itself. */
 async function drive<T>(runtime: Runtime, whole: Promise<T>): Promise<T> {
   const { runUntil } = runtime as {
-    readonly runUntil?: (done: () => boolean, limitMs: number) => Promise<void>;
+    readonly runUntil?: (done: () => boolean, timeoutMs: number) => Promise<void>;
   };
   if (runUntil !== undefined) {
     let settled = false;

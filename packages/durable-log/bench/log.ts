@@ -11,7 +11,7 @@ import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { systemRuntime } from '@quorate/runtime';
 import { createFileLog } from '@quorate/durable-log/file';
-import { crc32c, type Entry, groupCommitted, type LogStorage } from '@quorate/durable-log';
+import { crc32c, type Entry, type LogStorage, storageEvents } from '@quorate/durable-log';
 
 const DATA_BYTES = 256;
 const RECORD_BYTES = 320;
@@ -21,7 +21,7 @@ const directory = await mkdtemp(join(process.env['BENCH_DIRECTORY'] ?? '.', 'ben
 const data = Buffer.alloc(DATA_BYTES, 7);
 const monotonic = (): number => systemRuntime.monotonic();
 let syncs = 0;
-groupCommitted.subscribe(({ syncMs }) => {
+storageEvents.groupCommitted.subscribe(({ syncMs }) => {
   if (syncMs !== undefined) syncs++;
 });
 

@@ -1,4 +1,4 @@
-import { type EventChannel, eventChannel } from '@quorate/runtime';
+import { eventChannel } from '@quorate/runtime';
 
 const PACKAGE = 'durable-log';
 
@@ -25,11 +25,9 @@ export interface StorageFailedEvent {
   readonly error: Error;
 }
 
-/** `quorate:durable-log:group-committed` */
-export const groupCommitted: EventChannel<GroupCommittedEvent> = eventChannel(PACKAGE, 'group-committed');
-
-/** `quorate:durable-log:tail-repaired` */
-export const tailRepaired: EventChannel<TailRepairedEvent> = eventChannel(PACKAGE, 'tail-repaired');
-
-/** `quorate:durable-log:storage-failed` */
-export const storageFailed: EventChannel<StorageFailedEvent> = eventChannel(PACKAGE, 'storage-failed');
+/** The events of this package, on `quorate:durable-log:<event>`. */
+export const storageEvents = Object.freeze({
+  groupCommitted: eventChannel<GroupCommittedEvent>(PACKAGE, 'group-committed'),
+  tailRepaired: eventChannel<TailRepairedEvent>(PACKAGE, 'tail-repaired'),
+  storageFailed: eventChannel<StorageFailedEvent>(PACKAGE, 'storage-failed'),
+});

@@ -30,11 +30,9 @@ export {
   type MemoryMedium,
 } from './memory-log.js';
 export {
-  groupCommitted,
   type GroupCommittedEvent,
-  storageFailed,
+  storageEvents,
   type StorageFailedEvent,
-  tailRepaired,
   type TailRepairedEvent,
 } from './events.js';
 export { crc32c } from './core/crc32c.js';

@@ -1,5 +1,5 @@
 import { LogStorageError, StorageFailedError, StorageStateError } from './errors.js';
-import { storageFailed } from './events.js';
+import { storageEvents } from './events.js';
 
 /** Checks the order of calls: nothing before `load`, nothing but `close` after a failure, nothing after `close`. */
 export class Lifecycle {
@@ -47,7 +47,8 @@ export class Lifecycle {
   fail(cause: unknown): LogStorageError {
     if (this.#failure === undefined) {
       this.#failure = cause instanceof LogStorageError ? cause : new StorageFailedError(this.#place, cause);
-      if (storageFailed.active) storageFailed.publish({ place: this.#place, error: this.#failure });
+      if (storageEvents.storageFailed.active)
+        storageEvents.storageFailed.publish({ place: this.#place, error: this.#failure });
     }
     return this.#failure;
   }

@@ -3,7 +3,7 @@ import { EntryOffsets } from './core/entry-offsets.js';
 import { LogShape } from './core/log-shape.js';
 import { align, entryEnd, entryTerm, type ScannedRecord } from './core/record.js';
 import { CorruptLogError } from './errors.js';
-import { tailRepaired } from './events.js';
+import { storageEvents } from './events.js';
 import type { FileSystem } from './file-system.js';
 import {
   cutTornTail,
@@ -169,7 +169,7 @@ class Replay {
     const { file, bytes, records, tornUntil } = this.#last;
     await cutTornTail(this.#last);
     if (tornUntil !== undefined) {
-      tailRepaired.publish({ file: file.path, offset: file.end, bytes: tornUntil - file.end });
+      storageEvents.tailRepaired.publish({ file: file.path, offset: file.end, bytes: tornUntil - file.end });
     }
     const durable = records.at(-1)?.durable ?? 0;
     const lastSure = records.findLast(({ sequence }) => sequence <= durable);

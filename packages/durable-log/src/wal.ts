@@ -4,7 +4,7 @@ import type { EntryOffsets } from './core/entry-offsets.js';
 import type { Position } from './core/log-shape.js';
 import { align, encodeRecord, type RecordContent, recordBytes } from './core/record.js';
 import { SEGMENT_HEADER_BYTES } from './core/segment.js';
-import { groupCommitted } from './events.js';
+import { storageEvents } from './events.js';
 import type { FileSystem } from './file-system.js';
 import { writeLogEnd } from './log-end.js';
 import { beginSegment, type PreparedFile, prepareFile, type SegmentFile } from './segment-file.js';
@@ -215,9 +215,9 @@ export class Wal {
     for (const job of group) if (!job.sync) job.resolve();
     const syncMs = group.some(({ sync }) => sync) ? await this.#sync() : undefined;
     for (const job of group) if (job.sync) job.resolve();
-    if (groupCommitted.active) {
+    if (storageEvents.groupCommitted.active) {
       const { directory } = this.#settings;
-      groupCommitted.publish({ directory, records: group.length, bytes: bytes.length, syncMs });
+      storageEvents.groupCommitted.publish({ directory, records: group.length, bytes: bytes.length, syncMs });
     }
     this.#prepareAhead();
   }

@@ -11,9 +11,9 @@ import {
   CorruptLogError,
   type Entry,
   type LogStorage,
+  storageEvents,
   StorageFailedError,
   StorageLockedError,
-  tailRepaired,
 } from '../src/index.js';
 import { openFileLog } from './support/crash-run.js';
 import { CrashDisk } from './support/crash-disk.js';
@@ -85,7 +85,7 @@ describe('damage', () => {
     const content = disk.disk.content(FIRST_SEGMENT);
     damage(FIRST_SEGMENT, content.lastIndexOf(10));
     const repaired: unknown[] = [];
-    const end = tailRepaired.subscribe((event) => repaired.push(event));
+    const end = storageEvents.tailRepaired.subscribe((event) => repaired.push(event));
     const log = reopen();
     expect((await log.load()).last).toBe(9);
     end();

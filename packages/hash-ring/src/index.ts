@@ -19,15 +19,13 @@ export { cacheHotKeys, type HotKeyOptions } from './hot-keys.js';
 export {
   createMembership,
   type ListenerFailedEvent,
-  listenerFailedEvents,
   Membership,
   type MembershipChange,
   type MembershipEvent,
-  membershipEvents,
   type MembershipOptions,
   type NodeRefusedEvent,
-  nodeRefusedEvents,
   type PeerSource,
+  ringEvents,
 } from './membership.js';
 export {
   type CheckpointStore,

@@ -71,21 +71,11 @@ export interface MembershipEvent {
   readonly removed: readonly string[];
 }
 
-/** Reports every new snapshot of a {@link Membership}. */
-export const membershipEvents = eventChannel<MembershipEvent>('hash-ring', 'membership');
-
 /** The event on `quorate:hash-ring:node-refused`. */
 export interface NodeRefusedEvent {
   readonly node: string;
   readonly error: unknown;
 }
-
-/**
- * Reports a node that the placement cannot take, such as one too many for an anchor, or one of weight 2 for jump. The
- * node stays as it was, in or out, while the others come and go. A node that is out is tried again when its description
- * changes, when a member leaves, and after `halfLifeMs`.
- */
-export const nodeRefusedEvents = eventChannel<NodeRefusedEvent>('hash-ring', 'node-refused');
 
 /** The event on `quorate:hash-ring:listener-failed`. */
 export interface ListenerFailedEvent {
@@ -94,8 +84,19 @@ export interface ListenerFailedEvent {
   readonly error: unknown;
 }
 
-/** Reports a listener of {@link Membership.onChange} that threw. The others were still called. */
-export const listenerFailedEvents = eventChannel<ListenerFailedEvent>('hash-ring', 'listener-failed');
+/** The events of this package. */
+export const ringEvents = Object.freeze({
+  /** Reports every new snapshot of a {@link Membership}. */
+  membership: eventChannel<MembershipEvent>('hash-ring', 'membership'),
+  /**
+   * Reports a node that the placement cannot take, such as one too many for an anchor, or one of weight 2 for jump. The
+   * node stays as it was, in or out, while the others come and go. A node that is out is tried again when its description
+   * changes, when a member leaves, and after `halfLifeMs`.
+   */
+  nodeRefused: eventChannel<NodeRefusedEvent>('hash-ring', 'node-refused'),
+  /** Reports a listener of {@link Membership.onChange} that threw. The others were still called. */
+  listenerFailed: eventChannel<ListenerFailedEvent>('hash-ring', 'listener-failed'),
+});
 
 /**
  * Turns observations of nodes into snapshots, with damping: a short absence changes nothing, and a node that keeps
@@ -142,7 +143,7 @@ export class Membership<P extends Placement> implements Disposable {
   /**
    * Reports that a node is up. A member's new weight, zone or rack makes a new snapshot after `batchMs`. Throws
    * `INVALID_OPTION` for an invalid id, weight, zone or rack. If only the strategy refuses the node, {@link
-   * nodeRefusedEvents} says so when it would be admitted.
+   * ringEvents} says so when it would be admitted.
    */
   up(node: string | NodeSpec): void {
     if (this.#closed.signal.aborted) return;
@@ -273,7 +274,7 @@ export class Membership<P extends Placement> implements Disposable {
         return true;
       } catch (error) {
         if (!replaces) this.#damper.refuse(spec.id, now);
-        if (nodeRefusedEvents.active) nodeRefusedEvents.publish({ node: spec.id, error });
+        if (ringEvents.nodeRefused.active) ringEvents.nodeRefused.publish({ node: spec.id, error });
         return false;
       }
     };
@@ -284,15 +285,16 @@ export class Membership<P extends Placement> implements Disposable {
     this.#current = after;
     const added = after.nodes.flatMap(({ id }) => (before.node(id) === undefined ? [id] : []));
     const removed = before.nodes.flatMap(({ id }) => (after.node(id) === undefined ? [id] : []));
-    if (membershipEvents.active) {
+    if (ringEvents.membership.active) {
       const { strategy, epoch, checksum } = after;
-      membershipEvents.publish({ strategy, epoch, checksum, added, removed });
+      ringEvents.membership.publish({ strategy, epoch, checksum, added, removed });
     }
     for (const listen of [...this.#listeners]) {
       try {
         listen({ before, after, added, removed });
       } catch (error) {
-        if (listenerFailedEvents.active) listenerFailedEvents.publish({ epoch: after.epoch, error });
+        if (ringEvents.listenerFailed.active)
+          ringEvents.listenerFailed.publish({ epoch: after.epoch, error });
       }
     }
   }

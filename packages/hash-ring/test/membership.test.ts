@@ -2,14 +2,12 @@ import {
   createMembership,
   createRing,
   type ListenerFailedEvent,
-  listenerFailedEvents,
   type MembershipChange,
   type MembershipEvent,
-  membershipEvents,
   type MembershipOptions,
-  nodeRefusedEvents,
   type NodeSpec,
   type Ring,
+  ringEvents,
 } from '@quorate/hash-ring';
 import { createAnchor } from '@quorate/hash-ring/anchor';
 import { InvalidOptionError } from '@quorate/runtime';
@@ -180,11 +178,11 @@ describe('membership', () => {
   it('publishes every snapshot on its event channel', async () => {
     const { runtime, membership } = start();
     const events: MembershipEvent[] = [];
-    const unsubscribe = membershipEvents.subscribe((event) => events.push(event));
+    const unsubscribe = ringEvents.membership.subscribe((event) => events.push(event));
     membership.up('d');
     await runtime.advance(2000);
     unsubscribe();
-    expect(membershipEvents.name).toBe('quorate:hash-ring:membership');
+    expect(ringEvents.membership.name).toBe('quorate:hash-ring:membership');
     expect(events).toEqual([
       { strategy: 'ring', epoch: 1, checksum: membership.current.checksum, added: ['d'], removed: [] },
     ]);
@@ -192,7 +190,7 @@ describe('membership', () => {
 
   it('reports a node that the strategy refuses, admits the others, and tries it again later', async () => {
     const refused: string[] = [];
-    const unsubscribe = nodeRefusedEvents.subscribe(({ node, error }) => {
+    const unsubscribe = ringEvents.nodeRefused.subscribe(({ node, error }) => {
       refused.push(`${node} ${(error as { code: string }).code}`);
     });
     const runtime = createVirtualRuntime();
@@ -226,7 +224,7 @@ describe('membership', () => {
   it('calls the other listeners when one throws', async () => {
     const { runtime, membership, changes } = start();
     const failures: ListenerFailedEvent[] = [];
-    const unsubscribe = listenerFailedEvents.subscribe((event) => failures.push(event));
+    const unsubscribe = ringEvents.listenerFailed.subscribe((event) => failures.push(event));
     const error = new Error('broken listener');
     const later: number[] = [];
     membership.onChange(() => {

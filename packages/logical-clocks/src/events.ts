@@ -1,4 +1,4 @@
-import { eventChannel, type EventChannel } from '@quorate/runtime';
+import { eventChannel } from '@quorate/runtime';
 import type { NodeId } from './core/node-id.js';
 
 /** A bound could not be saved. The clock continues below the old one and tries again. */
@@ -10,8 +10,7 @@ export interface HlcPersistFailed {
   readonly error: unknown;
 }
 
-/** The event on `quorate:logical-clocks:persist-failed`. */
-export const hlcPersistFailed: EventChannel<HlcPersistFailed> = eventChannel(
-  'logical-clocks',
-  'persist-failed',
-);
+/** The events of this package, on `quorate:logical-clocks:<event>`. */
+export const clockEvents = Object.freeze({
+  persistFailed: eventChannel<HlcPersistFailed>('logical-clocks', 'persist-failed'),
+});

@@ -44,7 +44,7 @@ export {
   HlcDriftError,
   LamportJumpError,
 } from './errors.js';
-export { hlcPersistFailed, type HlcPersistFailed } from './events.js';
+export { clockEvents, type HlcPersistFailed } from './events.js';
 export { createHlc, type HlcClock, type HlcOptions } from './hlc.js';
 export {
   type HlcBoundStore,

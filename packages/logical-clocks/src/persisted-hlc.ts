@@ -9,7 +9,7 @@ import {
 import { type Hlc, type HlcCore, MAX_HLC_LOGICAL, MAX_HLC_WALL } from './core/hlc.js';
 import type { NodeId } from './core/node-id.js';
 import { HlcBoundError, HlcClosedError } from './errors.js';
-import { hlcPersistFailed } from './events.js';
+import { clockEvents } from './events.js';
 import { createHlcCore, type HlcClock, type HlcOptions, restoreWithinDrift } from './hlc.js';
 
 /** Stores the upper bound of a {@link PersistedHlcClock}: one integer that survives a crash. */
@@ -210,8 +210,8 @@ class BoundedClock implements PersistedHlcClock {
   #renewInBackground(): void {
     if (this.#saving !== undefined || this.#closing !== undefined) return;
     this.#renew().catch((error: unknown) => {
-      if (hlcPersistFailed.active)
-        hlcPersistFailed.publish({ node: this.node, boundMs: this.boundMs, error });
+      if (clockEvents.persistFailed.active)
+        clockEvents.persistFailed.publish({ node: this.node, boundMs: this.boundMs, error });
       this.#schedule();
     });
   }

@@ -5,12 +5,12 @@ import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import {
+  clockEvents,
   type Hlc,
   HlcBoundError,
   type HlcBoundStore,
   HlcClosedError,
   HlcDriftError,
-  hlcPersistFailed,
   type HlcPersistFailed,
   openHlc,
 } from '@quorate/logical-clocks';
@@ -108,7 +108,7 @@ describe('persisted hybrid logical clock', () => {
     const clock = await openHlc({ node: 'a', store, runtime, blockMs: 1000, maxDriftMs: 5000 });
     store.failure = new Error('disk full');
     const failures: HlcPersistFailed[] = [];
-    onTestFinished(hlcPersistFailed.subscribe((failure) => failures.push(failure)));
+    onTestFinished(clockEvents.persistFailed.subscribe((failure) => failures.push(failure)));
     await runtime.advance(2000);
     for (let count = 0; count < 65_536; count++) clock.now();
     const last = clock.last;

@@ -21,7 +21,7 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
  * Import it once, with `forRoot(options)` or `forRootAsync({ imports, inject, useFactory })`.
  *
  * At the start of the application it starts the relay and the coordinator, after every module is initialised. At its end it
- * first lets both finish what they are doing, for up to 10 seconds; it closes the locks when no request runs any more.
+ * first lets both finish what they are doing, for up to 5 seconds; it closes the locks when no request runs any more.
  * With `app.enableShutdownHooks()` that also happens on SIGTERM.
  */
 export class QuorateModule extends ConfigurableModuleClass {

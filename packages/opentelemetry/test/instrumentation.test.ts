@@ -3,7 +3,7 @@ import { registerInstrumentations } from '@opentelemetry/instrumentation';
 import { atomicCommitEvents } from '@quorate/atomic-commit';
 import { createLocks, lockEvents } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
-import { groupCommitted, storageFailed } from '@quorate/durable-log';
+import { storageEvents } from '@quorate/durable-log';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
 import { createOutbox, createRelay, outboxEvents, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { nodeEvents } from '@quorate/replicated-log';
@@ -264,7 +264,12 @@ describe('metrics', () => {
       ...[tccSagaEvents.step, tccSagaEvents.attemptFailed, tccSagaEvents.stuck, tccSagaEvents.leaseLost],
       ...[transportEvents.requestSettled, transportEvents.requestHandled],
       ...[transportEvents.peerUp, transportEvents.peerDown],
-      ...[atomicCommitEvents.recovered, atomicCommitEvents.heuristic, groupCommitted, storageFailed],
+      ...[
+        atomicCommitEvents.recovered,
+        atomicCommitEvents.heuristic,
+        storageEvents.groupCommitted,
+        storageEvents.storageFailed,
+      ],
       ...[nodeEvents.trouble, nodeEvents.failed],
       ...[replicationEvents.role, replicationEvents.lostWrites, replicationEvents.failed],
     ];

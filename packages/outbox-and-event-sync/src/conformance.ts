@@ -52,7 +52,7 @@ export interface ConformanceOptions {
    * How long a check waits for something that must happen, in milliseconds.
    * @defaultValue 60_000
    */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
 }
 
 interface Check {
@@ -70,7 +70,7 @@ class Context {
 
   constructor(
     readonly place: ConformancePlace,
-    readonly limitMs: number,
+    readonly timeoutMs: number,
   ) {}
 
   async open(): Promise<Broker> {
@@ -110,7 +110,7 @@ class Context {
   }
 
   async within<T>(what: string, promise: Promise<T>): Promise<T> {
-    using limit = deadline(systemRuntime, this.limitMs, { what });
+    using limit = deadline(systemRuntime, this.timeoutMs, { what });
     return await abortable(promise, limit.signal);
   }
 
@@ -467,14 +467,14 @@ const checks: readonly Check[] = [
 
 /** Defines one test for each check that every broker must pass. Import it in a test of your adapter. */
 export function conformance(options: ConformanceOptions): void {
-  const { name, runner, restarts = true, limitMs = 60_000 } = options;
+  const { name, runner, restarts = true, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
     for (const check of checks) {
       const alone = check.fault === 'kill';
       if (alone && !restarts) continue;
       runner.it(check.name, async () => {
         const place = await options.setup({ alone, faults: check.fault !== undefined });
-        const context = new Context(place, limitMs);
+        const context = new Context(place, timeoutMs);
         try {
           await check.run(context);
         } finally {

@@ -1,4 +1,4 @@
-import { Alarm, backoff, numberOption } from '@quorate/runtime';
+import { Alarm, backoff, drainOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { InFlight } from './core/delivery.js';
 import { Courier } from './courier.js';
@@ -48,7 +48,7 @@ export interface Relay extends AsyncDisposable {
   /** Its state at the moment. */
   status(): RelayStatus;
   /**
-   * Fetches no more, lets the calls under way end, aborts their signals after `drainMs` milliseconds (default 10_000),
+   * Fetches no more, lets the calls under way end, aborts their signals after `drainMs` milliseconds (default 5_000),
    * and gives the partitions up, so that other relays go on at once. Never rejects: if the database cannot be told, the
    * partitions become free when the leases end. Idempotent.
    */
@@ -64,7 +64,6 @@ export function createRelay<T extends object = Topics>(options: RelayOptions<T>)
 const MIN_POLL_MS = 5;
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
-export const DEFAULT_DRAIN_MS = 10_000;
 
 class OutboxRelay<T extends object> implements Relay {
   readonly #settings: RelaySettings<T>;
@@ -149,7 +148,7 @@ class OutboxRelay<T extends object> implements Relay {
   }
 
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    const drainMs = numberOption('drainMs', options.drainMs ?? DEFAULT_DRAIN_MS);
+    const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
     return this.#closed;
   }

@@ -38,6 +38,7 @@ export { type ClockDrift, DEFAULT_CLOCK_DRIFT, validUntilMs } from './lease.js';
 export {
   booleanOption,
   choiceOption,
+  drainOption,
   functionOption,
   identifierOption,
   integerOption,

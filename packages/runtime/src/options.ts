@@ -130,3 +130,11 @@ function within(min: number, max: number): string {
     return ` of at least ${describeValue(min)}`;
   return ` from ${describeValue(min)} to ${describeValue(max)}`;
 }
+
+/**
+ * Checks the `drainMs` of a `close`: how many milliseconds work in progress may take to finish. The default of 5,000 is
+ * half of the time that `docker stop` leaves a process before it kills it.
+ */
+export function drainOption(drainMs: number | undefined): number {
+  return numberOption('drainMs', drainMs ?? 5_000);
+}

@@ -24,10 +24,10 @@ export interface VirtualRuntime extends Runtime {
   /** Lets `durationMs` pass and runs the timers that fall due, in the order of their times. */
   advance(durationMs: number): Promise<void>;
   /**
-   * Lets time pass from timer to timer until `done` holds. Rejects when no timer is left or `limitMs` of virtual
+   * Lets time pass from timer to timer until `done` holds. Rejects when no timer is left or `timeoutMs` of virtual
    * time have passed before that.
    */
-  runUntil(done: () => boolean, limitMs?: number): Promise<void>;
+  runUntil(done: () => boolean, timeoutMs?: number): Promise<void>;
   /** Moves the wall clock, forwards or backwards, and leaves the monotonic clock alone. */
   jumpWallClock(byMs: number): void;
   /** The number of timers that are set. */
@@ -95,14 +95,14 @@ export function createVirtualRuntime(options: VirtualRuntimeOptions = {}): Virtu
       while (step(until));
       time = until;
     },
-    async runUntil(done, limitMs = 3_600_000) {
-      const until = time + numberOption('limitMs', limitMs);
+    async runUntil(done, timeoutMs = 3_600_000) {
+      const until = time + numberOption('timeoutMs', timeoutMs);
       for (;;) {
         await settle();
         if (done()) return;
         if (!step(until)) {
           const reason =
-            peek() === undefined ? 'no timer is left' : `${String(limitMs)} ms of virtual time passed`;
+            peek() === undefined ? 'no timer is left' : `${String(timeoutMs)} ms of virtual time passed`;
           throw new Error(`runUntil: ${reason} before the condition held`);
         }
       }

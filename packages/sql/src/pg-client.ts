@@ -1,4 +1,4 @@
-import { eventChannel } from '@quorate/runtime';
+import { pgEvents } from './pg-events.js';
 
 /** A `Client`, `PoolClient` or `Pool` of `pg`, as far as statements go. */
 export interface PgQueryable {
@@ -27,12 +27,6 @@ export interface PgPool extends PgQueryable {
   on(event: 'error', listen: (error: Error) => void): unknown;
 }
 
-/** An idle connection of a pool was lost: `quorate:sql:connection-lost`. The pool has replaced it already. */
-export interface ConnectionLostEvent {
-  readonly error: unknown;
-}
-
-const connectionLost = eventChannel<ConnectionLostEvent>('sql', 'connection-lost');
 const watched = new WeakSet<PgPool>();
 
 /**
@@ -43,6 +37,6 @@ export function watchPool(pool: PgPool): void {
   if (watched.has(pool)) return;
   watched.add(pool);
   pool.on('error', (error) => {
-    connectionLost.publish({ error });
+    pgEvents.connectionLost.publish({ error });
   });
 }

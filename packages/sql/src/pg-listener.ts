@@ -5,7 +5,6 @@ import {
   deadline,
   type Deferred,
   deferred,
-  eventChannel,
   functionOption,
   linkSignals,
   numberOption,
@@ -16,6 +15,7 @@ import {
 } from '@quorate/runtime';
 import { borrowConnection, quoteIdentifier, SqlError } from '@quorate/sql';
 import { type PgPool, type PgPoolClient, watchPool } from './pg-client.js';
+import { type ListenerEvent, pgEvents } from './pg-events.js';
 
 /** Options of {@link pgListener}. Times are in milliseconds. */
 export interface PgListenerOptions {
@@ -88,16 +88,6 @@ export class ListenUnavailableError extends SqlError {
     );
   }
 }
-
-/** A change of a listener's connection: `quorate:sql:listener`. */
-export interface ListenerEvent {
-  readonly state: 'listening' | 'lost';
-  readonly channels: readonly string[];
-  /** Why the connection was lost, or could not be had. */
-  readonly error?: unknown;
-}
-
-const events = eventChannel<ListenerEvent>('sql', 'listener');
 
 /**
  * A listener on a connection of the pool, which it keeps for as long as it listens. Before the first LISTEN it
@@ -358,8 +348,12 @@ class Listener implements PgListener {
   }
 
   #announce(state: ListenerEvent['state'], error?: unknown): void {
-    if (!events.active) return;
-    events.publish({ state, channels: [...this.#channels()], ...(error === undefined ? {} : { error }) });
+    if (!pgEvents.listener.active) return;
+    pgEvents.listener.publish({
+      state,
+      channels: [...this.#channels()],
+      ...(error === undefined ? {} : { error }),
+    });
   }
 }
 

@@ -129,11 +129,11 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
 }
 
 export {
-  type ListenerEvent,
   type ListenOptions,
   ListenUnavailableError,
   type PgListener,
   pgListener,
   type PgListenerOptions,
 } from './pg-listener.js';
-export type { ConnectionLostEvent, PgClient, PgPool, PgPoolClient, PgQueryable } from './pg-client.js';
+export { type ConnectionLostEvent, type ListenerEvent, pgEvents } from './pg-events.js';
+export type { PgClient, PgPool, PgPoolClient, PgQueryable } from './pg-client.js';

@@ -194,7 +194,7 @@ export interface Coordinator extends AsyncDisposable {
   /** Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. */
   prune(options: PruneOptions): Promise<number>;
   /**
-   * Claims nothing more, lets running instances go on for up to `drainMs` (10_000 by default), then aborts them and
+   * Claims nothing more, lets running instances go on for up to `drainMs` (5_000 by default), then aborts them and
    * gives them back, so that others take them up at once. Idempotent.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import {
   choiceOption,
   describeValue,
+  drainOption,
   errorReporter,
   identifierOption,
   integerOption,
@@ -254,7 +255,7 @@ class TccCoordinator implements Coordinator {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    const drainMs = numberOption('drainMs', options.drainMs ?? 10_000);
+    const drainMs = drainOption(options.drainMs);
     this.#closing ??= this.#worker.close(drainMs).finally(() => {
       this.#waiters.close();
     });

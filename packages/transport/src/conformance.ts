@@ -46,7 +46,7 @@ export interface ConformanceOptions {
    * test, whose message cannot say what the check waited for.
    * @defaultValue 4_000
    */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
   /**
    * How long the medium may hold a message back, in milliseconds. A check waits this long where it must see that
    * nothing happens.
@@ -72,7 +72,7 @@ const checks: readonly Check[] = [...messageChecks, ...requestChecks, ...session
 export function conformance(options: ConformanceOptions): void {
   const { name, runner, impossible = {} } = options;
   const limits: WaitLimits = {
-    limitMs: numberOption('limitMs', options.limitMs ?? 4_000, { min: 1 }),
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 4_000, { min: 1 }),
     settleMs: numberOption('settleMs', options.settleMs ?? 50),
   };
   for (const hook of Object.keys(impossible)) {

@@ -193,7 +193,7 @@ export interface Transport extends AsyncDisposable {
    */
   onPeer(listen: (event: PeerEvent) => void): Unsubscribe;
   /**
-   * Refuses new work, waits at most `drainMs` milliseconds (1,000 by default) for pending requests in both
+   * Refuses new work, waits at most `drainMs` milliseconds (5,000 by default) for pending requests in both
    * directions, rejects the rest with `CLOSED`, and closes the link. Idempotent; leaves no handle open. A later call
    * with a `drainMs` of 0 ends an ongoing drain.
    */

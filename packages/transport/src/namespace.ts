@@ -1,4 +1,4 @@
-import { functionOption, identifierOption, linkSignals, numberOption, type Runtime } from '@quorate/runtime';
+import { drainOption, functionOption, identifierOption, linkSignals, type Runtime } from '@quorate/runtime';
 import type {
   Capabilities,
   Message,
@@ -27,8 +27,6 @@ import { InFlight } from './in-flight.js';
 export function namespace(inner: Transport, prefix: string): Transport {
   return new Namespace(inner, identifierOption('prefix', prefix));
 }
-
-const DEFAULT_DRAIN_MS = 1_000;
 
 class Namespace implements Transport {
   readonly self: NodeId;
@@ -111,7 +109,7 @@ class Namespace implements Transport {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    const drainMs = numberOption('drainMs', options.drainMs ?? DEFAULT_DRAIN_MS);
+    const drainMs = drainOption(options.drainMs);
     if (drainMs === 0) this.#inFlight.stopDraining();
     await (this.#closing ??= this.#close(drainMs));
   }

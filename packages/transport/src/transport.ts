@@ -1,6 +1,7 @@
 import {
   abortable,
   Deadlines,
+  drainOption,
   functionOption,
   integerOption,
   InvalidOptionError,
@@ -77,7 +78,6 @@ export function createTransport(link: Link, options: TransportOptions = {}): Tra
 
 /** The longest deadline that fits the envelope. */
 const MAX_TIMEOUT_MS = 2 ** 32 - 1;
-const DEFAULT_DRAIN_MS = 1_000;
 /** On links that may deliver twice, a duplicate is recognised among this many latest requests of a peer. */
 const REMEMBERED_REQUESTS = 4_096;
 const LOOPBACK_BYTES = 16 * 1024 * 1024;
@@ -283,7 +283,7 @@ class LinkTransport implements Transport {
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
-    const drainMs = numberOption('drainMs', options.drainMs ?? DEFAULT_DRAIN_MS);
+    const drainMs = drainOption(options.drainMs);
     if (drainMs === 0) this.#inFlight.stopDraining();
     await (this.#closing ??= this.#close(drainMs));
   }

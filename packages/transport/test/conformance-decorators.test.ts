@@ -10,7 +10,7 @@ conformance({
   name: 'a namespace conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => namespace(transport, 'app/')),
   runner,
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible,
 });
 
@@ -18,7 +18,7 @@ conformance({
   name: 'withFaults without faults conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => withFaults(transport, {}, 1)),
   runner,
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible,
 });
 
@@ -29,7 +29,7 @@ conformance({
       withFaults(transport, { duplicate: 0.2, reorder: 0.2, reorderMs: 5 }, seed),
     ),
   runner,
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible,
 });
 
@@ -37,7 +37,7 @@ conformance({
   name: 'withFifo conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => withFifo(transport)),
   runner,
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible,
 });
 
@@ -48,6 +48,6 @@ conformance({
       withFifo(withFaults(transport, { duplicate: 0.2, reorder: 0.2, reorderMs: 5 }, seed)),
     ),
   runner,
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible,
 });

@@ -34,7 +34,7 @@ async function check(
   conformance({
     name: 'spoilt',
     setup,
-    limitMs: 1_000,
+    timeoutMs: 1_000,
     settleMs: 20,
     runner: {
       describe: (_, define) => define(),

@@ -6,7 +6,7 @@ conformance({
   name: 'the memory network conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => transport),
   runner: { describe, it },
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible: IMPOSSIBLE_IN_MEMORY,
 });
 
@@ -14,6 +14,6 @@ conformance({
   name: 'the memory network with latency conforms',
   setup: (nodes) => memoryNodes(nodes, (transport) => transport, { latencyMs: 1 }),
   runner: { describe, it },
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible: IMPOSSIBLE_IN_MEMORY,
 });

@@ -123,7 +123,7 @@ conformance({
   name: 'the link over MessagePort conforms',
   setup,
   runner: { describe, it },
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
   impossible: {
     connections: 'a port is the connection',
     impostor: 'who holds the port is the peer',

@@ -54,7 +54,7 @@ export interface Check {
 /** Time limits and leases of a check. */
 export interface Manner {
   readonly leaseMs: number;
-  readonly limitMs: number;
+  readonly timeoutMs: number;
   readonly settleMs: number;
 }
 
@@ -67,7 +67,7 @@ export class CheckContext {
   /** A lease that outlives the check, however slow the machine is: anything that is leaked makes the check fail. */
   readonly longLeaseMs: number;
   readonly settleMs: number;
-  readonly #limitMs: number;
+  readonly #timeoutMs: number;
   readonly #locks: Locks[] = [];
   readonly #raw = new Set<LockBackend>();
   #busySinceMs: number;
@@ -86,9 +86,9 @@ export class CheckContext {
     manner: Manner,
   ) {
     this.leaseMs = manner.leaseMs;
-    this.longLeaseMs = Math.max(manner.leaseMs, Math.min(capabilities.leaseMs.max, 3 * manner.limitMs));
+    this.longLeaseMs = Math.max(manner.leaseMs, Math.min(capabilities.leaseMs.max, 3 * manner.timeoutMs));
     this.settleMs = manner.settleMs;
-    this.#limitMs = manner.limitMs;
+    this.#timeoutMs = manner.timeoutMs;
     this.#busySinceMs = world.runtime.monotonic();
   }
 
@@ -194,7 +194,7 @@ export class CheckContext {
 
   /** Resolves with the result of `call`; fails after the limit. */
   async call<T>(what: string, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const limit = deadline(this.runtime, this.#limitMs, { what });
+    const limit = deadline(this.runtime, this.#timeoutMs, { what });
     this.#step();
     try {
       return await abortable(call(limit.signal), limit.signal);
@@ -210,7 +210,7 @@ export class CheckContext {
 
   /** Polls until `done` holds. */
   async eventually(done: () => Promise<boolean> | boolean, what: string): Promise<void> {
-    const due = this.runtime.monotonic() + this.#limitMs;
+    const due = this.runtime.monotonic() + this.#timeoutMs;
     while (!(await done())) {
       assert.ok(this.runtime.monotonic() < due, `waited in vain for ${what}`);
       await this.pause(5);

@@ -26,8 +26,10 @@ import {
 } from '@quorate/runtime';
 import {
   databaseOption,
-  type ServerDialect,
   isRetryable,
+  pruneInBatches,
+  type PruneOptions,
+  type ServerDialect,
   type SqlConnection,
   type SqlDatabase,
   toSafeInteger,
@@ -387,31 +389,23 @@ async function writeRow(
   return (await db.query(sql[`lease-write.${db.dialect}`], values)).rowCount > 0;
 }
 
-/** The lease rows to remove. */
-export interface PruneLeasesOptions {
-  /** Keys that have been free for less than this many milliseconds stay; at least a minute. */
-  readonly idleMs: number;
-  /**
-   * The most rows to remove in one call.
-   * @defaultValue 10_000
-   */
-  readonly limit?: number;
+/**
+ * Removes the rows of keys that have been free for `olderThanMs`, which must be at least a minute, and resolves with their
+ * number. Each batch is a transaction. Fences keep rising: those of keys without a row are above all that were removed.
+ */
+export async function pruneLeases(db: SqlDatabase, options: PruneOptions): Promise<number> {
+  databaseOption('db', db);
+  integerOption('olderThanMs', options.olderThanMs, { min: 60_000 });
+  return pruneInBatches(options, (olderThanMs, batchSize) => pruneBatch(db, olderThanMs, batchSize));
 }
 
-/**
- * Removes the rows of keys that nobody holds, waits for, or held recently, and resolves with their number. Fences keep
- * rising: those of keys without a row are above all that were removed.
- */
-export async function pruneLeases(db: SqlDatabase, options: PruneLeasesOptions): Promise<number> {
-  databaseOption('db', db);
-  const idleMs = integerOption('idleMs', options.idleMs, { min: 60_000 });
-  const limit = integerOption('limit', options.limit ?? 10_000, { min: 1, max: 1_000_000 });
+function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {
   return db.transaction(async (tx) => {
     // A new row is made under this lock too, so that none begins with a fence that was given out.
     await tx.query('select fence from quorate_lock_floor where id = 1 for update');
     const fences = await (tx.dialect === 'postgres'
-      ? tx.query<{ fence: unknown }>(sql['lease-prune.postgres'], [idleMs, limit])
-      : pruneMysql(tx, idleMs, limit));
+      ? tx.query<{ fence: unknown }>(sql['lease-prune.postgres'], [olderThanMs, limit])
+      : pruneMysql(tx, olderThanMs, limit));
     const highest = Math.max(0, ...fences.rows.map(({ fence }) => toSafeInteger(fence)));
     const parameter = tx.dialect === 'postgres' ? '$1' : '?';
     await tx.query(`update quorate_lock_floor set fence = greatest(fence, ${parameter}) where id = 1`, [
@@ -423,12 +417,12 @@ export async function pruneLeases(db: SqlDatabase, options: PruneLeasesOptions):
 
 async function pruneMysql(
   tx: SqlConnection,
-  idleMs: number,
+  olderThanMs: number,
   limit: number,
 ): Promise<{ readonly rows: { readonly fence: unknown }[] }> {
   const { rows } = await tx.query<{ key: Buffer; fence: unknown }>(
     `${sql['lease-prune-find.mysql']} limit ${String(limit)}`,
-    [idleMs * 1000],
+    [olderThanMs * 1000],
   );
   const removed: { fence: unknown }[] = [];
   for (const { key, fence } of rows) {

@@ -3,12 +3,7 @@ import type { SqlDatabase } from '@quorate/sql';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 
 export { fenceGuard } from './fence-guard.js';
-export {
-  leaseRowsCapabilities,
-  type LeaseRowsOptions,
-  pruneLeases,
-  type PruneLeasesOptions,
-} from './lease-rows.js';
+export { leaseRowsCapabilities, type LeaseRowsOptions, pruneLeases } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
 export { namedLockBackend, namedLockCapabilities, type NamedLocksOptions } from './mysql-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';

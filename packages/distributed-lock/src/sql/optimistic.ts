@@ -26,12 +26,7 @@ import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';
 
-export {
-  leaseRowsCapabilities,
-  type LeaseRowsOptions,
-  pruneLeases,
-  type PruneLeasesOptions,
-} from './lease-rows.js';
+export { leaseRowsCapabilities, type LeaseRowsOptions, pruneLeases } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
 export type { RowFilter, TableName } from './row-lock.js';
 

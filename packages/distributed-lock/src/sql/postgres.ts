@@ -11,7 +11,6 @@ export {
   type NotifiedLeaseRowsOptions,
   notifiedLeaseRowsCapabilities,
   pruneLeases,
-  type PruneLeasesOptions,
 } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
 export { sessionLockBackend, sessionLockCapabilities } from './postgres-session.js';

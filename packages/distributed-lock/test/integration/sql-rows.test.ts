@@ -236,13 +236,32 @@ describe.each([
     await before.release();
     const long = '2001-01-01';
     await db.query(`update quorate_lock set changed_at = '${long}'`);
-    expect(await pruneLeases(db, { idleMs: 60_000 })).toBe(1);
-    expect(await pruneLeases(db, { idleMs: 60_000 })).toBe(0);
+    expect(await pruneLeases(db, { olderThanMs: 60_000 })).toBe(1);
+    expect(await pruneLeases(db, { olderThanMs: 60_000 })).toBe(0);
     held.assertHeld();
     expect(await held.extend()).toBeGreaterThan(0);
     const after = await locks.acquire('pruned');
     expect(after.fence).toBeGreaterThan(before.fence);
     await locks.close();
+  });
+
+  test('pruning goes on until no old row is left', async () => {
+    await using locks = createLocks(leaseRowBackend(db));
+    await db.query('delete from quorate_lock');
+    for (const key of 'abcde') await locks.using(key, () => undefined);
+    await db.query(`update quorate_lock set changed_at = '2001-01-01'`);
+    expect(await pruneLeases(db, { olderThanMs: 60_000, batchSize: 2 })).toBe(5);
+  });
+
+  test('updateWithVersion works with columns of other names', async () => {
+    await db.query('create table stock (sku int primary key, units int not null, revision int not null)');
+    await db.query('insert into stock values (1, 0, 1), (2, 0, 1)');
+    const columns = { idColumn: 'sku', versionColumn: 'revision' };
+    await optimistic.updateWithVersion(db, 'stock', 2, () => ({ units: 5 }), columns);
+    expect((await db.query('select * from stock order by sku')).rows).toEqual([
+      { sku: 1, units: 0, revision: 1 },
+      { sku: 2, units: 5, revision: 2 },
+    ]);
   });
 
   test('invalid arguments are refused by name', async () => {
@@ -273,7 +292,7 @@ describe.each([
       [() => db.transaction((tx) => fenceGuard(tx, '', 1)), /key/],
       [() => db.transaction((tx) => fenceGuard(tx, 'x'.repeat(256), 1)), /key/],
       [() => db.transaction((tx) => fenceGuard(tx, 'x', -1)), /fence.*-1/],
-      [() => pruneLeases(db, { idleMs: 5 }), /idleMs.*5/],
+      [() => pruneLeases(db, { olderThanMs: 5 }), /olderThanMs.*5/],
     ] as const;
     for (const [call, message] of bad) await expect((async () => call())()).rejects.toThrow(message);
     // Any text is taken as a name.

@@ -9,6 +9,7 @@ import {
   deferred,
   describeError,
   describeValue,
+  drainOption,
   errorReporter,
   type ErrorReporter,
   type ErrorReportOptions,
@@ -16,7 +17,6 @@ import {
   identifierOption,
   integerOption,
   linkSignals,
-  numberOption,
   optionNames,
   type Place,
   Places,
@@ -84,7 +84,7 @@ export interface Subscription extends AsyncDisposable {
   /** Messages that this member holds and has not acknowledged. */
   readonly inFlight: number;
   /**
-   * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 10_000), and
+   * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 5_000), and
    * gives the rest back, so that another member goes on at once. Waits at most 5 s longer for a silent server.
    * Never rejects. Idempotent.
    */
@@ -105,7 +105,6 @@ export interface SubscribeSettings {
   readonly reporting: ErrorReportOptions;
 }
 
-const DEFAULT_DRAIN_MS = 10_000;
 /** How long a close waits for a server that does not answer. */
 export const GOODBYE_MS = 5_000;
 /** Headers of a dead letter are short, whatever the error says. */
@@ -222,7 +221,7 @@ export class GroupSubscription implements Subscription {
   }
 
   close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
-    const drainMs = numberOption('drainMs', options.drainMs ?? DEFAULT_DRAIN_MS);
+    const drainMs = drainOption(options.drainMs);
     this.#closed ??= this.#close(drainMs);
     return this.#closed;
   }

@@ -3,11 +3,11 @@ import {
   abortable,
   type Backoff,
   backoff,
+  drainOption,
   errorReporter,
   functionOption,
   InvalidOptionError,
   linkSignals,
-  numberOption,
   sleep,
 } from '@quorate/runtime';
 import { databaseOption, type SqlDatabase, sqlStateOf } from '@quorate/sql';
@@ -16,7 +16,7 @@ import { LeaseLostError, RelayStateError } from '../errors.js';
 import { Failures } from '../failures.js';
 import type { Message, Topics } from '../message.js';
 import { type RelayOptions, relaySettings } from '../relay-options.js';
-import { DEFAULT_DRAIN_MS, type Relay, type RelayStatus } from '../relay.js';
+import type { Relay, RelayStatus } from '../relay.js';
 import { Dispatcher, type LogSettings } from './dispatcher.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 
@@ -119,8 +119,8 @@ class LogRelay<T extends object> implements Relay {
     };
   }
 
-  close({ drainMs = DEFAULT_DRAIN_MS }: { readonly drainMs?: number } = {}): Promise<void> {
-    return (this.#closed ??= this.#close(numberOption('drainMs', drainMs)));
+  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
+    return (this.#closed ??= this.#close(drainOption(drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

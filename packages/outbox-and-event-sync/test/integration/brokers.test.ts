@@ -75,7 +75,7 @@ for (const name of Object.keys(brokers) as (keyof typeof brokers)[]) {
   conformance({
     name: `a broker over ${name} conforms`,
     runner: { describe, it },
-    limitMs: 200_000,
+    timeoutMs: 200_000,
     async setup({ alone, faults }) {
       const server = alone ? await isolated(name, { settings: SETTINGS[name] ?? {} }) : undefined;
       const database = name === 'postgres' && !alone ? await freshDatabase('postgres') : undefined;

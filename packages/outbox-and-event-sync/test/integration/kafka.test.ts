@@ -116,7 +116,7 @@ conformance({
   name: `a broker over ${name} conforms`,
   runner: { describe: describe.concurrent, it },
   restarts: false,
-  limitMs: 200_000,
+  timeoutMs: 200_000,
   setup() {
     const sockets: Socket[] = [];
     return {

@@ -1,8 +1,13 @@
 import { once } from 'node:events';
-import { eventChannel } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
-import { type ListenerEvent, ListenUnavailableError, pgDatabase, pgListener } from '@quorate/sql/pg';
+import {
+  type ListenerEvent,
+  ListenUnavailableError,
+  pgDatabase,
+  pgEvents,
+  pgListener,
+} from '@quorate/sql/pg';
 import { freshDatabase, isolated, service } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, describe, expect, test } from 'vitest';
@@ -43,7 +48,7 @@ function inbox() {
 
 function nextState(state: ListenerEvent['state']): Promise<ListenerEvent> {
   return new Promise((resolve) => {
-    const stop = eventChannel<ListenerEvent>('sql', 'listener').subscribe((event) => {
+    const stop = pgEvents.listener.subscribe((event) => {
       if (event.state !== state) return;
       stop();
       resolve(event);

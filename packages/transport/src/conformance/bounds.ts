@@ -122,7 +122,7 @@ export const boundsChecks: readonly Check[] = [
       }
       await check.within(b.close({ drainMs: 0 }), 'close of the other side');
       await check.network.teardown();
-      const dueMs = a.runtime.monotonic() + check.limits.limitMs;
+      const dueMs = a.runtime.monotonic() + check.limits.timeoutMs;
       for (;;) {
         const left = [...handles()]
           .filter(([kind, count]) => count > (before.get(kind) ?? 0))

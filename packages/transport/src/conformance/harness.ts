@@ -49,7 +49,7 @@ export type ConformanceHook = 'stall' | 'connections' | 'garbage' | 'impostor';
 /** How long a check waits. */
 export interface WaitLimits {
   /** How long a check waits for something that must happen, in milliseconds. */
-  readonly limitMs: number;
+  readonly timeoutMs: number;
   /** How long a medium without ordering may hold a message back, in milliseconds. */
   readonly settleMs: number;
 }
@@ -128,7 +128,7 @@ export class CheckContext {
 
   /** Returns the result of `promise`, or fails after the limit and says what it waited for. */
   async within<T>(promise: Promise<T>, what: string): Promise<T> {
-    const limit = deadline(this.node().runtime, this.limits.limitMs, { what: `waiting for ${what}` });
+    const limit = deadline(this.node().runtime, this.limits.timeoutMs, { what: `waiting for ${what}` });
     try {
       return await abortable(promise, limit.signal);
     } finally {
@@ -158,7 +158,7 @@ export class CheckContext {
   async ask(from: Transport, to: string, channel: string, body: Uint8Array): Promise<Uint8Array> {
     for (;;) {
       try {
-        return await from.request(to, channel, body, { timeoutMs: this.limits.limitMs });
+        return await from.request(to, channel, body, { timeoutMs: this.limits.timeoutMs });
       } catch (error) {
         if (errorCode(error) !== 'OVERLOADED') throw error;
         await this.within(from.writable(to), 'writable');

@@ -63,7 +63,7 @@ export const messageChecks: readonly Check[] = [
         buffer.fill(0xee);
         await Promise.resolve();
         buffer.set(pattern(buffer.length, salt));
-        const answer = a.request(b.self, 'reused', buffer, { timeoutMs: check.limits.limitMs });
+        const answer = a.request(b.self, 'reused', buffer, { timeoutMs: check.limits.timeoutMs });
         buffer.fill(0xee);
         sameBytes(await answer, pattern(buffer.length, salt), 'a request from a reused buffer');
       }

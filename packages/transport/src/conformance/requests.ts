@@ -50,7 +50,7 @@ export const requestChecks: readonly Check[] = [
       const before = a.runtime.monotonic();
       const failed = a.request(b.self, 'never', numbered(0), { timeoutMs: DEADLINE_MS });
       // A race against a timer instead of a measured time: a stall of the process delays both alike.
-      const toleratedMs = DEADLINE_MS + Math.min(LATE_MS, check.limits.limitMs / 5);
+      const toleratedMs = DEADLINE_MS + Math.min(LATE_MS, check.limits.timeoutMs / 5);
       using limit = deadline(a.runtime, toleratedMs);
       await rejects(check.within(failed, 'the deadline'), 'TIMEOUT', false);
       const elapsedMs = a.runtime.monotonic() - before;
@@ -105,7 +105,7 @@ export const requestChecks: readonly Check[] = [
       );
       await check.within(Promise.all(failures), 'the deadlines');
       await started.atLeast(10, 'requests in the handler');
-      const next = a.request(b.self, 'late', numbered(99), { timeoutMs: check.limits.limitMs });
+      const next = a.request(b.self, 'late', numbered(99), { timeoutMs: check.limits.timeoutMs });
       for (const answer of answers) answer();
       await started.atLeast(11, 'requests in the handler');
       answers.at(-1)?.();

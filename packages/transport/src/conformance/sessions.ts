@@ -90,7 +90,7 @@ export const sessionChecks: readonly Check[] = [
         started.add(signal);
         return new Promise(() => undefined);
       });
-      const timeoutMs = noticed ? 600_000 : check.limits.limitMs / 2;
+      const timeoutMs = noticed ? 600_000 : check.limits.timeoutMs / 2;
       const asked = Array.from({ length: 20 }, () => a.request(b.self, 'hangs', numbered(0), { timeoutMs }));
       const failures = asked.map((one) => rejects(one, noticed ? 'PEER_DOWN' : 'TIMEOUT', false));
       await started.atLeast(asked.length, 'requests in the handler');
@@ -112,7 +112,7 @@ export const sessionChecks: readonly Check[] = [
       const burst = (): void => {
         for (let index = 0; index < FIRST_SENDS; index++) {
           void a
-            .request(b.self, 'first', numbered(index), { timeoutMs: check.limits.limitMs })
+            .request(b.self, 'first', numbered(index), { timeoutMs: check.limits.timeoutMs })
             .then((body) => answered.add(numberOf(body)))
             .catch(() => undefined);
           b.send(a.self, 'first', numbered(index));

@@ -152,7 +152,7 @@ for (const medium of [...NAMES, ...MESHES]) {
     name: `a link over ${medium} conforms`,
     setup: (nodes) => network(medium, nodes),
     runner: { describe, it },
-    limitMs: LIMIT_MS,
+    timeoutMs: LIMIT_MS,
     impossible: {
       connections: 'nodes share the connections to the broker',
       garbage: 'a message that nobody can be blamed for is dropped; see below',

@@ -128,7 +128,7 @@ conformance({
       Promise.resolve({ secret: forged === true ? 'a secret that was made up' : SECRET }),
     ),
   runner: { describe, it },
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
 });
 
 const authority = Authority.create('conformance');
@@ -149,5 +149,5 @@ conformance({
       return known;
     }),
   runner: { describe, it },
-  limitMs: LIMIT_MS,
+  timeoutMs: LIMIT_MS,
 });
