@@ -103,6 +103,18 @@ describe('a replicated log on raft', () => {
     expect(await c.settled(c.log('b').read(undefined, 'linearizable'))).toEqual(['one', 'two', 'three']);
   });
 
+  it('takes a snapshot after few entries if they are large', async () => {
+    const c = await start({ node: { snapshotBytes: 10_000, keepEntries: 0 } });
+    const leader = await c.elected();
+    const propose = async (bytes: number): Promise<void> => {
+      for (let at = 0; at < 5; at++) await c.settled(c.log(leader).propose(text('x'.repeat(bytes))));
+    };
+    await propose(10);
+    expect(c.log(leader).status().first).toBe(1);
+    await propose(6_000);
+    expect(c.log(leader).status().first).toBeGreaterThan(5);
+  });
+
   it('takes snapshots, compacts, restarts from one, and brings a node up to date by one', async () => {
     const c = await start({ node: { snapshotEntries: 20, keepEntries: 5 } });
     const leader = await c.elected();

@@ -27,8 +27,13 @@ interface OpenStore {
   readonly close: () => Promise<unknown>;
 }
 
+/** How far the clock of the store in memory is ahead. */
+let aheadMs = 0;
+const memoryClock: Runtime = { ...systemRuntime, now: () => systemRuntime.now() + aheadMs };
+
 const stores: Readonly<Record<string, () => Promise<OpenStore>>> = {
-  memory: () => Promise.resolve({ db: memoryStore(), close: () => Promise.resolve() }),
+  memory: () =>
+    Promise.resolve({ db: memoryStore({ runtime: memoryClock }), close: () => Promise.resolve() }),
   async postgres() {
     const database = await sagaDatabase();
     return { db: database.db, close: () => database.drop() };
@@ -163,12 +168,12 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
       const [column, now] = db.dialect === 'postgres' ? ['next_run_at', 'now()'] : ['next_run_ms', '0'];
       const mark = db.dialect === 'postgres' ? '$1' : '?';
       await db.query(`update saga_instance set ${column} = ${now} where id = ${mark}`, [id]);
-      const second = coordinate(order);
-      expect((await second.wait<typeof order>(id)).outputs).toEqual({ a: 2 });
-      wake();
-      await first.close();
-      expect((await second.status(id))?.steps['a']?.output).toBe(2);
-    } else wake();
+    } else aheadMs += 60_000;
+    const second = coordinate(order);
+    expect((await second.wait<typeof order>(id)).outputs).toEqual({ a: 2 });
+    wake();
+    await first.close();
+    expect((await second.status(id))?.steps['a']?.output).toBe(2);
   });
 
   // A store in memory has no transactions.

@@ -1,3 +1,4 @@
+import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeAll, describe, expect, test } from 'vitest';
@@ -37,6 +38,20 @@ describe('mutual TLS', () => {
     await a.link.close(1_000);
     await b.down('a');
     expect(b.log).toEqual(['up a 1', 'down a left']);
+  });
+
+  test('an encrypted key works with its passphrase, and the error for another does not repeat it', async () => {
+    const key = createPrivateKey(identities['b']?.key ?? '')
+      .export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'sesame' })
+      .toString();
+    const a = await node('a');
+    const start = (passphrase: string): Promise<Node> =>
+      node('b', { ...tls(identities['b'], { key, passphrase }), peers: { a: a.address } });
+    const refusal = await start('barley').catch((error: unknown) => error);
+    expect(refusal).toBeInstanceOf(InvalidOptionError);
+    expect(String(refusal)).not.toContain('barley');
+    await start('sesame');
+    await a.up('b');
   });
 
   test('nodes that dial each other at once share one session', async () => {
