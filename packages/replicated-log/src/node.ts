@@ -77,6 +77,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   readonly #proposals: PendingCalls<Outcome<R>>;
   readonly #barriers: PendingCalls<Index>;
   readonly #changes: PendingChanges;
+  readonly #pending: readonly Pick<PendingCalls<unknown>, 'askAgain' | 'refuse' | 'fail'>[];
   readonly #statuses: StatusStream<S>;
   readonly #troubles: Troubles;
   readonly #handOver: HandOver<M, S>;
@@ -121,6 +122,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#proposals = new PendingCalls(runtime, 'the proposal', true);
     this.#barriers = new PendingCalls(runtime, 'the read', false);
     this.#changes = new PendingChanges(runtime);
+    this.#pending = [this.#proposals, this.#barriers, this.#changes];
     this.#statuses = new StatusStream(() => core.status());
     this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#wake() });
     this.#writer = new Writer(storage, {
@@ -277,8 +279,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+    return (this.#closing ??= this.#close());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -413,8 +414,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#askedOf = leader;
     // A call that was refused while the node closes certainly had no effect, so it is not retried.
     if (leader === undefined || this.#closes) return;
-    const asked = [this.#proposals.askAgain(), this.#barriers.askAgain(), this.#changes.askAgain()];
-    if (asked.includes(true)) this.#wake();
+    for (const calls of this.#pending) if (calls.askAgain()) this.#wake();
   }
 
   /** Executes effects in the order that {@link Effects} prescribes. */
@@ -452,7 +452,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
       this.#barriers.reached(this.#replica.applied);
       return;
     }
-    for (const calls of [this.#proposals, this.#barriers, this.#changes]) calls.refuse(result);
+    for (const calls of this.#pending) calls.refuse(result);
   }
 
   #arrived(from: NodeId, message: M, staged: StagedSnapshot): boolean {
@@ -472,7 +472,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     nodeEvents.failed.publish({ node: this.id, error });
     this.#options.report(error, `node ${describeValue(this.id)} has stopped; start it again`);
     this.#halt(error);
-    for (const calls of [this.#proposals, this.#barriers, this.#changes]) calls.fail(code, message, cause);
+    for (const calls of this.#pending) calls.fail(code, message, cause);
   }
 
   #halt(reason: Error): void {
@@ -491,9 +491,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     if (!signal.aborted && !isAlone) await this.#handOver.toAnybody(this.#options.timeoutMs, signal);
     const error = refusal('closed');
     if (!this.#stop.signal.aborted) this.#halt(error);
-    for (const calls of [this.#proposals, this.#barriers, this.#changes]) {
-      calls.fail('CLOSED', 'the node was closed', error);
-    }
+    for (const calls of this.#pending) calls.fail('CLOSED', 'the node was closed', error);
     await this.#writer.idle();
     await this.#replica.idle();
     await this.#storage.close();
