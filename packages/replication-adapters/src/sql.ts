@@ -10,7 +10,7 @@ import {
   databaseOption,
   type Dialect,
   migrate,
-  type Migration,
+  type MigrationSet,
   type SqlDatabase,
   sqlStateOf,
 } from '@quorate/sql';
@@ -27,18 +27,21 @@ export interface SqlStoreOptions {
   readonly name?: string;
 }
 
-/** Migrations for the tables of {@link sqlStore}, to run by hand. Use the name `quorate_replication`. */
-export const replicationMigrations: readonly Migration[] = [
-  {
-    id: 1,
-    name: 'entries',
-    sql: {
-      postgres: sql['store-1.postgres'],
-      mysql: sql['store-1.mysql'],
-      sqlite: sql['store-1.sqlite'],
+/** The tables of {@link sqlStore}, to create them ahead of time: `migrate(db, replicationSchema)`. */
+export const replicationSchema: MigrationSet = {
+  name: 'quorate_replication',
+  migrations: [
+    {
+      id: 1,
+      name: 'entries',
+      sql: {
+        postgres: sql['store-1.postgres'],
+        mysql: sql['store-1.mysql'],
+        sqlite: sql['store-1.sqlite'],
+      },
     },
-  },
-];
+  ],
+};
 
 /**
  * Keeps a node's copy in a PostgreSQL, MariaDB, MySQL or SQLite database of its own, in two tables that it creates if they
@@ -53,7 +56,7 @@ export async function sqlStore(
   optionNames('options', options, { name: true });
   const name = identifierOption('name', options.name ?? 'default');
   const { dialect } = databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  await migrate(db, { name: 'quorate_replication', migrations: replicationMigrations });
+  await migrate(db, replicationSchema);
   await db.query(ADD[dialect], [name]);
   return dialect === 'postgres'
     ? new PostgresStore(databaseOption('db', db, 'postgres'), name)

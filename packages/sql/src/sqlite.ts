@@ -1,10 +1,9 @@
 import {
-  backoff,
   InvalidOptionError,
   numberOption,
   optionNames,
+  retry,
   type Runtime,
-  sleep,
   systemRuntime,
 } from '@quorate/runtime';
 import {
@@ -106,15 +105,8 @@ interface Wait {
 /** Runs `work` again while another connection writes, until the time is up. */
 async function whenFree<T>({ runtime, busyTimeoutMs, signal }: Wait, work: () => T): Promise<T> {
   const giveUpAt = runtime.monotonic() + busyTimeoutMs;
-  const pauses = backoff(runtime, BUSY);
-  for (;;) {
-    try {
-      return work();
-    } catch (error) {
-      if (!isLockTimeout(error) || runtime.monotonic() >= giveUpAt) throw error;
-    }
-    await sleep(runtime, pauses.nextMs(), { signal });
-  }
+  const retryable = (error: unknown): boolean => isLockTimeout(error) && runtime.monotonic() < giveUpAt;
+  return retry(runtime, work, { ...BUSY, attempts: Infinity, retryable, signal });
 }
 
 function runOn(
