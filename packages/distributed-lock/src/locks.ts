@@ -279,7 +279,7 @@ class LocksOverBackend implements Locks {
 
   async #claim(
     key: string,
-    kind: Kind,
+    { mode, permits, total }: Kind,
     options: AcquireOptions,
     isRequired: boolean,
   ): Promise<HeldLease | undefined> {
@@ -287,13 +287,21 @@ class LocksOverBackend implements Locks {
     const { backend, settings, closing } = shared;
     const { runtime } = settings;
     keyOption(backend, key);
-    this.#supports(kind.mode);
+    this.#supports(mode);
     const wait = acquireOptions(backend, settings, options);
     if (closing.isCancelled) throw new LockClosedError(key);
 
     const askedAtMs = runtime.monotonic();
     const owner = `${this.#owners}${String(++this.#claims)}`;
-    const request = { key, owner, ...kind, leaseMs: wait.leaseMs, wait: wait.fair && wait.waitMs > 0 };
+    const request = {
+      key,
+      owner,
+      mode,
+      permits,
+      total,
+      leaseMs: wait.leaseMs,
+      wait: wait.fair && wait.waitMs > 0,
+    };
     const news = new ClaimNews(runtime);
     const claim = {
       request,

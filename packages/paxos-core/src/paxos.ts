@@ -7,7 +7,7 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import { appliedSnapshot, type LogStatus, logStatus, toMembership } from '@quorate/replicated-log/core';
+import { appliedSnapshot, type LogStatus, toMembership } from '@quorate/replicated-log/core';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { type Ballot, isReachable } from './core/ballot.js';
@@ -249,7 +249,11 @@ class Paxos implements PaxosCore {
       accepted,
       role,
       leader,
-      ...logStatus(log),
+      commit: log.commit,
+      applied: log.applied,
+      stable: log.stable,
+      first: log.first,
+      last: log.last,
       membership: toMembership(configuration),
       quorums,
       uncommittedBytes: leadership?.uncommittedBytes ?? 0,

@@ -7,13 +7,7 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import {
-  appliedSnapshot,
-  type LogStatus,
-  logStatus,
-  toMembership,
-  voteOutcome,
-} from '@quorate/replicated-log/core';
+import { appliedSnapshot, type LogStatus, toMembership, voteOutcome } from '@quorate/replicated-log/core';
 import { InvalidOptionError, integerOption } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { changeMembership, onApplied } from './core/configuration.js';
@@ -235,7 +229,11 @@ class Raft implements RaftCore {
       vote: state.vote,
       role: state.role,
       leader: state.leader,
-      ...logStatus(log),
+      commit: log.commit,
+      applied: log.applied,
+      stable: log.stable,
+      first: log.first,
+      last: log.last,
       membership: toMembership(state.configuration),
       uncommittedBytes: state.uncommittedBytes,
       transferee: state.transferee,

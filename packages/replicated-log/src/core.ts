@@ -1,6 +1,6 @@
 export { ElectionTimer } from './core/election-timer.js';
 export { EntryLog } from './core/entry-log.js';
-export { appliedSnapshot, type LogStatus, logStatus } from './core/log-status.js';
+export { appliedSnapshot, type LogStatus } from './core/log-status.js';
 export { InflightWindow } from './core/inflight-window.js';
 export {
   type Configuration,

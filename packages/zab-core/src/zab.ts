@@ -7,13 +7,7 @@ import type {
   ProposalId,
   ReadId,
 } from '@quorate/replicated-log';
-import {
-  appliedSnapshot,
-  type LogStatus,
-  logStatus,
-  isConfiguration,
-  toMembership,
-} from '@quorate/replicated-log/core';
+import { appliedSnapshot, isConfiguration, type LogStatus, toMembership } from '@quorate/replicated-log/core';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import { commit, onAck, onCommit, onProposal, propose, send } from './core/broadcast.js';
@@ -232,7 +226,11 @@ class Zab implements ZabCore {
       lostUpTo: state.lostUpTo,
       otherQuorums: state.otherQuorums,
       lastZxid: lastZxid(log),
-      ...logStatus(log),
+      commit: log.commit,
+      applied: log.applied,
+      stable: log.stable,
+      first: log.first,
+      last: log.last,
       membership: toMembership(state.members.at(log.applied)),
       uncommittedBytes: led?.uncommittedBytes ?? 0,
       peers,

@@ -87,12 +87,11 @@ export class ScriptRunner {
    * Runs a script, or rejects as soon as it is clear that the server cannot be reached. The client by itself would keep
    * the command until it is connected again.
    */
-  async runIfReachable(script: Script, lock: string, args: readonly string[]): Promise<unknown> {
-    const away = this.#away;
-    away.throwIfCancelled();
+  runIfReachable(script: Script, lock: string, args: readonly string[]): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const ignoreAway = away.onCancel(reject);
-      this.run(script, lock, args).finally(ignoreAway).then(resolve, reject);
+      this.#away.throwIfCancelled();
+      const ignoreAway = this.#away.onCancel(reject);
+      void this.run(script, lock, args).then(resolve, reject).then(ignoreAway);
     });
   }
 

@@ -2,7 +2,10 @@ import type { Index, SnapshotMeta } from '@quorate/durable-log';
 import type { EntryLog } from './entry-log.js';
 import { type Configuration, encodeConfiguration } from './membership.js';
 
-/** The part of a core's status that describes its log. */
+/**
+ * The part of a core's status that describes its log. Cores copy the fields one by one: a node reads the status after every
+ * message, and a spread made that four times as slow.
+ */
 export interface LogStatus {
   readonly commit: Index;
   readonly applied: Index;
@@ -10,11 +13,6 @@ export interface LogStatus {
   readonly stable: Index;
   readonly first: Index;
   readonly last: Index;
-}
-
-/** The indices of a log, as a status shows them. */
-export function logStatus({ commit, applied, stable, first, last }: EntryLog): LogStatus {
-  return { commit, applied, stable, first, last };
 }
 
 /**

@@ -59,7 +59,8 @@ export class Trace {
 
   foldBytes(bytes: Uint8Array): void {
     let hash = bytes.length;
-    for (const byte of bytes) hash = Math.imul(hash ^ byte, 0x01000193);
+    // eslint-disable-next-line @typescript-eslint/prefer-for-of -- an iterator took a sixth of the time of simulations
+    for (let at = 0; at < bytes.length; at++) hash = Math.imul(hash ^ (bytes[at] ?? 0), 0x01000193);
     this.fold(hash);
   }
 
