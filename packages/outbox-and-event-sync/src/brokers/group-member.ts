@@ -52,14 +52,17 @@ export class GroupMember implements DriverConsumer {
   async #run(): Promise<void> {
     const stopping = this.#stopping.signal;
     while (!stopping.aborted) {
+      let held: AbortSignal | undefined;
       try {
         while (this.request.ordered && !(await this.#extend(this.leaseMs)))
           await sleep(this.runtime, LOOK_MS, { signal: stopping });
-        using open = linkSignals(stopping, this.#held.signal);
-        await this.port.receive(open.signal, this.#held.signal);
+        held = this.#held.signal;
+        using open = linkSignals(stopping, held);
+        await this.port.receive(open.signal, held);
       } catch (error) {
         if (this.#stopping.signal.aborted) return;
-        if (this.request.ordered && this.#expiry === undefined) continue;
+        // The end of a lease interrupts the receiving, which is no failure.
+        if (held?.aborted === true) continue;
         this.#report('receiving failed', error);
         await sleep(this.runtime, LOOK_MS, { signal: stopping }).catch(() => undefined);
         await this.port.declare().catch(() => undefined);

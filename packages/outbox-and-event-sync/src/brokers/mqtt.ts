@@ -5,6 +5,7 @@
  */
 import {
   abortable,
+  booleanOption,
   coalesce,
   deferred,
   describeError,
@@ -57,6 +58,7 @@ export interface MqttBrokerClient {
   handleMessage(message: MqttMessage, done: (error?: Error) => void): void;
   publishAsync(topic: string, payload: string, options: { qos: 1 }): Promise<unknown>;
   subscribeAsync(topics: string[], options: { qos: 1 }): Promise<unknown>;
+  unsubscribeAsync(topic: string): Promise<unknown>;
   getLastMessageId(): number;
   endAsync(force: boolean): Promise<void>;
   on(event: string, listener: (...args: never[]) => void): unknown;
@@ -92,31 +94,41 @@ export interface MqttBrokerOptions extends BrokerOptions {
    * @defaultValue 10_000
    */
   readonly leaseMs?: number;
+  /**
+   * Whether a message counts as published only when Mosquitto has saved it, so that it survives a crash of the server. Needs
+   * `persistence true`, `autosave_on_changes true` and `autosave_interval 1` there. Mosquitto then writes all that it holds
+   * for each batch, and for each message that has to wait for its group: that is slow with a long backlog.
+   * @defaultValue false
+   */
+  readonly awaitSave?: boolean;
 }
 
 /** The reason code of a message that nobody has subscribed to (MQTT 5, section 3.4.2.1). */
 const NO_MATCHING_SUBSCRIBERS = 16;
 /** The room for ids, keys and the packet's header. */
 const ENVELOPE_BYTES = 4_096;
+/** The most bytes of a PUBLISH without properties, besides its topic and payload. */
+const PUBLISH_HEADER_BYTES = 10;
 
 /**
  * MQTT 5 as a broker: `mqttBroker((options) => connect('mqtt://localhost', options))` with `connect` of `mqtt`.
  *
  * A group is a session that the server keeps while nobody is connected. Only one client at a time can be connected to a
  * session, so the order of a key holds over all processes of a group. A message counts as published once the server has
- * confirmed it (QoS 1), which says that the server has taken it, not that it is on its disk.
+ * confirmed it (QoS 1), which says that the server has taken it, not that it is on its disk: see `awaitSave`.
  */
 export function mqttBroker<T extends object = Topics>(
   connect: (options: MqttConnectOptions) => MqttBrokerClient,
   options: MqttBrokerOptions = {},
 ): Broker<T> {
-  const { prefix, member, sessionExpirySeconds, maxBytes, leaseMs, ...common } = options;
+  const { prefix, member, sessionExpirySeconds, maxBytes, leaseMs, awaitSave = false, ...common } = options;
   optionNames('options', options, {
     prefix: true,
     member: true,
     sessionExpirySeconds: true,
     maxBytes: true,
     leaseMs: true,
+    awaitSave: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -130,6 +142,7 @@ export function mqttBroker<T extends object = Topics>(
     }),
     maxBytes: integerOption('maxBytes', maxBytes ?? 2 ** 20, { min: 2 * ENVELOPE_BYTES }),
     leaseMs: numberOption('leaseMs', leaseMs ?? 10_000, { min: 1_000, max: 3_600_000 }),
+    awaitSave: booleanOption('awaitSave', awaitSave),
   });
   return createBroker<T>(driver, common);
 }
@@ -140,6 +153,7 @@ interface Settings {
   readonly expiry: number;
   readonly maxBytes: number;
   readonly leaseMs: number;
+  readonly awaitSave: boolean;
 }
 
 class MqttDriver implements BrokerDriver {
@@ -158,10 +172,13 @@ class MqttDriver implements BrokerDriver {
 
   readonly publish: BrokerDriver['publish'] = async (records) => {
     const line = await this.#publishing();
-    return publishByKey(records, async (record) => {
+    const outcomes = await publishByKey(records, async (record) => {
       if (!(await line.publish(this.#topicOf(record.topic), toEnvelope(record))))
         throw noSubscriber(record.topic);
     });
+    const { awaitSave, prefix } = this.settings;
+    if (awaitSave && outcomes.includes('published')) await line.save(`${prefix}-members`);
+    return outcomes;
   };
 
   readonly declare: BrokerDriver['declare'] = async (topics, group, ordered) => {
@@ -311,6 +328,8 @@ class Line {
   readonly #waiting: (() => void)[] = [];
   /** How many more messages the server takes before it has confirmed others: its Receive Maximum. */
   #quota = 65_535;
+  /** The server ends a connection that sends a larger packet, and so fails all other messages too. */
+  #maxPacketBytes = Number.POSITIVE_INFINITY;
   #closed: Promise<void> | undefined;
   readonly lost = this.#lost.signal;
   readonly connected = this.#connected.promise;
@@ -326,10 +345,14 @@ class Line {
       if (message.messageId !== undefined) receive?.(message, this);
       done(new Error('acknowledged later'));
     };
-    client.on('connect', ({ properties }: { properties?: { receiveMaximum?: number } }) => {
-      this.#quota = properties?.receiveMaximum ?? this.#quota;
-      this.#connected.resolve();
-    });
+    client.on(
+      'connect',
+      ({ properties }: { properties?: { receiveMaximum?: number; maximumPacketSize?: number } }) => {
+        this.#quota = properties?.receiveMaximum ?? this.#quota;
+        this.#maxPacketBytes = properties?.maximumPacketSize ?? this.#maxPacketBytes;
+        this.#connected.resolve();
+      },
+    );
     client.on('packetreceive', (packet: { cmd: string; messageId?: number; reasonCode?: number }) => {
       if (packet.cmd === 'puback' && packet.reasonCode === NO_MATCHING_SUBSCRIBERS)
         this.#unmatched.add(packet.messageId ?? 0);
@@ -355,6 +378,12 @@ class Line {
 
   /** Resolves when the server has confirmed the message, with whether anybody has subscribed to it. */
   async publish(topic: string, payload: string): Promise<boolean> {
+    const bytes = PUBLISH_HEADER_BYTES + topic.length + Buffer.byteLength(payload);
+    if (bytes > this.#maxPacketBytes)
+      throw new BrokerError(
+        'BROKER_REFUSED',
+        `the MQTT server takes packets of at most ${this.#maxPacketBytes} bytes, and this one has ${bytes}; raise its limit`,
+      );
     if (this.#quota > 0) this.#quota--;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
@@ -368,6 +397,15 @@ class Line {
       if (next === undefined) this.#quota++;
       else next();
     }
+  }
+
+  /**
+   * Resolves when Mosquitto with `autosave_on_changes` has saved what it has confirmed. A message that goes straight to a
+   * subscriber is no change to it, but any UNSUBSCRIBE is. It saves after it has answered, and before it reads on.
+   */
+  async save(unusedTopic: string): Promise<void> {
+    await abortable(this.client.unsubscribeAsync(unusedTopic), this.lost);
+    await this.publish(unusedTopic, '');
   }
 
   async subscribe(filters: string[]): Promise<void> {

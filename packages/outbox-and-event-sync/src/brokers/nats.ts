@@ -8,6 +8,7 @@ import { identifierOption, numberOption, optionNames, sleep, systemRuntime } fro
 import {
   type Broker,
   type BrokerDriver,
+  BrokerError,
   type BrokerOptions,
   type ConsumeRequest,
   createBroker,
@@ -19,6 +20,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import { unavailable } from './unavailable.js';
 
 /** A message of `@nats-io/jetstream`. */
 export interface JetStreamMessage {
@@ -91,6 +93,8 @@ const MIN_PUBLISH_MS = 2_000;
 const FETCH_MS = 1_000;
 /** Small, because a fetch that comes before the redeliveries brings new messages, which then wait in memory. */
 const COLLECT_BATCH = 32;
+/** A publisher notices within this time that a topic has lost its last consumer. */
+const CONSUMERS_MS = 1_000;
 
 type Consumer = Awaited<ReturnType<JetStream['consumers']['get']>>;
 
@@ -148,20 +152,32 @@ export function natsBroker<T extends object = Topics>(
   };
 
   /** Subjects that some group waits for. JetStream confirms others too, and drops them. */
-  const awaited = new Set<string | undefined>();
+  let awaited = new Set<string | undefined>();
+  let listedAt = Number.NEGATIVE_INFINITY;
+  const listConsumers = async (): Promise<void> => {
+    const begun = runtime.monotonic();
+    const subjects = new Set<string | undefined>();
+    for await (const { config } of (await manager()).consumers.list(stream))
+      subjects.add(config.filter_subject);
+    [awaited, listedAt] = [subjects, begun];
+  };
 
   const driver: BrokerDriver = {
     name: 'NATS',
     capabilities: { order: 'group', maxBytes: MAX_BYTES - 4_096 },
     async publish(records) {
-      const admin = await manager();
-      if (records.some(({ topic }) => !awaited.has(subjectOf(stream, topic)))) {
-        for await (const { config } of admin.consumers.list(stream)) awaited.add(config.filter_subject);
-      }
+      const topics = new Set(records.map(({ topic }) => topic));
+      const subjects = new Map([...topics].map((topic) => [topic, subjectOf(stream, topic)]));
+      if (
+        runtime.monotonic() - listedAt >= CONSUMERS_MS ||
+        [...subjects.values()].some((subject) => !awaited.has(subject))
+      )
+        await listConsumers().catch(throwBrokerError);
       return publishByKey(records, async (record) => {
-        if (!awaited.has(subjectOf(stream, record.topic))) throw noSubscriber(record.topic);
+        const subject = subjects.get(record.topic);
+        if (subject === undefined || !awaited.has(subject)) throw noSubscriber(record.topic);
         // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
-        await client.publish(subjectOf(stream, record.topic), toEnvelope(record), { timeout });
+        await client.publish(subject, toEnvelope(record), { timeout }).catch(throwBrokerError);
       });
     },
     declare,
@@ -283,9 +299,20 @@ export function natsBroker<T extends object = Topics>(
         }
         return Promise.resolve();
       },
-      declare: () => declare(topics, group, ordered),
+      declare() {
+        // The streams may be gone too.
+        ready = undefined;
+        return declare(topics, group, ordered);
+      },
     };
   }
+}
+
+/** Tells a refusal, such as that of a full stream or of a message over `max_payload`, from a missing answer. */
+function throwBrokerError(cause: unknown): never {
+  if (cause instanceof Error && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
+    throw new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
+  throw unavailable('NATS did not confirm the message', cause);
 }
 
 function inOrder(messages: ReadonlyMap<number, JetStreamMessage>): JetStreamMessage[] {

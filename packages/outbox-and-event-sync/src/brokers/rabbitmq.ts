@@ -27,6 +27,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { stringsOf } from './headers.js';
+import { unavailable } from './unavailable.js';
 
 /** A message of `amqplib`. */
 export interface AmqpMessage {
@@ -92,7 +93,10 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    * @defaultValue 'quorum'
    */
   readonly queueType?: 'quorum' | 'classic';
-  /** More arguments of the groups' queues, such as `x-message-ttl` and `x-dead-letter-exchange`. */
+  /**
+   * More arguments of the groups' queues, those of dead letters included. A full queue refuses new messages, unless you set
+   * `x-overflow`. With `x-message-ttl` or `x-delivery-limit`, also set `x-dead-letter-exchange`, or RabbitMQ drops messages.
+   */
   readonly queueArguments?: Readonly<Record<string, unknown>>;
   /**
    * Whether publishing fails when no queue is bound to the topic. `drop` is for events that nobody may want.
@@ -162,8 +166,9 @@ interface Line {
 class RabbitmqDriver implements BrokerDriver {
   readonly name = 'RabbitMQ';
   readonly capabilities = { order: 'group', maxBytes: MAX_BYTES } as const;
-  /** Message ids that came back, because no queue wants them. RabbitMQ returns a message before it confirms it. */
-  readonly #returned = new Set<string>();
+  /** Messages that no queue wants, once for each copy. RabbitMQ returns a message just before it confirms it. */
+  readonly #returned: AmqpMessage[] = [];
+  readonly #underWay = new Set<Promise<unknown>>();
   #publisher: Promise<Line> | undefined;
 
   constructor(
@@ -172,10 +177,22 @@ class RabbitmqDriver implements BrokerDriver {
     readonly layout: Layout,
   ) {}
 
-  readonly publish: BrokerDriver['publish'] = async (records) => {
-    const line = await this.#publishing();
-    return publishByKey(records, (record) => this.#send(line, record));
+  readonly publish: BrokerDriver['publish'] = (records) => {
+    const outcomes = this.#publishing().then((line) =>
+      publishByKey(records, (record) => this.#send(line, record)),
+    );
+    this.#underWay.add(outcomes);
+    return outcomes.finally(() => this.#underWay.delete(outcomes));
   };
+
+  /** Whether a copy of the record came back. Each return counts once. */
+  #takeReturn({ id, topic }: BrokerRecord): boolean {
+    const index = this.#returned.findIndex(
+      ({ fields, properties }) => properties.messageId === id && fields.routingKey === topic,
+    );
+    if (index !== -1) this.#returned.splice(index, 1);
+    return index !== -1;
+  }
 
   /** Resolves when a queue has the record. */
   #send({ channel }: Line, record: BrokerRecord): Promise<void> {
@@ -207,7 +224,7 @@ class RabbitmqDriver implements BrokerDriver {
     };
     try {
       channel.publish(exchange, record.topic, Buffer.from(record.payload), options, (error) => {
-        const returned = this.#returned.delete(record.id);
+        const returned = this.#takeReturn(record);
         if (error !== null && error !== undefined) fail(error);
         else if (returned)
           confirmed.reject(
@@ -242,6 +259,7 @@ class RabbitmqDriver implements BrokerDriver {
     ordered: boolean,
   ): Promise<void> {
     const { exchange, exchangeType, queueType, queueArguments } = this.layout;
+    const isLimited = 'x-max-length' in queueArguments || 'x-max-length-bytes' in queueArguments;
     try {
       await channel.assertQueue(group, {
         durable: true,
@@ -249,6 +267,8 @@ class RabbitmqDriver implements BrokerDriver {
           'x-queue-type': queueType,
           'x-single-active-consumer': ordered,
           ...(queueType === 'quorum' ? { 'x-delivery-limit': NO_DELIVERY_LIMIT } : {}),
+          // By default a full queue drops its oldest messages, which were confirmed.
+          ...(isLimited ? { 'x-overflow': 'reject-publish' } : {}),
           ...queueArguments,
         },
       });
@@ -291,6 +311,8 @@ class RabbitmqDriver implements BrokerDriver {
   };
 
   readonly close = async (): Promise<void> => {
+    // A channel that closes stores its last messages without confirming them.
+    await Promise.allSettled(this.#underWay);
     const line = await this.#publisher?.catch(() => undefined);
     await line?.close();
   };
@@ -303,9 +325,7 @@ class RabbitmqDriver implements BrokerDriver {
       if (this.#publisher === opening) this.#publisher = undefined;
     };
     opening.then(({ channel, lost }) => {
-      channel.on('return', ({ properties }) => {
-        this.#returned.add(String(properties.messageId));
-      });
+      channel.on('return', (message) => this.#returned.push(message));
       if (lost.aborted) forget();
       else lost.addEventListener('abort', forget, { once: true });
     }, forget);
@@ -330,13 +350,20 @@ class RabbitmqDriver implements BrokerDriver {
       const { exchange, exchangeType } = this.layout;
       await channel.assertExchange(exchange, exchangeType, { durable: true });
       const opened = connection;
+      let closed: Promise<void> | undefined;
+      const disconnect = (): Promise<void> =>
+        (closed ??= Promise.resolve()
+          .then(() => opened.close())
+          .catch(() => undefined));
+      // RabbitMQ can end a channel and leave its connection open.
+      onAbort(ended.signal, () => void disconnect());
       return {
         channel,
         lost: ended.signal,
         async close() {
           // The channel first: RabbitMQ forgets what was sent on a connection that closes without it.
           await channel.close().catch(() => undefined);
-          await opened.close().catch(() => undefined);
+          await disconnect();
           end();
         },
       };
@@ -436,8 +463,4 @@ function toRecord({ content, fields, properties }: AmqpMessage): BrokerRecord {
     headers: stringsOf(headers),
     createdAt: typeof createdAt === 'number' ? createdAt : 1_000 * Number(properties.timestamp ?? 0),
   };
-}
-
-function unavailable(message: string, cause: unknown): BrokerError {
-  return new BrokerError('BROKER_UNAVAILABLE', `${message}: ${describeError(cause)}`, { cause });
 }

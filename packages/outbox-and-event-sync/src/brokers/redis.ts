@@ -26,6 +26,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { headersOf } from './headers.js';
+import { unavailable } from './unavailable.js';
 
 export {
   type InboxRedis,
@@ -60,7 +61,7 @@ export interface RedisBrokerOptions extends BrokerOptions {
 
 /** Redis accepts strings of 512 MB; half of that leaves room for the command. */
 const MAX_BYTES = 2 ** 28;
-/** A read waits for so long; it is finite, because ioredis loses entries when it gives a longer one up. */
+/** A read waits for so long, and then the member looks at its lease again. */
 const BLOCK_MS = 1_000;
 /** Standbys look for the lease this often, and members without an order for messages that a dead one has left. */
 const LOOK_MS = 1_000;
@@ -95,17 +96,18 @@ export function redisBroker<T extends object = Topics>(
 class RedisDriver implements BrokerDriver {
   readonly name = 'Redis';
   readonly capabilities = { order: 'group', maxBytes: MAX_BYTES } as const;
-  #publisher: StreamsRedis | undefined;
+  readonly #publisher: OwnConnection;
 
   constructor(
     readonly redis: StreamsRedis,
     readonly prefix: string,
     readonly leaseMs: number,
     readonly runtime: Runtime,
-  ) {}
+  ) {
+    this.#publisher = new OwnConnection(redis);
+  }
 
   readonly publish: BrokerDriver['publish'] = async (records) => {
-    this.#publisher ??= connectionLike(this.redis);
     const commands = records.map((record) => [
       'xadd',
       this.#stream(record.topic),
@@ -121,7 +123,7 @@ class RedisDriver implements BrokerDriver {
     let results;
     try {
       // As a transaction, Redis refuses all or none for want of memory.
-      results = await this.#publisher.multi(commands).exec();
+      results = await this.#publisher.client.multi(commands).exec();
     } catch (error) {
       throw unavailable('Redis did not answer', error);
     }
@@ -159,7 +161,7 @@ class RedisDriver implements BrokerDriver {
   };
 
   readonly close = (): Promise<void> => {
-    this.#publisher?.disconnect();
+    this.#publisher.close();
     return Promise.resolve();
   };
 
@@ -189,7 +191,7 @@ class RedisConsumer implements DriverConsumer {
   readonly #name: string;
   /** Tells the lease of this member from that of any other. */
   readonly #token: string;
-  readonly #reader: StreamsRedis;
+  readonly #reader: OwnConnection;
   readonly #stopping = new AbortController();
   readonly #closed = new AbortController();
   readonly #finished: Promise<void>;
@@ -211,7 +213,7 @@ class RedisConsumer implements DriverConsumer {
     // One member at a time reads for an ordered group, so that it needs only one name.
     this.#token = randomId(runtime);
     this.#name = request.ordered ? 'active' : this.#token;
-    this.#reader = connectionLike(redis);
+    this.#reader = new OwnConnection(redis);
     this.#finished = this.#run();
     void this.#keepAlive();
   }
@@ -251,7 +253,7 @@ class RedisConsumer implements DriverConsumer {
   async #receive(signal: AbortSignal): Promise<void> {
     const { ordered, leaseMs } = this.request;
     this.#reading = this.#lost.signal;
-    this.#readerId = await this.#reader.call('CLIENT', 'ID');
+    this.#readerId = await this.#reader.client.call('CLIENT', 'ID');
     let lookedAt = Number.NEGATIVE_INFINITY;
     while (!signal.aborted && this.#mayDeliver()) {
       const now = this.runtime.monotonic();
@@ -269,7 +271,7 @@ class RedisConsumer implements DriverConsumer {
     do {
       const count = await this.request.room();
       if (this.#stopping.signal.aborted) return;
-      const answer = (await this.#reader.call(
+      const answer = (await this.#reader.client.call(
         ...['XAUTOCLAIM', stream, this.request.group, this.#name],
         ...[idleMs, cursor, 'COUNT', count],
       )) as [next: string, entries: Entry[]];
@@ -283,7 +285,7 @@ class RedisConsumer implements DriverConsumer {
     const { group, streams, room } = this.request;
     const count = Math.ceil((await room()) / streams.size);
     if (this.#stopping.signal.aborted || !this.#mayDeliver()) return;
-    const answer = (await this.#reader.call(
+    const answer = (await this.#reader.client.call(
       ...['XREADGROUP', 'GROUP', group, this.#name, 'COUNT', count, 'BLOCK', BLOCK_MS],
       ...['STREAMS', ...streams.keys(), ...Array.from(streams, () => '>')],
     )) as [stream: string, entries: Entry[]][] | (string | Entry[])[] | null;
@@ -409,18 +411,41 @@ class RedisConsumer implements DriverConsumer {
     this.#stopping.abort();
     this.#closed.abort();
     this.#lost.abort();
-    this.#reader.disconnect();
+    this.#reader.close();
     if (this.request.ordered) await this.#extendLease(0);
     else await this.#claimHeld(this.request.leaseMs);
   };
 }
 
-/** A connection of its own that does not send a command again whose answer was lost: the caller decides about that. */
-function connectionLike(redis: StreamsRedis): StreamsRedis {
-  const connection = redis.duplicate({ autoResendUnfulfilledCommands: false, maxRetriesPerRequest: 1 });
-  // Without a listener ioredis prints each failed attempt to connect.
-  connection.on('error', () => undefined);
-  return connection;
+/**
+ * A connection like the user's that is replaced when it is lost, so that its unanswered commands fail. If ioredis connected
+ * again, it would repeat them, or (6.0 with `autoResendUnfulfilledCommands: false`) leave them open for ever.
+ */
+class OwnConnection {
+  #client: StreamsRedis | undefined;
+  #isClosed = false;
+
+  constructor(readonly model: StreamsRedis) {}
+
+  get client(): StreamsRedis {
+    if (this.#isClosed) throw new BrokerError('BROKER_CLOSED', 'the connection to Redis was closed');
+    if (this.#client !== undefined) return this.#client;
+    // A `blockingTimeout` would turn a late answer into an empty one, and strand its entries.
+    this.#client = this.model.duplicate({
+      retryStrategy: () => null,
+      enableOfflineQueue: true,
+      blockingTimeout: 0,
+    });
+    // Without a listener ioredis prints each failed attempt to connect.
+    this.#client.on('error', () => undefined);
+    this.#client.on('end', () => (this.#client = undefined));
+    return this.#client;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#client?.disconnect();
+  }
 }
 
 function toRecord(topic: string, fields: readonly string[]): BrokerRecord {
@@ -455,8 +480,4 @@ function compareIds(a: string, b: string): number {
   const [aTime = '0', aCount = '0'] = a.split('-');
   const [bTime = '0', bCount = '0'] = b.split('-');
   return aTime === bTime ? Number(BigInt(aCount) - BigInt(bCount)) : Number(BigInt(aTime) - BigInt(bTime));
-}
-
-function unavailable(message: string, cause: unknown): BrokerError {
-  return new BrokerError('BROKER_UNAVAILABLE', `${message}: ${describeError(cause)}`, { cause });
 }

@@ -42,6 +42,7 @@ const brokers = {
       ...QUIET,
       // The server notices a lost connection at once.
       leaseMs: LEASE_MS.calm,
+      awaitSave: true,
       member: `worker-${++members}`,
     }),
   }),
@@ -68,7 +69,7 @@ const QUIET = { onError: () => undefined };
 /** The settings by which a server keeps its messages when it is killed. */
 const SETTINGS: Partial<Record<ServiceName, Record<string, string>>> = {
   redis: { appendonly: 'yes', appendfsync: 'always' },
-  mqtt: { persistence: 'true' },
+  mqtt: { persistence: 'true', autosave_on_changes: 'true', autosave_interval: '1' },
 };
 
 for (const name of Object.keys(brokers) as (keyof typeof brokers)[]) {
@@ -87,11 +88,7 @@ for (const name of Object.keys(brokers) as (keyof typeof brokers)[]) {
           opened.push(one);
           return one.broker;
         },
-        async kill() {
-          // Mosquitto writes its messages to disk now and then, and when it is asked to end: a kill loses the others.
-          if (server !== undefined && name === 'mqtt') process.kill(server.pid, 'SIGTERM');
-          else await server?.kill();
-        },
+        kill: async () => server?.kill(),
         restart: async () => server?.restart(),
         cut: proxy.cut,
         async close() {

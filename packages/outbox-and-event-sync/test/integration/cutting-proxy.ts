@@ -5,8 +5,10 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 export async function cuttingProxy(url: string, cutsHere = (): boolean => false) {
   const { hostname: host, port } = new URL(url);
   const sockets = new Set<Socket>();
+  const clients = new WeakSet<Socket>();
   const server = createServer({ noDelay: true }, (near) => {
     const far = connect({ host, port: Number(port), noDelay: true });
+    clients.add(near);
     for (const socket of [near, far]) {
       sockets.add(socket);
       socket.on('error', () => undefined);
@@ -32,6 +34,14 @@ export async function cuttingProxy(url: string, cutsHere = (): boolean => false)
   return {
     url: own.href,
     cut,
+    /** Holds back what the server sends on the connections that are open now, until the returned function is called. */
+    holdAnswers(): () => void {
+      const held = [...sockets].filter((socket) => clients.has(socket));
+      for (const socket of held) socket.cork();
+      return () => {
+        for (const socket of held) socket.uncork();
+      };
+    },
     async close(): Promise<void> {
       cut();
       server.close();

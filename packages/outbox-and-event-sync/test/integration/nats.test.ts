@@ -1,14 +1,24 @@
 import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
+import { deferred } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
-import { afterAll, expect, it } from 'vitest';
-import { message, NEVER, newName } from './broker-messages.js';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
+import { cuttingProxy } from './cutting-proxy.js';
 
 const connection = await connect({ servers: await service('nats') });
 afterAll(() => connection.close());
 const client = jetstream(connection, { timeout: 60_000 });
-const { consumers } = await client.jetstreamManager();
+const { consumers, streams } = await client.jetstreamManager();
+const PATIENT = { leaseMs: 900_000, onError: () => undefined };
+
+/** The server's view of the group `mailer`. */
+async function mailerOf(stream: string) {
+  const all = await consumers.list(stream).next();
+  return all.find(({ name }) => name.startsWith('mailer-placed')) ?? expect.fail('there is no consumer');
+}
 
 // JetStream redelivers in the order in which the times ran out: findings/jetstream-redelivery-order.sh.
 it('keeps the order of a key when the messages of a dead member come back in another order', async () => {
@@ -48,4 +58,130 @@ it('says that somebody deleted its consumer, and creates it again', async () => 
   await broker.publish([message('placed', 'a', 1)], NEVER);
   await expect.poll(() => seen).toEqual([1]);
   expect(errors).not.toEqual([]);
+});
+
+it('stops publishing to a topic whose last consumer was deleted', async () => {
+  const stream = newName();
+  const runtime = createVirtualRuntime({ seed: 1 });
+  await using broker = natsBroker(client, { ...PATIENT, stream, runtime });
+  await broker.declare(['placed'], 'mailer');
+  expect(await broker.publish(placed(1), NEVER)).toEqual(['published']);
+  await consumers.delete(stream, (await mailerOf(stream)).name);
+  await runtime.advance(1_000);
+  expect(await broker.publish(placed(1), NEVER)).toMatchObject([UNWANTED]);
+});
+
+it('goes on after somebody deleted its stream', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+  await streams.delete(stream);
+  await expect.poll(() => broker.publish(placed(1), NEVER)).toEqual(['published']);
+  await expect.poll(() => seen).toEqual([0]);
+});
+
+it('fails what is published while the client reconnects, and holds back the rest of the key', async () => {
+  let isDown = false;
+  const proxy = await cuttingProxy(await service('nats'), () => isDown);
+  const own = await connect({ servers: proxy.url, maxReconnectAttempts: -1, reconnectTimeWait: 50 });
+  onTestFinished(() => own.close().then(() => proxy.close()));
+  const runtime = createVirtualRuntime({ seed: 1 });
+  await using broker = natsBroker(jetstream(own, { timeout: 60_000 }), {
+    stream: newName(),
+    leaseMs: 1_000,
+    runtime,
+  });
+  await broker.declare(['placed'], 'mailer');
+  await expect.poll(() => broker.publish(placed(1), NEVER)).toEqual(['published']);
+  isDown = true;
+  proxy.cut();
+  for await (const { type } of own.status()) if (type === 'reconnecting') break;
+  expect(await broker.publish(placed(2, 'a'), NEVER)).toMatchObject([UNKNOWN, 'skipped']);
+  isDown = false;
+  await expect.poll(() => broker.publish(placed(1), NEVER)).toEqual(['published']);
+});
+
+it('says that a stream is full', async () => {
+  const stream = newName();
+  await streams.add({ name: stream, subjects: [`${stream}.>`], max_msgs: 1, discard: 'new' });
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.declare(['placed'], 'mailer');
+  expect(await broker.publish(placed(3, 'a'), NEVER)).toMatchObject(['published', REFUSED, 'skipped']);
+});
+
+it('delivers a message that is published again under its id after a purge', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.declare(['placed'], 'mailer');
+  const sent = message('placed', 'a', 1);
+  await broker.publish([sent], NEVER);
+  await streams.purge(stream);
+  await broker.publish([sent], NEVER);
+  const ids: string[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ id }) => ids.push(id));
+  await expect.poll(() => ids).toEqual([sent.id]);
+});
+
+/** A member with three messages of one key, whose handler waits. The test moves its clock, and hears its answers. */
+async function busyMember() {
+  const stream = newName();
+  const runtime = createVirtualRuntime({ seed: 1 });
+  const answers: string[] = [];
+  connection.subscribe(`$JS.ACK.${stream}.>`, {
+    callback: (_, answer) => void answers.push(answer.string()),
+  });
+  const broker = natsBroker(client, { ...PATIENT, stream, runtime });
+  const finish = deferred();
+  onTestFinished(async () => {
+    finish.resolve();
+    await broker.close();
+  });
+  const subscription = await broker.subscribe(['placed'], 'mailer', () => finish.promise);
+  await broker.publish(placed(3, 'a'), NEVER);
+  await expect.poll(() => subscription.inFlight).toBe(3);
+  return { stream, runtime, answers, subscription, finish: finish.resolve };
+}
+
+it('tells the server that it works, also on the messages that wait for their turn', async () => {
+  const { stream, runtime, answers } = await busyMember();
+  const { ack_wait: nanoseconds = 0 } = (await mailerOf(stream)).config;
+  await runtime.advance(nanoseconds / 1e6 / 2);
+  await expect.poll(() => answers).toEqual(['+WPI', '+WPI', '+WPI']);
+});
+
+it('answers nothing for a message after another member has taken over', async () => {
+  const { stream, runtime, answers, subscription, finish } = await busyMember();
+  await client.publish(`${stream}-leases-${PATIENT.leaseMs}.mailer`, 'another member');
+  await runtime.advance(PATIENT.leaseMs);
+  finish();
+  await expect.poll(() => subscription.inFlight).toBe(0);
+  await subscription.close();
+  await connection.flush();
+  expect(answers).toEqual([]);
+});
+
+it('delivers a message however often it came back', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.declare(['placed'], 'mailer');
+  await broker.publish(placed(1), NEVER);
+  const former = await client.consumers.get(stream, (await mailerOf(stream)).name);
+  for (let round = 0; round < 30; round++) (await former.next())?.nak();
+  const seen: number[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ attempts }) => seen.push(attempts), { orderBy: 'none' });
+  await expect.poll(() => seen).toEqual([0]);
+});
+
+it('serves other keys while over a thousand messages wait for another attempt', async () => {
+  const runtime = createVirtualRuntime({ seed: 1 });
+  await using broker = natsBroker(client, { ...PATIENT, stream: newName(), runtime });
+  const seen: string[] = [];
+  const handle = ({ key }: { key: string }) =>
+    key === 'good' ? seen.push(key) : Promise.reject(new Error('not yet'));
+  await broker.subscribe(['placed'], 'mailer', handle, { maxInFlight: 2_000 });
+  // The default of max_ack_pending is 1,000.
+  await broker.publish(placed(1_001), NEVER);
+  await broker.publish([message('placed', 'good', 0)], NEVER);
+  await expect.poll(() => seen).toEqual(['good']);
 });

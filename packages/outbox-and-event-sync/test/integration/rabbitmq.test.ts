@@ -3,19 +3,27 @@ import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Broker } from '@quorate/outbox-and-event-sync';
 import { rabbitmqBroker, type RabbitmqBrokerOptions } from '@quorate/outbox-and-event-sync/rabbitmq';
-import { deferred } from '@quorate/runtime';
+import { deferred, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
 import { connect } from 'amqplib-newest';
-import { afterAll, expect, it } from 'vitest';
-import { message, NEVER, newName } from './broker-messages.js';
+import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
+import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
+import { cuttingProxy } from './cutting-proxy.js';
+import { useRelays } from './relay-fixture.js';
 
 const url = await service('rabbitmq');
 const connection = await connect(url);
 const channel = await connection.createChannel();
 afterAll(() => connection.close());
 
-const open = (options: RabbitmqBrokerOptions = {}): Broker =>
-  rabbitmqBroker(() => connect(url), { exchange: newName(), onError: () => undefined, ...options });
+const open = (options: RabbitmqBrokerOptions = {}, address = url): Broker =>
+  rabbitmqBroker(() => connect(address, { noDelay: true }), {
+    exchange: newName(),
+    onError: () => undefined,
+    ...options,
+  });
+const waitingIn = async (queue: string): Promise<number> => (await channel.checkQueue(queue)).messageCount;
 
 it.each(['topic', 'direct', 'fanout', 'headers'] as const)(
   'a %s exchange gives a group its own topics, and not its dead letters',
@@ -148,4 +156,174 @@ it('goes on after somebody deleted its exchange and its queue', async () => {
   await channel.deleteQueue(name);
   await expect.poll(() => broker.publish([message('placed', 'a', 2)], NEVER)).toEqual(['published']);
   await expect.poll(() => seen).toContain(2);
+});
+
+it('calls the outcome unknown when a missing exchange ends the channel, and leaves no connection behind', async () => {
+  const exchange = newName();
+  let connections = 0;
+  const counted = async () => {
+    connections++;
+    return (await connect(url)).on('close', () => connections--);
+  };
+  await using broker = rabbitmqBroker(counted, { exchange, withoutSubscriber: 'drop' });
+  await broker.publish(placed(1), NEVER);
+  await channel.deleteExchange(exchange);
+  expect(await broker.publish(placed(2), NEVER)).toMatchObject([UNKNOWN, UNKNOWN]);
+  expect(await broker.publish(placed(1), NEVER)).toEqual(['published']);
+  await broker.close();
+  await expect.poll(() => connections).toBe(0);
+});
+
+it('gives each message its own outcome, in whatever order the confirmations come', async () => {
+  const exchange = newName();
+  await using broker = open({ exchange });
+  await broker.declare(['placed'], newName());
+  const full = { exclusive: true, maxLength: 0, arguments: { 'x-overflow': 'reject-publish' } };
+  await channel.bindQueue((await channel.assertQueue('', full)).queue, exchange, 'paid');
+  // Only the first of each three waits for the disk.
+  const batch = placed(30).flatMap((one) => [one, message('paid', one.key, 0), message('lost', one.key, 0)]);
+  expect(await broker.publish(batch, NEVER)).toMatchObject(
+    placed(30).flatMap(() => ['published', REFUSED, UNWANTED]),
+  );
+});
+
+it('takes no copy of a returned message for published', async () => {
+  await using broker = open();
+  // A relay repeats a message whose confirmation takes too long.
+  const batch = placed(1);
+  const outcomes = await Promise.all(Array.from({ length: 100 }, () => broker.publish(batch, NEVER)));
+  expect(outcomes).toMatchObject(outcomes.map(() => [UNWANTED]));
+});
+
+it('keeps all that a quorum queue has confirmed beyond its limit', async () => {
+  await using broker = open({ queueArguments: { 'x-max-length': 10 } });
+  const group = newName();
+  await broker.declare(['placed'], group);
+  const outcomes = await broker.publish(placed(200), NEVER);
+  const confirmed = outcomes.flatMap((outcome, n) => (outcome === 'published' ? [n] : []));
+  expect(confirmed.length).toBeGreaterThan(10);
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], group, ({ payload }) => seen.push(payload));
+  await expect.poll(() => seen).toEqual(expect.arrayContaining(confirmed));
+});
+
+it('holds a message until the full queue of dead letters has room for it', async () => {
+  const errors: unknown[] = [];
+  await using broker = open({
+    queueType: 'classic',
+    queueArguments: { 'x-max-length': 1 },
+    onError: (error) => errors.push(error),
+  });
+  const group = newName();
+  await broker.subscribe(['placed'], group, () => Promise.reject(new Error('never')), {
+    retry: { attempts: 1 },
+  });
+  for (const one of placed(3, 'a'))
+    await expect.poll(() => broker.publish([one], NEVER)).toEqual(['published']);
+  await expect.poll(() => errors.join()).toContain('BROKER_REFUSED');
+  const dead: unknown[] = [];
+  await broker.subscribe([`${group}.dead`], `${group}.dead`, ({ payload }) => dead.push(payload));
+  await expect.poll(() => dead).toEqual([0, 1, 2]);
+});
+
+it('ends every publish when the connection is lost with a full write buffer', async () => {
+  let cuts = false;
+  const proxy = await cuttingProxy(url, () => cuts);
+  onTestFinished(() => proxy.close());
+  await using broker = open({ withoutSubscriber: 'drop' }, proxy.url);
+  await broker.publish(placed(1), NEVER);
+  cuts = true;
+  const batch = placed(3_000);
+  expect(await broker.publish(batch, NEVER)).toMatchObject(batch.map(() => UNKNOWN));
+});
+
+it('waits for the confirmations under way before it closes', async () => {
+  await using broker = open();
+  await broker.declare(['placed'], newName());
+  const outcomes = broker.publish(placed(100), NEVER);
+  await broker.close();
+  expect(new Set(await outcomes)).toEqual(new Set(['published']));
+});
+
+it.each(['quorum', 'classic'] as const)(
+  'keeps a message in its place in a %s queue, however many consumers die with it',
+  async (queueType) => {
+    await using broker = open({ queueType });
+    const group = newName();
+    await broker.declare(['placed'], group);
+    await broker.publish(placed(3, 'a'), NEVER);
+    const other = await connect(url, { noDelay: true });
+    onTestFinished(() => other.close());
+    // RabbitMQ 4 gives up after 20 by default.
+    for (let deaths = 0; deaths < 22; deaths++) {
+      const dying = await other.createChannel();
+      await dying.prefetch(1);
+      await new Promise((resolve) => void dying.consume(group, resolve));
+      await dying.close();
+    }
+    await expect.poll(() => waitingIn(group)).toBe(3);
+    const seen: unknown[] = [];
+    await broker.subscribe(['placed'], group, ({ payload }) => seen.push(payload));
+    await expect.poll(() => seen).toEqual([0, 1, 2]);
+  },
+);
+
+it('settles nothing on a new connection for a handler of the old one', async () => {
+  const proxy = await cuttingProxy(url);
+  onTestFinished(() => proxy.close());
+  await using broker = open({}, proxy.url);
+  const group = newName();
+  const calls: { finish: (value?: unknown) => void; signal: AbortSignal }[] = [];
+  const handle = (_: unknown, signal: AbortSignal) => new Promise((finish) => calls.push({ finish, signal }));
+  const subscription = await broker.subscribe(['placed'], group, handle, { orderBy: 'none' });
+  await broker.publish(placed(1), NEVER);
+  await expect.poll(() => calls).toHaveLength(1);
+  proxy.cut();
+  // Both deliveries have the number 1, each on its channel.
+  await expect.poll(() => calls.map(({ signal }) => signal.aborted)).toEqual([true, false]);
+  calls[0]?.finish();
+  await expect.poll(() => subscription.inFlight).toBe(1);
+  await subscription.close({ drainMs: 0 });
+  await expect.poll(() => waitingIn(group)).toBe(1);
+});
+
+describe('without a plugin', () => {
+  const { publish, relay } = useRelays();
+
+  it('delays an event until it is due, and lets its key go on', async () => {
+    await using broker = open();
+    const arrivals = new Map<unknown, number>();
+    await broker.subscribe(['placed'], newName(), ({ payload }) =>
+      arrivals.set(payload, systemRuntime.now()),
+    );
+    await relay({ publish: broker.publish }).start();
+    const deliverAt = systemRuntime.now() + 1_000;
+    await publish(
+      { topic: 'placed', key: 'a', payload: 'tomorrow', deliverAt: deliverAt + 86_400_000 },
+      { topic: 'placed', key: 'a', payload: 'soon', deliverAt },
+      { topic: 'placed', key: 'a', payload: 'now' },
+    );
+    await expect.poll(() => new Set(arrivals.keys())).toEqual(new Set(['now', 'soon']));
+    expect(arrivals.get('soon')).toBeGreaterThanOrEqual(deliverAt);
+  });
+
+  it('delays the next attempt, and with it only the rest of the key', async () => {
+    const runtime = createVirtualRuntime({ seed: 1 });
+    await using broker = open({ runtime });
+    const seen: unknown[] = [];
+    await broker.subscribe(
+      ['placed'],
+      newName(),
+      ({ payload, attempts }) => {
+        seen.push(payload);
+        if (payload === 0 && attempts === 0) throw new Error('not yet');
+      },
+      { retry: { minMs: 600_000, maxMs: 600_000 } },
+    );
+    await broker.publish(placed(2, 'a'), NEVER);
+    await broker.publish([message('placed', 'b', 'other')], NEVER);
+    await expect.poll(() => seen).toEqual([0, 'other']);
+    await runtime.advance(600_000);
+    await expect.poll(() => seen).toEqual([0, 'other', 0, 1]);
+  });
 });

@@ -1,10 +1,16 @@
-import { redisBroker, type StreamsRedis } from '@quorate/outbox-and-event-sync/redis';
+import {
+  redisBroker,
+  type RedisBrokerOptions,
+  type StreamsRedis,
+} from '@quorate/outbox-and-event-sync/redis';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
+import { Redis as OlderRedis } from 'ioredis';
 import { Redis } from 'ioredis-newest';
-import { expect, it, onTestFinished } from 'vitest';
-import { message, NEVER, newName } from './broker-messages.js';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { message, NEVER, newName, placed, REFUSED, UNKNOWN } from './broker-messages.js';
+import { cuttingProxy } from './cutting-proxy.js';
 
 it('takes over from a dead member whose oldest entries were trimmed, though pages come back empty', async () => {
   const redis = new Redis(await service('redis'));
@@ -81,4 +87,107 @@ it('begins again with the entries that it gave up, when a late renewal brings it
 
   await expect.poll(() => seen).toContain(3);
   expect(seen).toEqual([1, 2, 3]);
+});
+
+/** A broker behind a proxy with the group `mailer`, and a direct connection. */
+async function behindProxy(
+  create = (url: string): StreamsRedis => new Redis(url),
+  options: RedisBrokerOptions = {},
+) {
+  const url = await service('redis');
+  const proxy = await cuttingProxy(url);
+  const [client, redis, prefix] = [create(proxy.url), new Redis(url), newName()];
+  client.on('error', () => undefined);
+  const broker = redisBroker(client, { prefix, leaseMs: 900_000, onError: () => undefined, ...options });
+  onTestFinished(async () => {
+    await broker.close({ drainMs: 0 });
+    for (const one of [client, redis]) one.disconnect();
+    await proxy.close();
+  });
+  await broker.declare(['placed'], 'mailer');
+  return { broker, proxy, redis, prefix, stream: `${prefix}:topic:placed` };
+}
+
+// ioredis 6.0 never settles a command that it does not send again.
+describe.each([
+  ['6.0', (url: string): StreamsRedis => new OlderRedis(url)],
+  ['6.2', (url: string): StreamsRedis => new Redis(url)],
+])('with ioredis %s', (_, create) => {
+  it('fails a publish whose answer is lost, and does not send it again', async () => {
+    const { broker, proxy, redis, stream } = await behindProxy(create);
+    await broker.publish(placed(1), NEVER);
+    proxy.holdAnswers();
+    const lost = broker.publish(placed(1), NEVER);
+    await expect.poll(() => redis.xlen(stream)).toBe(2);
+    proxy.cut();
+    await expect(lost).rejects.toMatchObject(UNKNOWN.failed);
+    expect(await broker.publish(placed(1), NEVER)).toEqual(['published']);
+    expect(await redis.xlen(stream)).toBe(3);
+  });
+
+  it('reads on after a lost connection', async () => {
+    const { broker, proxy, redis, stream } = await behindProxy(create);
+    const seen: unknown[] = [];
+    await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+    await broker.publish(placed(1), NEVER);
+    await expect.poll(() => seen).toEqual([0]);
+    proxy.cut();
+    await redis.xadd(stream, '*', 'id', 'next', 'payload', '1');
+    await expect.poll(() => seen).toContain(1);
+  });
+});
+
+it('strands no entry whose answer takes longer than the blockingTimeout of the client', async () => {
+  const create = (url: string) => new Redis(url, { blockingTimeout: 1 });
+  const { broker, proxy, redis, stream } = await behindProxy(create);
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+  await broker.publish(placed(1), NEVER);
+  await expect.poll(() => seen).toEqual([0]);
+  const witness = create(proxy.url);
+  onTestFinished(() => witness.disconnect());
+  await witness.ping();
+  const release = proxy.holdAnswers();
+  await redis.xadd(stream, '*', 'id', 'next', 'payload', '1');
+  // A read that began later has given up, and says that there is nothing.
+  expect(await witness.xread('BLOCK', 1_000, 'STREAMS', stream, '0')).toBeNull();
+  release();
+  await expect.poll(() => seen).toEqual([0, 1]);
+});
+
+it('counts attempts itself, whatever Redis has counted', async () => {
+  const { broker, redis, stream } = await behindProxy();
+  await broker.publish(placed(1), NEVER);
+  for (const from of ['>', '0', '0', '0'])
+    await redis.xreadgroup('GROUP', 'mailer', 'dead', 'STREAMS', stream, from);
+  const seen: number[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ attempts }) => seen.push(attempts), {
+    retry: { attempts: 2 },
+  });
+  await expect.poll(() => seen).toEqual([0]);
+});
+
+it('trims only what every group has acknowledged', async () => {
+  const runtime = createVirtualRuntime({ seed: 1 });
+  const { broker, redis, stream } = await behindProxy(undefined, { runtime });
+  await broker.declare(['placed'], 'slow');
+  await broker.publish(placed(10), NEVER);
+  const ids = async () => (await redis.xrange(stream, '-', '+')).map(([id]) => id);
+  const all = await ids();
+  await redis.xreadgroup('GROUP', 'slow', 'one', 'COUNT', 6, 'STREAMS', stream, '>');
+  await redis.xack(stream, 'slow', ...all.slice(0, 3));
+  let handled = 0;
+  const subscription = await broker.subscribe(['placed'], 'mailer', () => handled++);
+  await expect.poll(() => [handled, subscription.inFlight]).toEqual([10, 0]);
+  await runtime.advance(300_000);
+  await expect.poll(ids).toEqual(all.slice(3));
+});
+
+it('publishes the other topics when Redis refuses one', async () => {
+  const { broker, redis, prefix } = await behindProxy();
+  await redis.set(`${prefix}:topic:paid`, 'no stream');
+  expect(await broker.publish([message('paid', 'a', 0), ...placed(1)], NEVER)).toMatchObject([
+    REFUSED,
+    'published',
+  ]);
 });

@@ -1,0 +1,7 @@
+import { describeError } from '@quorate/runtime';
+import { BrokerError } from '@quorate/outbox-and-event-sync';
+
+/** The failure of a request whose outcome is unknown, with the error of the broker's client. */
+export function unavailable(message: string, cause: unknown): BrokerError {
+  return new BrokerError('BROKER_UNAVAILABLE', `${message}: ${describeError(cause)}`, { cause });
+}
