@@ -22,7 +22,7 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
       stdio: 'inherit',
     });
     const node = 'node' in dependencies ? join(folder, 'node_modules/.bin/node') : process.execPath;
-    execFileSync(node, ['node_modules/vitest/vitest.mjs', 'run', 'integration/kafka.test.ts'], {
+    execFileSync(node, ['node_modules/vitest/vitest.mjs', 'run', 'integration/kafka'], {
       cwd: join(import.meta.dirname, '..'),
       env: { ...process.env, KAFKA_CLIENT: name, KAFKA_CLIENT_FOLDER: folder },
       stdio: 'inherit',

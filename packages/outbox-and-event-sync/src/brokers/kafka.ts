@@ -4,6 +4,8 @@
  * @packageDocumentation
  */
 import {
+  abortable,
+  deadline,
   describeError,
   integerOption,
   InvalidOptionError,
@@ -51,6 +53,8 @@ export interface KafkaBrokerOptions extends BrokerOptions {
 
 /** Below the default limits of the server and of librdkafka. They hold for a whole batch, not for each record. */
 const BATCH_BYTES = 990_000;
+/** How long a close waits for calls under way. Clients may repeat a call for minutes while the server is away. */
+const LAST_CALLS_MS = 10_000;
 
 /**
  * Kafka as a broker: `kafkaBroker(kafkajsClient(new Kafka({ brokers })))`. Topics and groups are Kafka's own, under the same
@@ -77,10 +81,11 @@ export function kafkaBroker<T extends object = Topics>(
       'the result of kafkajsClient, confluentClient or platformaticClient',
     );
 
+  const underWay = new Set<Promise<unknown>>();
   const driver: BrokerDriver = {
     name: 'Kafka',
     capabilities: { order: 'group', maxBytes: BATCH_BYTES - 4_096 },
-    async publish(records) {
+    async publish(records, signal) {
       const outcomes = records.map((): PublishOutcome => 'skipped');
       const topics = [...new Set(records.map(({ topic }) => topic))];
       const publishTopic = async (topic: string): Promise<void> => {
@@ -88,10 +93,12 @@ export function kafkaBroker<T extends object = Topics>(
         for (const batch of batchesOf(records, topic)) {
           const outcome = await send(client, topic, [...batch.values()]);
           for (const index of batch.keys()) outcomes[index] = outcome;
-          if (outcome !== 'published') return;
+          if (outcome !== 'published' || signal.aborted) return;
         }
       };
-      await Promise.all(topics.map(publishTopic));
+      const call = Promise.all(topics.map(publishTopic));
+      underWay.add(call);
+      await call.finally(() => underWay.delete(call));
       return outcomes;
     },
     // Kafka keeps messages whether a group waits for them or not.
@@ -104,7 +111,12 @@ export function kafkaBroker<T extends object = Topics>(
       await consumer.start();
       return consumer;
     },
-    close: () => client.close(),
+    async close() {
+      // A client that closes fails its calls, also those whose records are stored.
+      using limit = deadline(runtime, LAST_CALLS_MS);
+      await abortable(Promise.all(underWay), limit.signal).catch(() => undefined);
+      await client.close();
+    },
   };
   return createBroker<T>(driver, options);
 }

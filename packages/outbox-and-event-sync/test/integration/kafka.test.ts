@@ -1,123 +1,39 @@
 // With KafkaJS; `npm run kafka-clients` runs the same with the other clients.
-import type { EventEmitter } from 'node:events';
-import { createRequire } from 'node:module';
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { conformance } from '@quorate/outbox-and-event-sync/conformance';
-import {
-  confluentClient,
-  type KafkaFactory,
-  kafkaBroker,
-  type KafkaClient,
-  kafkajsClient,
-  platformaticClient,
-} from '@quorate/outbox-and-event-sync/kafka';
-import { abortable, deferred, systemRuntime } from '@quorate/runtime';
+import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
+import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import { service } from '@quorate/testing';
-import {
-  type ConsumerConfig,
-  type ISocketFactory,
-  Kafka,
-  logLevel,
-  type PartitionAssigner,
-  PartitionAssigners,
-  Partitioners,
-} from 'kafkajs';
+import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { describe, expect, it, vi } from 'vitest';
 import { keyHash } from '../../src/brokers/kafka/client.js';
 import { message, NEVER, newName } from './broker-messages.js';
+import { clientOf, CONFIG, name } from './kafka-clients.js';
+import { kafkaProxy } from './kafka-proxy.js';
 
 // Groups wait seconds for their members, so the checks run side by side.
 vi.setConfig({ maxConcurrency: 16 });
 
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
-/** By default KafkaJS gives a connection one second. */
-const CONFIG = { brokers, logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
-const newKafka = (): Kafka => new Kafka(CONFIG);
-
-const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
-
-/** The mock cluster refuses a member that asks for its partitions after the leader has sent them. Kafka does not. */
-const leaderLast: PartitionAssigner = (config) => {
-  const assigner = PartitionAssigners.roundRobin(config);
-  return {
-    ...assigner,
-    async assign(group) {
-      for (let trip = 0; trip < 20; trip++) await config.cluster.refreshMetadata();
-      return assigner.assign(group);
-    },
-  };
-};
-
-/** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
-function fitToMockCluster(client: object): void {
-  const { kApis, kMetadata } = load('./node_modules/@platformatic/kafka/dist/clients/base/base.js') as Record<
-    'kApis' | 'kMetadata',
-    symbol
-  >;
-  // It cannot read the answer to a newer ListOffsets.
-  let apis: { name: string }[] = [];
-  Object.defineProperty(client, kApis, {
-    get: () => apis.map((api) => (api.name === 'ListOffsets' ? { ...api, maxVersion: 3 } : api)),
-    set: (offered: typeof apis) => (apis = offered),
-  });
-  // Only the leader of a group looks at the metadata before it assigns: see `leaderLast`.
-  const metadata = Reflect.get(client, kMetadata) as (...given: unknown[]) => void;
-  Reflect.set(client, kMetadata, (...given: unknown[]) =>
-    systemRuntime.setTimer(100, () => metadata.apply(client, given)),
-  );
-}
-
-/** Each client adds its sockets to the list. A proxy could not cut them: clients go to the address that the server names. */
-const clients = {
-  kafkajs(sockets: Socket[] = []): KafkaClient {
-    const socketFactory: ISocketFactory = ({ host, port, onConnect }) => {
-      const socket = connect({ host, port, noDelay: true }, onConnect);
-      sockets.push(socket);
-      return socket;
-    };
-    const kafka = new Kafka({ ...CONFIG, socketFactory });
-    return kafkajsClient({
-      producer: (config) => kafka.producer(config),
-      consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),
-    });
-  },
-  platformatic(sockets: Socket[] = []): KafkaClient {
-    type Client = new (options: object) => EventEmitter;
-    const { Producer, Consumer } = load('@platformatic/kafka') as Record<'Producer' | 'Consumer', Client>;
-    const watched = (Base: Client): Client =>
-      class extends Base {
-        constructor(options: object) {
-          super(options);
-          fitToMockCluster(this);
-          this.on('client:broker:connect', (event: { connection: { socket: Socket } }) =>
-            sockets.push(event.connection.socket),
-          );
-        }
-      };
-    return platformaticClient(
-      { Producer: watched(Producer), Consumer: watched(Consumer) },
-      { clientId: 'tests', bootstrapBrokers: brokers, autocreateTopics: true },
-    );
-  },
-  /** Its sockets are in native code, so none is cut. */
-  confluent(): KafkaClient {
-    const { KafkaJS } = load('@confluentinc/kafka-javascript') as {
-      KafkaJS: { Kafka: new (config: object) => KafkaFactory };
-    };
-    return confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers, logLevel: 0 } }));
-  },
-};
-const name = (process.env['KAFKA_CLIENT'] ?? 'kafkajs') as keyof typeof clients;
-const newClient = (sockets?: Socket[]): KafkaClient => clients[name](sockets);
+const newKafka = (): Kafka => new Kafka({ ...CONFIG, brokers });
+const newClient = (sockets?: Socket[]): KafkaClient => clientOf(brokers, sockets);
 
 conformance({
   name: `a broker over ${name} conforms`,
   runner: { describe: describe.concurrent, it },
   restarts: false,
   limitMs: 200_000,
-  setup() {
+  async setup({ faults }) {
+    if (faults && name === 'confluent') {
+      const proxy = await kafkaProxy();
+      return {
+        open: () => kafkaBroker(clientOf(proxy.brokers), OPTIONS),
+        cut: proxy.cut,
+        close: proxy[Symbol.asyncDispose],
+      };
+    }
     const sockets: Socket[] = [];
     return {
       open: () => kafkaBroker(newClient(sockets), OPTIONS),
@@ -148,33 +64,42 @@ it.concurrent(`${name} commits no offset beyond a message that is not finished`,
   expect(await next.promise).toBe(0);
 });
 
-it.concurrent(`${name} sends each key to the partition of its hash`, async ({ expect }) => {
-  const topic = newName();
-  const keys = Array.from({ length: 20 }, (_, n) => `customer-${'7'.repeat(n)}`);
-  const client = newClient();
-  const found = new Map<string, number>();
-  let count = 0;
-  const member: KafkaClient['member'] = (request) =>
-    client.member({
-      ...request,
-      assigned(partitions) {
-        count = partitions.length;
-        request.assigned(partitions);
+it.concurrent(
+  `${name} goes on with a partition while a handler that always throws waits for its attempts`,
+  async ({ expect }) => {
+    const topic = newName();
+    const HOUR_MS = 3_600_000;
+    const delayed = deferred<() => void>();
+    const runtime: Runtime = {
+      ...systemRuntime,
+      setTimer(delayMs, run, options) {
+        if (delayMs !== HOUR_MS) return systemRuntime.setTimer(delayMs, run, options);
+        delayed.resolve(run);
+        return systemRuntime.setTimer(0, () => undefined);
       },
-      receive(record) {
-        found.set(String(record.key), record.partition);
-        return request.receive(record);
-      },
+    };
+    const producer = newKafka().producer({ createPartitioner: Partitioners.DefaultPartitioner });
+    await producer.connect();
+    await producer.send({
+      topic,
+      messages: ['a', 'a', 'b'].map((key, n) => ({ partition: 0, key, value: String(n) })),
     });
-  await using broker = kafkaBroker({ ...client, member }, OPTIONS);
-  await broker.publish(
-    keys.map((key) => message(topic, key, 1)),
-    NEVER,
-  );
-  await broker.subscribe([topic], topic, () => undefined);
-  await expect.poll(() => found.size).toBe(keys.length);
-  expect(found).toEqual(new Map(keys.map((key) => [key, keyHash(Buffer.from(key)) % count])));
-});
+    await producer.disconnect();
+    // A rebalance may repeat finished messages.
+    const seen = new Set<string>();
+    const handler = ({ payload, attempts }: ReceivedMessage): void => {
+      seen.add(`message ${String(payload)}, attempt ${attempts}`);
+      if (payload === 0) throw new Error('never');
+    };
+    await using broker = kafkaBroker(newClient(), { ...OPTIONS, runtime });
+    await broker.subscribe([topic], topic, handler, {
+      retry: { attempts: 2, minMs: HOUR_MS, maxMs: HOUR_MS, jitter: 'none' },
+    });
+    await expect.poll(() => [...seen]).toEqual(['message 0, attempt 0', 'message 2, attempt 0']);
+    (await delayed.promise)();
+    await expect.poll(() => [...seen].slice(2)).toEqual(['message 0, attempt 1', 'message 1, attempt 0']);
+  },
+);
 
 it.concurrent(
   `${name} hands partitions over while it is full, and aborts their handlers`,

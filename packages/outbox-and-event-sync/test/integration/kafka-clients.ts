@@ -1,0 +1,100 @@
+// The client under test: KafkaJS, or the one that `npm run kafka-clients` names.
+import type { EventEmitter } from 'node:events';
+import { createRequire } from 'node:module';
+import { connect, type Socket } from 'node:net';
+import {
+  confluentClient,
+  type KafkaClient,
+  type KafkaFactory,
+  kafkajsClient,
+  platformaticClient,
+} from '@quorate/outbox-and-event-sync/kafka';
+import { systemRuntime } from '@quorate/runtime';
+import {
+  type ConsumerConfig,
+  type ISocketFactory,
+  Kafka,
+  logLevel,
+  type PartitionAssigner,
+  PartitionAssigners,
+} from 'kafkajs';
+
+/** By default KafkaJS gives a connection one second. */
+export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
+
+const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
+
+/** The mock cluster refuses a member that asks for its partitions after the leader has sent them. Kafka does not. */
+const leaderLast: PartitionAssigner = (config) => {
+  const assigner = PartitionAssigners.roundRobin(config);
+  return {
+    ...assigner,
+    async assign(group) {
+      for (let trip = 0; trip < 20; trip++) await config.cluster.refreshMetadata();
+      return assigner.assign(group);
+    },
+  };
+};
+
+/** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
+function fitToMockCluster(client: object): void {
+  const { kApis, kMetadata } = load('./node_modules/@platformatic/kafka/dist/clients/base/base.js') as Record<
+    'kApis' | 'kMetadata',
+    symbol
+  >;
+  // It cannot read the answer to a newer ListOffsets.
+  let apis: { name: string }[] = [];
+  Object.defineProperty(client, kApis, {
+    get: () => apis.map((api) => (api.name === 'ListOffsets' ? { ...api, maxVersion: 3 } : api)),
+    set: (offered: typeof apis) => (apis = offered),
+  });
+  // Only the leader of a group looks at the metadata before it assigns: see `leaderLast`.
+  const metadata = Reflect.get(client, kMetadata) as (...given: unknown[]) => void;
+  Reflect.set(client, kMetadata, (...given: unknown[]) =>
+    systemRuntime.setTimer(100, () => metadata.apply(client, given)),
+  );
+}
+
+/** Each client adds its sockets to the list. A plain proxy could not cut them: clients go to the address that the server names. */
+const clients = {
+  kafkajs(brokers: string[], sockets: Socket[]): KafkaClient {
+    const socketFactory: ISocketFactory = ({ host, port, onConnect }) => {
+      const socket = connect({ host, port, noDelay: true }, onConnect);
+      sockets.push(socket);
+      return socket;
+    };
+    const kafka = new Kafka({ ...CONFIG, brokers, socketFactory });
+    return kafkajsClient({
+      producer: (config) => kafka.producer(config),
+      consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),
+    });
+  },
+  platformatic(brokers: string[], sockets: Socket[]): KafkaClient {
+    type Client = new (options: object) => EventEmitter;
+    const { Producer, Consumer } = load('@platformatic/kafka') as Record<'Producer' | 'Consumer', Client>;
+    const watched = (Base: Client): Client =>
+      class extends Base {
+        constructor(options: object) {
+          super(options);
+          fitToMockCluster(this);
+          this.on('client:broker:connect', (event: { connection: { socket: Socket } }) =>
+            sockets.push(event.connection.socket),
+          );
+        }
+      };
+    return platformaticClient(
+      { Producer: watched(Producer), Consumer: watched(Consumer) },
+      { clientId: 'tests', bootstrapBrokers: brokers, autocreateTopics: true },
+    );
+  },
+  /** Its sockets are in native code, so only `kafkaProxy` can cut them. */
+  confluent(brokers: string[]): KafkaClient {
+    const { KafkaJS } = load('@confluentinc/kafka-javascript') as {
+      KafkaJS: { Kafka: new (config: object) => KafkaFactory };
+    };
+    return confluentClient(new KafkaJS.Kafka({ kafkaJS: { brokers, logLevel: 0 } }));
+  },
+};
+export const name = (process.env['KAFKA_CLIENT'] ?? 'kafkajs') as keyof typeof clients;
+export const clientOf = (brokers: string[], sockets: Socket[] = []): KafkaClient =>
+  clients[name](brokers, sockets);
