@@ -29,8 +29,8 @@ import type { TopicMessage, Topics } from '../message.js';
 import type { PayloadSchema } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, Delivery, DriverConsumer } from './contract.js';
+import { deadLetterPublisher } from './dead-letter.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
-import { sizeOf } from './record-size.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {
@@ -66,7 +66,8 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
    */
   readonly retry?: BackoffOptions & { readonly attempts?: number };
   /**
-   * The topic for messages that were given up. Subscribe to it like to any other.
+   * The topic for messages that were given up. Subscribe to it like to any other. A letter that is too large for the broker
+   * comes in parts, with the header `dead-letter-part`.
    * @defaultValue the group's name, followed by `.dead`
    */
   readonly deadLetter?: string;
@@ -380,35 +381,17 @@ export class GroupSubscription implements Subscription {
   }
 
   /** Publishes a message to the dead letters, however long the broker is away. */
-  async #bury(
-    { record, origin }: Delivery,
-    attempts: number,
-    error: unknown,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #bury(delivery: Delivery, attempts: number, error: unknown, signal: AbortSignal): Promise<void> {
+    const { record } = delivery;
     const { group, deadLetter } = this.#settings;
     const reason = describeError(error).slice(0, REASON_CHARACTERS);
-    const verdict = {
+    const headers = {
       'dead-letter-topic': record.topic,
       'dead-letter-group': group,
       'dead-letter-attempts': String(attempts),
       'dead-letter-reason': reason,
     };
-    let dead: BrokerRecord = { ...record, topic: deadLetter, headers: { ...record.headers, ...verdict } };
-    // Another producer's id and key can have any length.
-    const bytes = sizeOf(dead) + Buffer.byteLength(dead.id + dead.key);
-    if (origin !== undefined && bytes > this.#driver.capabilities.maxBytes)
-      dead = {
-        ...dead,
-        id: origin,
-        key: origin,
-        payload: 'null',
-        headers: { ...verdict, 'dead-letter-origin': origin },
-      };
-    const publish = async (): Promise<void> => {
-      const [outcome] = await this.#driver.publish([dead], signal);
-      if (outcome !== 'published') throw typeof outcome === 'object' ? outcome.failed : outcome;
-    };
+    const publish = deadLetterPublisher(this.#driver, delivery, { topic: deadLetter, headers }, signal);
     await retry(this.#runtime, publish, {
       attempts: Number.POSITIVE_INFINITY,
       signal,
