@@ -1,0 +1,52 @@
+import { memoryBroker, type PayloadSchema, type ReceivedMessage } from '@quorate/outbox-and-event-sync';
+import { deferred, type Runtime, systemRuntime } from '@quorate/runtime';
+import { expect, it } from 'vitest';
+import { message, NEVER } from './integration/broker-messages.js';
+
+const trimmed: PayloadSchema<string> = {
+  '~standard': {
+    version: 1,
+    vendor: 'tests',
+    validate: (value) =>
+      typeof value === 'string' ? { value: value.trim() } : { issues: [{ message: 'no text' }] },
+  },
+};
+
+it('a payload against its schema goes to the chosen dead letters at once, and no handler sees it', async () => {
+  await using broker = memoryBroker({ onError: () => undefined });
+  const [handled, dead] = [deferred<ReceivedMessage>(), deferred<ReceivedMessage>()];
+  await broker.subscribe(['t'], 'g', handled.resolve, { schemas: { t: trimmed }, deadLetter: 'review' });
+  await broker.subscribe(['review'], 'review', dead.resolve);
+  await broker.publish([message('t', 'k', 1), message('t', 'k', ' fits ')], NEVER);
+  expect(await handled.promise).toMatchObject({ payload: 'fits' });
+  const { payload, headers } = await dead.promise;
+  expect([payload, headers['dead-letter-attempts']]).toEqual([1, '1']);
+  expect(headers['dead-letter-reason']).toContain('does not fit its schema');
+});
+
+it('runs as many handlers at a time as its concurrency, and no more', async () => {
+  // Time stands still, so that no handler counts as slow.
+  const runtime: Runtime = {
+    ...systemRuntime,
+    monotonic: () => 0,
+    setTimer: () => systemRuntime.setTimer(0, () => undefined),
+  };
+  await using broker = memoryBroker({ runtime });
+  const go = deferred();
+  const handlers = { open: 0, most: 0, done: 0 };
+  const handler = async (): Promise<void> => {
+    handlers.most = Math.max(handlers.most, ++handlers.open);
+    await go.promise;
+    handlers.open--;
+    handlers.done++;
+  };
+  await broker.subscribe(['t'], 'g', handler, { concurrency: 3 });
+  await broker.publish(
+    Array.from({ length: 10 }, (_, n) => message('t', `k${n}`, n)),
+    NEVER,
+  );
+  await expect.poll(() => handlers.open).toBeGreaterThanOrEqual(3);
+  go.resolve();
+  await expect.poll(() => handlers.done).toBe(10);
+  expect(handlers.most).toBe(3);
+});
