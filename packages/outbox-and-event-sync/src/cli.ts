@@ -2,11 +2,14 @@ import {
   createOutbox,
   discardDead,
   findMessages,
+  findPublished,
   type FoundMessage,
   inboxSchema,
   listDead,
   outboxSchema,
+  type PublishedFilter,
   redrive,
+  replayPublished,
 } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
@@ -17,7 +20,14 @@ const database: CliOption = {
   value: 'URL',
   help: 'postgres://…, mysql://… or the file of an SQLite database; DATABASE_URL by default',
 };
-const topic: CliOption = { value: 'TOPIC', help: 'only messages of this topic' };
+const filters = {
+  topic: { value: 'TOPIC', help: 'only messages of this topic' },
+  key: { value: 'KEY', help: 'only messages of this key' },
+  content: { value: 'TEXT', help: 'only messages whose payload contains this' },
+  published: { help: 'published messages instead, which a relay with keepPublishedMs has kept' },
+  since: { value: 'TIME', help: 'only messages published at or after this, such as 2026-03-01T14:00Z' },
+  until: { value: 'TIME', help: 'only messages published before this' },
+} satisfies Record<string, CliOption>;
 
 const status: CliCommand = {
   summary: 'Counts messages, and shows how old the oldest is and which relays are alive.',
@@ -33,21 +43,13 @@ const list: CliCommand = {
   summary: 'Lists messages that are not published, the oldest first.',
   options: {
     database,
-    topic,
+    ...filters,
     state: { value: 'STATE', help: 'waiting, blocked, scheduled or dead' },
-    key: { value: 'KEY', help: 'only messages of this key' },
-    content: { value: 'TEXT', help: 'only messages whose payload contains this' },
     limit: { value: 'NUMBER', help: 'how many at most, 100 by default' },
   },
-  run: ({ state, key, content, limit, ...values }) =>
+  run: (values) =>
     withDatabase(values, async (db) => {
-      const found = await findMessages(db, {
-        topic: values['topic'],
-        state: state as FoundMessage['state'] | undefined,
-        key,
-        content,
-        limit: limit === undefined ? undefined : Number(limit),
-      });
+      const found = await find(db, values);
       if (values['json'] === undefined) return table(found);
       return Object.fromEntries(
         found.map(({ id, state: is, topic: of, key: by, attempts, reason }) => [
@@ -56,7 +58,7 @@ const list: CliCommand = {
             state: is,
             topic: of,
             key: by,
-            ...(attempts > 0 ? { attempts } : {}),
+            ...(attempts ? { attempts } : {}),
             ...(reason ? { reason } : {}),
           },
         ]),
@@ -71,8 +73,13 @@ const show: CliCommand = {
   options: { database, id },
   run: (values) =>
     withDatabase(values, async (db) => {
-      const { createdAt, ...message } = await one(db, values['id']);
-      return { ...message, createdAt: new Date(createdAt).toISOString() };
+      const message = await one(db, values['id']);
+      const { createdAt, publishedAt } = message;
+      return {
+        ...message,
+        createdAt: new Date(createdAt).toISOString(),
+        ...(publishedAt !== undefined && { publishedAt: new Date(publishedAt).toISOString() }),
+      };
     }),
 };
 
@@ -90,10 +97,18 @@ const skip: CliCommand = {
 
 const replay: CliCommand = {
   summary:
-    'Tries all failed messages again now, as after an outage: dead ones, and those that wait for an attempt.',
-  options: { database, topic },
+    'Tries all failed messages again now, as after an outage: dead ones, and those that wait for an attempt.\n' +
+    'With --published, publishes kept messages again under new ids; all filters but --topic need it.',
+  options: { database, ...filters, id: { value: 'ID', help: 'only this message' } },
   run: (values) =>
     withDatabase(values, async (db) => {
+      if (values['published'] !== undefined) {
+        const filter = publishedFilter(values);
+        if (Object.values(filter).every((value) => value === undefined))
+          throw new InvalidOptionError('--published', true, 'used with a filter, such as --since or --id');
+        return { replayed: await replayPublished(db, filter) };
+      }
+      refuse(values, ['id', 'key', 'content', 'since', 'until'], 'used with --published');
       const wanted = values['topic'] === undefined ? {} : { topic: values['topic'] };
       let replayed = await endBackoff(db, values['topic']);
       let page = await listDead(db, wanted);
@@ -132,6 +147,50 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
 
 type Values = Readonly<Record<string, string>>;
 
+/** A message in any state. */
+interface Listed extends Omit<FoundMessage, 'state' | 'attempts' | 'reason'> {
+  readonly state: string;
+  readonly attempts?: number;
+  readonly reason?: string | undefined;
+  readonly publishedAt?: number;
+}
+
+async function find(db: SqlDatabase<Dialect>, values: Values): Promise<Listed[]> {
+  const { id, topic, key, content, state, published } = values;
+  const limit = Number(values['limit'] ?? 100);
+  if (published === undefined) {
+    refuse(values, ['since', 'until'], 'used with --published');
+    return findMessages(db, {
+      id,
+      topic,
+      key,
+      content,
+      limit,
+      state: state as FoundMessage['state'] | undefined,
+    });
+  }
+  refuse(values, ['state'], 'used without --published');
+  const found = await findPublished(db, { ...publishedFilter(values), limit });
+  return found.map((message) => ({ ...message, state: 'published' }));
+}
+
+function publishedFilter({ id, topic, key, content, since, until }: Values): PublishedFilter {
+  return { id, topic, key, content, since: timeOf('--since', since), until: timeOf('--until', until) };
+}
+
+function timeOf(option: string, text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  // Date.parse alone makes a date even of "1".
+  if (/^\d{4}-\d\d-\d\d/.test(text) && Date.parse(text) >= 0) return Date.parse(text);
+  throw new InvalidOptionError(option, text, 'a time such as 2026-03-01T14:00Z');
+}
+
+/** Refuses filters that would be ignored. */
+function refuse(values: Values, names: readonly string[], expected: string): void {
+  for (const name of names)
+    if (name in values) throw new InvalidOptionError(`--${name}`, values[name], expected);
+}
+
 /** Ends the wait of messages for their next attempt, and returns their number. A dead message keeps its key blocked. */
 async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): Promise<number> {
   const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
@@ -143,7 +202,7 @@ async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): 
 }
 
 /** Messages in aligned columns, one on each line. */
-function table(messages: readonly FoundMessage[]): string {
+function table(messages: readonly Listed[]): string {
   const columns = (['id', 'state', 'topic', 'key', 'attempts', 'reason'] as const).map((name) => {
     const cells = [
       name.toUpperCase(),
@@ -156,10 +215,9 @@ function table(messages: readonly FoundMessage[]): string {
   return Array.from({ length: 1 + messages.length }, (_, index) => line(index).trimEnd()).join('\n');
 }
 
-async function one(db: SqlDatabase<Dialect>, wanted: string | undefined): Promise<FoundMessage> {
-  const [found] = await findMessages(db, { id: wanted, limit: 1 });
-  if (found === undefined)
-    throw new InvalidOptionError('--id', wanted, 'a message that is not published; see list');
+async function one(db: SqlDatabase<Dialect>, id = ''): Promise<Listed> {
+  const found = (await find(db, { id }))[0] ?? (await find(db, { id, published: 'true' }))[0];
+  if (found === undefined) throw new InvalidOptionError('--id', id, 'a message that list shows');
   return found;
 }
 

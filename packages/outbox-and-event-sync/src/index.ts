@@ -45,6 +45,12 @@ export type { Message, OutgoingMessage, Priority, TopicMessage, Topics } from '.
 export { inboxSchema, outboxSchema, outboxSchemaWith } from './schemas.js';
 export { createOutbox, type Outbox, type OutboxOptions } from './outbox.js';
 export type { PayloadSchema } from './payload-schema.js';
+export {
+  findPublished,
+  type PublishedFilter,
+  type PublishedMessage,
+  replayPublished,
+} from './published-messages.js';
 export type { Handlers, MessageHandler, PublishBatch } from './publisher.js';
 export { createRelay, type Relay, type RelayStatus } from './relay.js';
 export type { NotificationListener, RelayOptions } from './relay-options.js';

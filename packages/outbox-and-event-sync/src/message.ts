@@ -131,7 +131,8 @@ export function toRow(
 /** Later times are mistakes, such as microseconds for milliseconds. */
 const LAST_TIME = Date.UTC(2200, 0);
 
-function timeOption(option: string, time: unknown): number {
+/** Checks a time, and returns it as whole milliseconds since the Unix epoch. */
+export function timeOption(option: string, time: unknown): number {
   const ms = time instanceof Date ? time.getTime() : time;
   if (typeof ms !== 'number' || !(ms >= 0 && ms <= LAST_TIME))
     throw new InvalidOptionError(option, time, 'a Date, or milliseconds since the Unix epoch, before 2200');
@@ -199,7 +200,7 @@ export function idSource(runtime: Runtime): Pick<Runtime, 'now' | 'randomBytes'>
 }
 
 /** RFC 9562, section 5.7: 48 bits of milliseconds, then chance. Rising ids keep indexes of consumers compact. */
-function uuid7(runtime: Pick<Runtime, 'now' | 'randomBytes'>): string {
+export function uuid7(runtime: Pick<Runtime, 'now' | 'randomBytes'>): string {
   const bytes = Buffer.from(runtime.randomBytes(16));
   bytes.writeUIntBE(Math.max(0, runtime.now()), 0, 6);
   bytes[6] = ((bytes[6] ?? 0) & 0x0f) | 0x70;

@@ -56,7 +56,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async check(): Promise<void> {
     try {
-      await this.#query('select 1 from outbox_scheduled limit 1');
+      await this.#query('select 1 from outbox_published limit 1');
     } catch (error) {
       if (!isUndefinedTable(error)) throw error;
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
@@ -197,17 +197,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted =
-      acked.length === 0
-        ? 0
-        : await this.#transaction(async (tx) => {
-            const ours = await this.#stillOurs(tx, acked, (fetched) => fetched);
-            return deleteNumbers(
-              tx,
-              'outbox_message',
-              ours.map(({ seq }) => seq),
-            );
-          });
+    const deleted = acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked));
     const { fenced, refused } = await writeFailures(failed, (some) =>
       this.#transaction((tx) => this.#fail(tx, some)),
     );
@@ -235,9 +225,29 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         tx,
         sql['deliver-due.plain'].replace('{due_rows}', () => rows),
       );
-      await deleteNumbers(tx, 'outbox_scheduled', due);
+      await deleteRows(tx, 'outbox_scheduled', rows);
     });
     return 0;
+  }
+
+  async #ack(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[]): Promise<number> {
+    const ours = await this.#stillOurs(tx, acked, (fetched) => fetched);
+    if (ours.length === 0) return 0;
+    const numbers = ours.map(({ seq }) => seq);
+    const ids = ours.map(({ message }) => message.id);
+    // With parameters, MySQL would keep a prepared statement for each of these texts.
+    const [list, values] =
+      tx.dialect === 'mysql'
+        ? [ids.map((id) => `x'${Buffer.from(id).toString('hex')}'`).join(), undefined]
+        : ['select value from json_each(?)', [JSON.stringify(ids)]];
+    const rows = `${byNumbers(tx, 'outbox_message', numbers)} and id in (${list})`;
+    if (this.#options.keepPublishedMs > 0)
+      await runPlain(
+        tx,
+        sql['keep.plain'].replace('{rows}', () => rows),
+        values,
+      );
+    return deleteRows(tx, 'outbox_message', rows, values);
   }
 
   /** Attempts are written as a number, not counted up, so that this may run twice. */
@@ -247,7 +257,10 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     for (const { fetched, delayMs, error, block } of ours) {
       const { partition, topic, key, seq, attempts } = fetched;
       const reason = describeError(error, MAX_REASON_CHARACTERS);
-      const { rows } = await runPlain(tx, 'select 1 from outbox_message where seq = ? {lock}', [seq]);
+      const { rows } = await runPlain(tx, 'select 1 from outbox_message where seq = ? and id = ? {lock}', [
+        seq,
+        fetched.message.id,
+      ]);
       if (rows.length === 0) continue;
       settled++;
       if (delayMs === null) {
@@ -321,14 +334,15 @@ function byNumbers(
   return `${wanted} straight_join ${table} force index (${SEQ_INDEX[table]}) on seq = wanted.n`;
 }
 
-/** Deletes rows by their numbers, and returns how many there were. */
-async function deleteNumbers(
+/** Deletes rows that {@link byNumbers} names, and returns how many there were. */
+async function deleteRows(
   tx: SqlTransaction<Dialect>,
   table: keyof typeof SEQ_INDEX,
-  numbers: readonly number[],
+  rows: string,
+  values?: readonly unknown[],
 ): Promise<number> {
   const target = tx.dialect === 'mysql' ? table : '';
-  return (await runPlain(tx, `delete ${target} from ${byNumbers(tx, table, numbers)}`)).rowCount;
+  return (await runPlain(tx, `delete ${target} from ${rows}`, values)).rowCount;
 }
 
 function columnsOf({ key_hash, created_at, seq, id, topic, key, ...same }: Columns) {

@@ -1,13 +1,11 @@
 import type { Dialect, SqlConnection, SqlResult, SqlTransaction } from '@quorate/sql';
 
-/** The dialects without the array parameters and functions that the statements for PostgreSQL rely on. */
-export type PlainDialect = Exclude<Dialect, 'postgres'>;
-
 /** Every dialect, for the checks of options. */
 export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
 
 /** Milliseconds since the Unix epoch by the clock of the database. */
-const NOW: Readonly<Record<PlainDialect, string>> = {
+const NOW: Readonly<Record<Dialect, string>> = {
+  postgres: `(date_part('epoch', statement_timestamp()) * 1000)::bigint`,
   // From UTC, so that no session's time zone matters.
   mysql: `(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)`,
   sqlite: `cast(unixepoch('subsec') * 1000 as integer)`,
@@ -18,16 +16,19 @@ export const NEVER = Number.MAX_SAFE_INTEGER;
 
 /**
  * Runs a statement that is the same for MySQL, MariaDB and SQLite, but for `{now}` and `{lock}`, which locks the rows that a
- * transaction reads. In SQLite it locks nothing, because only one transaction writes at a time.
+ * transaction reads. In SQLite it locks nothing, because only one transaction writes at a time. On PostgreSQL,
+ * which takes some of these statements too, the parameters get their numbers.
  */
 export function runPlain<Row>(
   connection: SqlConnection<Dialect>,
   text: string,
   values?: readonly unknown[],
 ): Promise<SqlResult<Row>> {
-  const dialect: PlainDialect = connection.dialect === 'sqlite' ? 'sqlite' : 'mysql';
+  const { dialect } = connection;
+  let count = 0;
+  const own = dialect === 'postgres' ? text.replaceAll('?', () => `$${++count}`) : text;
   return connection.query<Row>(
-    text.replaceAll('{now}', NOW[dialect]).replaceAll('{lock}', dialect === 'mysql' ? 'for update' : ''),
+    own.replaceAll('{now}', NOW[dialect]).replaceAll('{lock}', dialect === 'sqlite' ? '' : 'for update'),
     values,
   );
 }

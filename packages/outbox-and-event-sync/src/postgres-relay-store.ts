@@ -40,7 +40,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async check(): Promise<void> {
     const { rows } = await this.#query<{ found: boolean }>(
-      `select to_regclass('outbox_message') is not null and to_regproc('outbox_ack') is not null as found`,
+      `select to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null as found`,
     );
     if (rows[0]?.found !== true)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
@@ -63,6 +63,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       processIdentity() ?? null,
       this.#options.listener !== undefined,
     ]);
+    void this.#start.checkIfDue();
     return JSON.parse(rows[0]?.view ?? '') as Heartbeat;
   }
 
@@ -122,8 +123,14 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       runs.map((run) => run[name]),
     );
     const { rows } = await this.#query<{ deleted: number }>(
-      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[]) as deleted',
-      [this.#owner, ...columns, arrayOf(sorted.map(({ seq }) => seq))],
+      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text[], $8::boolean) as deleted',
+      [
+        this.#owner,
+        ...columns,
+        arrayOf(sorted.map(({ seq }) => seq)),
+        sorted.map(({ message }) => message.id),
+        this.#options.keepPublishedMs > 0,
+      ],
     );
     return rows[0]?.deleted ?? 0;
   }
@@ -135,12 +142,13 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       failed.map(({ delayMs }) => delayMs),
       failed.map(({ block }) => block),
       failed.map(({ fetched }) => fetched.attempts + 1),
+      failed.map(({ fetched }) => fetched.message.id),
     ]);
     return rows[0]?.settled ?? 0;
   }
 
   #newStart(): QueueStart {
-    return new QueueStart((text, values) => this.#query(text, values));
+    return new QueueStart((text, values) => this.#query(text, values), this.#options.runtime);
   }
 
   #query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {

@@ -33,7 +33,7 @@ export interface NotificationListener {
 
 /** Options of a relay. */
 export interface RelayOptions<T extends object = Topics> extends ErrorReportOptions {
-  /** The database with the outbox. The relay uses up to three of its connections at a time. */
+  /** The database with the outbox. The relay uses up to three of its connections at a time, and two more for upkeep. */
   readonly db: SqlDatabase<Dialect>;
   /** The destination of messages: one function for batches, or a handler per topic. */
   readonly publish: PublishBatch<T> | Handlers<T>;
@@ -101,6 +101,12 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly backoff?: BackoffOptions;
   /**
+   * How long published messages stay in `outbox_published`, in milliseconds, for `findPublished` and `replayPublished`. The
+   * relay deletes older ones every 10 seconds. Give all relays the same value; with 0 a relay does not touch that table.
+   * @defaultValue 0
+   */
+  readonly keepPublishedMs?: number;
+  /**
    * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers notify as
    * long as some relay listens. Without it the relay polls. PostgreSQL only.
    */
@@ -122,6 +128,7 @@ export interface RelaySettings<T extends object> {
   readonly concurrency: number;
   readonly pollMs: number;
   readonly publishTimeoutMs: number;
+  readonly keepPublishedMs: number;
   readonly listener: NotificationListener | undefined;
 }
 
@@ -147,6 +154,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     maxAttempts: true,
     afterDead: true,
     backoff: true,
+    keepPublishedMs: true,
     listener: true,
     onError: true,
     logger: true,
@@ -192,6 +200,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
       min: 1,
     }),
     publishTimeoutMs: numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 }),
+    keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
     listener: options.listener,
   };
 }

@@ -49,7 +49,8 @@ export interface PageRequest {
  * The queries of a relay; one implementation for each kind of SQL.
  *
  * Leases are kept by the clock of the database, so that no relay's clock matters. Every write carries the fences of the
- * partitions that it concerns, and changes nothing in partitions that have another owner by now.
+ * partitions that it concerns, and changes nothing in partitions that have another owner by now. It names
+ * messages by number and id, because a database that was restored or has failed over gives numbers out again.
  */
 export interface RelayStore<T extends object = Topics> {
   /** Throws `OutboxNotMigratedError` unless the tables are those of this version. */
@@ -80,6 +81,7 @@ export interface RelayStoreOptions<Database> {
   readonly runtime: Runtime;
   readonly owner: string;
   readonly leaseMs: number;
+  readonly keepPublishedMs: number;
   readonly listener: unknown;
 }
 

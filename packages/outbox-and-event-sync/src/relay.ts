@@ -8,6 +8,7 @@ import type { Topics } from './message.js';
 import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
+import { prunePublished } from './published-messages.js';
 import type { Fetched, RelayStore } from './relay-store.js';
 
 /** The state of a relay. */
@@ -73,9 +74,11 @@ class OutboxRelay<T extends object> implements Relay {
   readonly #courier: Courier<T>;
   readonly #leases: LeaseKeeper<T>;
   readonly #alarm: Alarm;
+  readonly #closing = new AbortController();
   #state: Exclude<RelayStatus['state'], 'paused'> = 'new';
   #paused = false;
   #loop: Promise<void> | undefined;
+  #pruning: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
   #stopListening: (() => Promise<void>) | undefined;
   /** Whether nothing is fetched because too much is in flight. */
@@ -124,6 +127,8 @@ class OutboxRelay<T extends object> implements Relay {
     }
     void this.#listen();
     this.#loop = this.#run();
+    if (this.#settings.keepPublishedMs > 0)
+      this.#pruning = prunePublished(this.#settings, this.#closing.signal);
   }
 
   wake(): void {
@@ -161,6 +166,7 @@ class OutboxRelay<T extends object> implements Relay {
   async #close(drainMs: number): Promise<void> {
     const begun = this.#state !== 'new';
     this.#state = 'closing';
+    this.#closing.abort();
     this.#alarm.ring();
     try {
       await this.#stopListening?.();
@@ -170,6 +176,7 @@ class OutboxRelay<T extends object> implements Relay {
     } catch (error) {
       this.#settings.failures.error('close', error);
     }
+    await this.#pruning;
     this.#state = 'closed';
   }
 

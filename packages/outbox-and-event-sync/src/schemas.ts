@@ -54,6 +54,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: [],
         },
       },
+      {
+        id: 6,
+        name: 'numbers that begin anew, outbox_published',
+        sql: {
+          postgres: sql['outbox-6.postgres'],
+          mysql: sql['outbox-6.mysql'],
+          sqlite: sql['outbox-6.sqlite'],
+        },
+      },
     ],
   };
 }

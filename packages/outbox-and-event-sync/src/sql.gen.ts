@@ -44,8 +44,9 @@ select count(*)::integer as discarded from discarded`,
 with failed as materialized (
   select v.*
   from unnest(
-    $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[]
-  ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts)
+    $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[],
+    $10::text[]
+  ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
   join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
   order by p.partition
   for share of p
@@ -54,13 +55,13 @@ retried as (
   update outbox_message as m
   set attempts = f.attempts, last_error = f.reason
   from failed as f
-  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and f.delay_ms is not null
+  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and m.id = f.id and f.delay_ms is not null
   returning m.partition, m.topic, m.key, f.delay_ms, f.reason
 ),
 dying as (
   delete from outbox_message as m
   using failed as f
-  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and f.delay_ms is null
+  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and m.id = f.id and f.delay_ms is null
   returning m.*, f.reason, f.block, f.attempts as tried
 ),
 dead as (
@@ -158,11 +159,7 @@ mine as (
 ),
 renewed as (
   update outbox_partition as p
-  set lease_until = clock_timestamp() + $2::float8 * interval '1 millisecond',
-    -- The numbers began anew, as after "truncate ... restart identity".
-    first_seq = case
-      when p.first_seq > (select last_value + 1 from outbox_message_seq_seq) then 0 else p.first_seq
-    end
+  set lease_until = clock_timestamp() + $2::float8 * interval '1 millisecond'
   from mine
   where p.partition = mine.partition
   returning p.partition
@@ -241,6 +238,11 @@ where rowid in (
   order by seen_at
   limit {limit}
 )`,
+  'keep.plain': `-- Copies published messages in their order, before they are deleted.
+insert into outbox_published (priority, id, topic, \`key\`, payload, headers, created_at, published_at)
+select priority, id, topic, \`key\`, payload, headers, created_at, {now}
+from {rows}
+order by seq`,
   'list-dead.plain': `-- Parameters: topic twice, the place after which to begin as partition, partition, number, number, id.
 select \`partition\`, seq, id, topic, \`key\`, payload, headers, attempts, reason, created_at, died_at
 from outbox_dead
@@ -833,6 +835,218 @@ begin
   limit most;
 end
 $$`,
+  'outbox-6.mysql': `-- See outbox-6.postgres.sql.
+create table if not exists outbox_published (
+  seq bigint not null auto_increment primary key,
+  priority tinyint not null,
+  id varbinary(255) not null,
+  topic varbinary(255) not null,
+  \`key\` varbinary(255) not null,
+  payload longtext character set utf8mb4 collate utf8mb4_bin not null,
+  headers mediumtext character set utf8mb4 not null,
+  created_at bigint not null,
+  published_at bigint not null,
+  key outbox_published_age (published_at)
+) engine = InnoDB`,
+  'outbox-6.postgres': `-- Returns a name that changes whenever the numbers of messages may have begun anew: with a truncation, a restart of the
+-- sequence, a restored dump, or another server.
+create function outbox_numbering()
+returns text
+language plpgsql stable
+as $$
+begin
+  return concat_ws(' ', pg_relation_filenode('outbox_message'), pg_relation_filenode('outbox_message_seq_seq'),
+    extract(epoch from pg_postmaster_start_time()));
+end
+$$
+;
+
+-- \`first_seq\` holds only under this numbering.
+alter table outbox_partition add column numbering text;
+
+-- As in migration 5, but ignores the start of another numbering.
+create or replace function outbox_fetch(wanted integer[], in_flight integer[], most integer)
+returns setof outbox_message
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+declare
+  present text := outbox_numbering();
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.*
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = w.partition
+      and m.priority = w.priority
+      and m.seq >= w.first_seq
+      and m.key_hash <> all (in_flight)
+      and not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      )
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$$
+;
+
+-- As in migration 3, with the numbering under which \`decided\` was read.
+drop function outbox_move_start;
+create function outbox_move_start(wanted integer[], decided bigint, decided_under text)
+returns void
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set jit = off
+as $$
+begin
+  -- The table comes first, as in a truncation, so that the two cannot deadlock.
+  lock table outbox_message in access share mode;
+  if decided > (select last_value from outbox_message_seq_seq) then
+    return;
+  end if;
+  perform from outbox_partition where partition = any (wanted) order by partition for no key update;
+  update outbox_partition as p
+  set first_seq = lowest.seq, numbering = decided_under
+  from (
+    select w.partition, coalesce(min(m.seq), decided + 1) as seq
+    from outbox_partition as w
+    cross join (values (1), (0), (-1)) as l (priority)
+    left join lateral (
+      select seq from outbox_message as m
+      where m.partition = w.partition and m.priority = l.priority and m.seq <= decided
+        and m.seq >= case when w.numbering = decided_under and w.first_seq <= decided + 1 then w.first_seq else 0 end
+      order by m.seq
+      limit 1
+    ) as m on true
+    where w.partition = any (wanted)
+    group by w.partition
+  ) as lowest
+  where p.partition = lowest.partition and (p.first_seq, p.numbering) is distinct from (lowest.seq, decided_under);
+end
+$$
+;
+
+-- Forgets the start of these partitions if one has a message below it, as after \`setval\`, which leaves no other trace.
+-- It passes over all deleted rows that a snapshot keeps, and locks no row meanwhile.
+create function outbox_check_start(wanted integer[])
+returns void
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set jit = off
+as $$
+begin
+  if exists (
+    select from outbox_partition as p
+    cross join (values (1), (0), (-1)) as l (priority)
+    cross join lateral (
+      select from outbox_message as m
+      where m.partition = p.partition and m.priority = l.priority and m.seq < p.first_seq
+      limit 1
+    ) as m
+    where p.partition = any (wanted)
+  ) then
+    perform from outbox_partition where partition = any (wanted) order by partition for no key update;
+    update outbox_partition set first_seq = 0 where partition = any (wanted);
+  end if;
+end
+$$
+;
+
+-- Published messages of relays with \`keepPublishedMs\`. \`seq\` rises within a key in the order in which they were published.
+-- Times are milliseconds since the Unix epoch.
+create table outbox_published (
+  seq bigint generated always as identity primary key,
+  priority smallint not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at bigint not null,
+  published_at bigint not null
+);
+create index outbox_published_age on outbox_published (published_at);
+
+-- As in migration 5, but compares the ids too: after a restore or a fail-over, a number may belong to another message. With
+-- \`keep\`, the messages move to outbox_published.
+drop function outbox_ack;
+create function outbox_ack(
+  relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[], ids text[], keep boolean
+)
+returns integer
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+set jit = off
+as $$
+declare
+  first integer;
+  places tid[];
+  deleted integer;
+  total integer := 0;
+begin
+  for run in 1 .. cardinality(ends) loop
+    first := coalesce(ends[run - 1], 0) + 1;
+    places := array(
+      select (
+        select m.ctid from outbox_message as m
+        where m.partition = partitions[run] and m.priority = priorities[run] and m.seq = done.seq and m.id = done.id
+      )
+      from (select unnest(numbers[first : ends[run]]), unnest(ids[first : ends[run]])) as done (seq, id)
+      where exists (
+        select from outbox_partition as p
+        where p.partition = partitions[run] and p.fence = fences[run] and p.owner = relay
+      )
+    );
+    if keep then
+      with gone as (delete from outbox_message where ctid = any (places) returning *)
+      insert into outbox_published (priority, id, topic, key, payload, headers, created_at, published_at)
+      select priority, id, topic, key, payload, headers, date_part('epoch', created_at) * 1000,
+        date_part('epoch', statement_timestamp()) * 1000
+      from gone
+      order by seq;
+    else
+      delete from outbox_message where ctid = any (places);
+    end if;
+    get diagnostics deleted = row_count;
+    total := total + deleted;
+  end loop;
+  return total;
+end
+$$`,
+  'outbox-6.sqlite': `-- See outbox-6.postgres.sql.
+create table outbox_published (
+  seq integer primary key autoincrement,
+  priority integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at integer not null,
+  published_at integer not null
+);
+create index outbox_published_age on outbox_published (published_at)`,
   'places.plain': `-- Returns the partitions and priorities that have messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p

@@ -4,8 +4,9 @@
 with failed as materialized (
   select v.*
   from unnest(
-    $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[]
-  ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts)
+    $2::integer[], $3::bigint[], $4::bigint[], $5::smallint[], $6::text[], $7::float8[], $8::boolean[], $9::integer[],
+    $10::text[]
+  ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
   join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
   order by p.partition
   for share of p
@@ -14,13 +15,13 @@ retried as (
   update outbox_message as m
   set attempts = f.attempts, last_error = f.reason
   from failed as f
-  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and f.delay_ms is not null
+  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and m.id = f.id and f.delay_ms is not null
   returning m.partition, m.topic, m.key, f.delay_ms, f.reason
 ),
 dying as (
   delete from outbox_message as m
   using failed as f
-  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and f.delay_ms is null
+  where m.partition = f.partition and m.priority = f.priority and m.seq = f.seq and m.id = f.id and f.delay_ms is null
   returning m.*, f.reason, f.block, f.attempts as tried
 ),
 dead as (

@@ -26,11 +26,7 @@ mine as (
 ),
 renewed as (
   update outbox_partition as p
-  set lease_until = clock_timestamp() + $2::float8 * interval '1 millisecond',
-    -- The numbers began anew, as after "truncate ... restart identity".
-    first_seq = case
-      when p.first_seq > (select last_value + 1 from outbox_message_seq_seq) then 0 else p.first_seq
-    end
+  set lease_until = clock_timestamp() + $2::float8 * interval '1 millisecond'
   from mine
   where p.partition = mine.partition
   returning p.partition

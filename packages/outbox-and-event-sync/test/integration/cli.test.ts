@@ -92,6 +92,38 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
       'ID   STATE  TOPIC    KEY  ATTEMPTS  REASON',
       'm-1  dead   invoice  k    1         two lines',
     ]);
+    expect(await json('skip', '--id', 'm-1')).toEqual({ 'm-1': 'deleted' });
+    expect(await json('status')).toMatchObject({ dead: 0, blockedKeys: 0 });
+  });
+
+  it('finds a published message by its content, and replays it only when asked for that', async () => {
+    const [ann = ''] = await fixture.publish(
+      ...['ann', 'bob'].map((payload) => ({ topic: 'mail', key: 'k', payload })),
+    );
+    const relay = fixture.relay({ keepPublishedMs: 3_600_000, publish: { mail: () => {} } });
+    await relay.start();
+    await expect.poll(() => fixture.outbox.status(fixture.database.db)).toMatchObject({ pending: 0 });
+    await relay.close();
+
+    expect(await json('list')).toEqual({});
+    expect(await json('list', '--published', '--content', 'ann')).toEqual({
+      [ann]: { state: 'published', topic: 'mail', key: 'k' },
+    });
+    expect(await json('show', '--id', ann)).toMatchObject({ state: 'published', payload: 'ann' });
+    for (const refused of [
+      ['--published'],
+      ['--id', ann],
+      ['--published', '--since', '1'],
+      ['--published', '--content', ''],
+    ])
+      expect((await run('replay', ...refused, '--json', '--database', fixture.database.url)).error).toContain(
+        'INVALID_OPTION',
+      );
+    expect(await json('replay', '--published', '--until', '2020-01-01')).toEqual({ replayed: 0 });
+    expect(await json('replay', '--published', '--since', '2020-01-01T10:00Z', '--id', ann)).toEqual({
+      replayed: 1,
+    });
+    expect(await json('status')).toMatchObject({ pending: 1 });
   });
 });
 

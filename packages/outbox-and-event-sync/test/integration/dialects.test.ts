@@ -1,16 +1,20 @@
 import {
+  createOutbox,
   createRelay,
   type Message,
   outboxEvents,
+  OutboxNotMigratedError,
+  outboxSchema,
+  type PublishOutcome,
   type RelayLeasesEvent,
   type RelaySettledEvent,
   redrive,
 } from '@quorate/outbox-and-event-sync';
 import { systemRuntime } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { describe, expect, it } from 'vitest';
 import { useRelaysOn } from './relay-fixture.js';
-import { Collector, gate, QUICK_HEARTBEATS, stealPartitions } from './support.js';
+import { Collector, gate, openMysql, openSqlite, QUICK_HEARTBEATS, stealPartitions } from './support.js';
 
 /** Resolves when a transaction of this database waits for a lock. */
 async function untilSomebodyWaits(db: SqlDatabase<Dialect>): Promise<void> {
@@ -26,6 +30,13 @@ async function untilSomebodyWaits(db: SqlDatabase<Dialect>): Promise<void> {
     if (db.dialect === 'mysql') await db.query('select sleep(0.2)');
   }
 }
+
+/** Statements that empty the outbox and let its numbers begin anew. */
+const RESET = {
+  postgres: ['truncate outbox_message restart identity'],
+  mysql: ['truncate outbox_message'],
+  sqlite: ['delete from outbox_message', 'delete from sqlite_sequence'],
+};
 
 describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
   const fixture = useRelaysOn(dialect);
@@ -154,6 +165,45 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     expect(await outbox.status(fixture.database.db)).toMatchObject({ pending: 2, blockedKeys: 0 });
   });
 
+  it.each<[string, PublishOutcome]>([
+    ['success', 'published'],
+    ['failure', { failed: new Error('no'), retryAfterMs: Infinity }],
+  ])('the %s of a message does not touch another that got its number after a restore', async (_, outcome) => {
+    const { db } = fixture.database;
+    const settled = events<RelaySettledEvent>(outboxEvents.settled, 'restored');
+    const arrived = new Collector<Message>();
+    const restored = gate<PublishOutcome>();
+    await publish({ topic: 't', key: 'k', payload: 'old' });
+    await relay({
+      owner: 'restored',
+      onError: () => {},
+      async publish(messages) {
+        arrived.add(...messages);
+        return [messages[0]?.payload === 'old' ? await restored.opened : 'published'];
+      },
+    }).start();
+    await arrived.count(1);
+    for (const statement of RESET[dialect]) await db.query(statement);
+    await publish({ topic: 't', key: 'k', payload: 'new' });
+    restored.open(outcome);
+    await drained(settled);
+    expect(arrived.items).toMatchObject([
+      { seq: 1, payload: 'old' },
+      { seq: 1, payload: 'new' },
+    ]);
+  });
+
+  it('status tells the lag in messages and in time', async () => {
+    const { db } = fixture.database;
+    await publish({ topic: 't', payload: 1 });
+    await db.query(
+      `update outbox_message set created_at = created_at - ${dialect === 'postgres' ? `interval '1 hour'` : '3600000'}`,
+    );
+    await publish({ topic: 't', payload: 2 });
+    const { pending, oldestMs } = await outbox.status(db);
+    expect([pending, Math.round(oldestMs / 3_600_000)]).toEqual([2, 1]);
+  });
+
   it('two relays share the partitions, and one takes all again when the other closes', async () => {
     const changes = new Collector<RelayLeasesEvent>();
     cleanup(outboxEvents.leases.subscribe((event) => changes.add(event)));
@@ -189,4 +239,26 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     expect(arrived.items.map(({ payload }) => payload)).toEqual([1, 2]);
     await drained(events<RelaySettledEvent>(outboxEvents.settled, 'revived'));
   });
+});
+
+it.each([
+  ['mysql', openMysql],
+  ['sqlite', openSqlite],
+])('tables of an earlier version on %s are refused, and migrated while messages wait', async (_, open) => {
+  await using database = await open();
+  const { db } = database;
+  await migrate(db, { ...outboxSchema, migrations: outboxSchema.migrations.slice(0, 1) });
+  await db.transaction((tx) =>
+    createOutbox().publish(
+      tx,
+      [1, 2].map((payload) => ({ topic: 't', key: 'k', payload })),
+    ),
+  );
+  const arrived = new Collector<unknown>();
+  const newRelay = () => createRelay({ db, publish: { t: ({ payload }) => arrived.add(payload) } });
+  await expect(newRelay().start()).rejects.toThrow(OutboxNotMigratedError);
+  await migrate(db, outboxSchema);
+  await using relay = newRelay();
+  await relay.start();
+  expect(await arrived.count(2)).toEqual([1, 2]);
 });

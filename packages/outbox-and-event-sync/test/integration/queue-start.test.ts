@@ -37,6 +37,12 @@ async function collectLate(): Promise<Collector<Message>> {
   return late;
 }
 
+/** Publishes messages of one key in one commit, with numbers on both sides of the start. */
+const PASS_THE_START = `
+  select outbox_publish('late', 'k', '1');
+  select setval('outbox_message_seq_seq', 10000000);
+  select outbox_publish('late', 'k', '2')`;
+
 async function lowestStart(): Promise<number> {
   const { rows } = await fixture.database.pool.query<{ lowest: string }>(
     'select min(first_seq) as lowest from outbox_partition',
@@ -95,13 +101,25 @@ it('a message of a transaction that is open or prepared meanwhile is not passed 
   expect(late.items.map(({ key }) => key)).toEqual(['open', 'prepared']);
 });
 
-it('finds messages whose numbers began anew', async () => {
+it.each(['truncate outbox_message restart identity', 'alter table outbox_message alter seq restart'])(
+  'keeps the order of messages whose numbers began anew and passed the old start: %s',
+  async (reset) => {
+    const settled = events<RelaySettledEvent>(outboxEvents.settled, 'start');
+    const late = await collectLate();
+    await startMoves(settled);
+    await fixture.database.pool.query(`${reset}; ${PASS_THE_START}`);
+    await late.count(1);
+    expect(late.items.map(({ payload }) => payload)).toEqual([1, 2]);
+  },
+);
+
+it('finds messages below the start when the numbers were set back without a trace', async () => {
   const settled = events<RelaySettledEvent>(outboxEvents.settled, 'start');
   const late = await collectLate();
   await startMoves(settled);
-  await fixture.database.pool.query('truncate outbox_message restart identity');
-  await publish({ topic: 'late', payload: 1 });
-  await late.count(1);
+  await fixture.database.pool.query(`select setval('outbox_message_seq_seq', 1); ${PASS_THE_START}`);
+  await late.count(2);
+  expect(late.items.map(({ payload }) => payload).sort()).toEqual([1, 2]);
 });
 
 it('does not read the rows that an old snapshot keeps, also when the statistics say that the table is empty', async () => {

@@ -54,7 +54,8 @@ export async function outboxDatabaseOn(dialect: Dialect, partitions = 8): Promis
   return opened;
 }
 
-async function openMysql(): Promise<AnyOutboxDatabase> {
+/** A database of MySQL or MariaDB without tables. */
+export async function openMysql(): Promise<AnyOutboxDatabase> {
   const database = await freshDatabase('mysql');
   const pool = createPool({ uri: database.url, connectionLimit: 20 });
   return {
@@ -67,7 +68,8 @@ async function openMysql(): Promise<AnyOutboxDatabase> {
   };
 }
 
-async function openSqlite(): Promise<AnyOutboxDatabase> {
+/** A database of SQLite without tables. */
+export async function openSqlite(): Promise<AnyOutboxDatabase> {
   const folder = await mkdtemp(join(tmpdir(), 'quorate-outbox-'));
   const url = join(folder, 'outbox.db');
   const client = new Database(url);
