@@ -112,7 +112,9 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async #ack(acked: readonly Fetched<T>[]): Promise<number> {
-    const sorted = acked.toSorted((a, b) => a.partition - b.partition || a.priority - b.priority);
+    const sorted = acked.toSorted(
+      (a, b) => a.partition - b.partition || a.priority - b.priority || a.seq - b.seq,
+    );
     const runs: (Pick<Fetched, 'partition' | 'fence' | 'priority'> & { end: number })[] = [];
     for (const [index, { partition, fence, priority }] of sorted.entries()) {
       const run = runs.at(-1);
@@ -123,12 +125,12 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       runs.map((run) => run[name]),
     );
     const { rows } = await this.#query<{ deleted: number }>(
-      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text[], $8::boolean) as deleted',
+      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean) as deleted',
       [
         this.#owner,
         ...columns,
         arrayOf(sorted.map(({ seq }) => seq)),
-        sorted.map(({ message }) => message.id),
+        JSON.stringify(sorted.map(({ message }) => message.id)),
         this.#options.keepPublishedMs > 0,
       ],
     );

@@ -26,6 +26,8 @@ set jit = off
 as $$
 declare
   present text := outbox_numbering();
+  -- The planner then leaves the look at each message's key out.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
   starts bigint[] := array(
     select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
     from unnest(wanted) as w (partition)
@@ -43,10 +45,10 @@ begin
       and m.priority = w.priority
       and m.seq >= w.first_seq
       and m.key_hash <> all (in_flight)
-      and not exists (
+      and (nothing_blocked or not exists (
         select from outbox_key_block as b
         where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
-      )
+      ))
     order by m.seq
     limit most
   ) as m
@@ -138,9 +140,12 @@ create index outbox_published_age on outbox_published (published_at);
 
 -- As in migration 5, but compares the ids too: after a restore or a fail-over, a number may belong to another message. With
 -- `keep`, the messages move to outbox_published.
+--
+-- The numbers of a run rise. One walk over their range is cheaper than a search for each, and passes only over rows that
+-- outbox_fetch has passed over too.
 drop function outbox_ack;
 create function outbox_ack(
-  relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[], ids text[], keep boolean
+  relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[], id_list json, keep boolean
 )
 returns integer
 language plpgsql
@@ -150,6 +155,7 @@ set plan_cache_mode = force_generic_plan
 set jit = off
 as $$
 declare
+  ids text[] := array(select json_array_elements_text(id_list));
   first integer;
   places tid[];
   deleted integer;
@@ -158,15 +164,14 @@ begin
   for run in 1 .. cardinality(ends) loop
     first := coalesce(ends[run - 1], 0) + 1;
     places := array(
-      select (
-        select m.ctid from outbox_message as m
-        where m.partition = partitions[run] and m.priority = priorities[run] and m.seq = done.seq and m.id = done.id
-      )
-      from (select unnest(numbers[first : ends[run]]), unnest(ids[first : ends[run]])) as done (seq, id)
-      where exists (
-        select from outbox_partition as p
-        where p.partition = partitions[run] and p.fence = fences[run] and p.owner = relay
-      )
+      select m.ctid from outbox_message as m
+      where m.partition = partitions[run] and m.priority = priorities[run] and m.seq between numbers[first] and numbers[ends[run]]
+        -- IS TRUE makes this a look into a hash table. As a join, it may become a nested loop.
+        and ((m.seq, m.id) in (select unnest(numbers[first : ends[run]]), unnest(ids[first : ends[run]]))) is true
+        and exists (
+          select from outbox_partition as p
+          where p.partition = partitions[run] and p.fence = fences[run] and p.owner = relay
+        )
     );
     if keep then
       with gone as (delete from outbox_message where ctid = any (places) returning *)
