@@ -13,7 +13,7 @@ import { clientOf, CONFIG, name } from './kafka-clients.js';
 import { kafkaProxy } from './kafka-proxy.js';
 
 // Groups wait seconds for their members, so the checks run side by side.
-vi.setConfig({ maxConcurrency: 16 });
+vi.setConfig({ maxConcurrency: 20 });
 
 const brokers = (await service('kafka')).split(',');
 const OPTIONS = { sessionTimeoutMs: 6_000, onError: () => undefined };
@@ -44,25 +44,35 @@ conformance({
   },
 });
 
-it.concurrent(`${name} commits no offset beyond a message that is not finished`, async () => {
-  const topic = newName();
-  await using broker = kafkaBroker(newClient(), OPTIONS);
-  await broker.publish(
-    [0, 1, 2].map((n) => message(topic, 'a', n)),
-    NEVER,
-  );
-  const last = deferred();
-  const holdFirst = async ({ payload }: ReceivedMessage, signal: AbortSignal): Promise<void> => {
-    if (payload === 0) await abortable(deferred().promise, signal);
-    if (payload === 2) last.resolve();
-  };
-  const first = await broker.subscribe([topic], topic, holdFirst, { orderBy: 'none' });
-  await last.promise;
-  await first.close({ drainMs: 0 });
-  const next = deferred<unknown>();
-  await broker.subscribe([topic], topic, ({ payload }) => next.resolve(payload));
-  expect(await next.promise).toBe(0);
-});
+it.concurrent.for(['arrive', 'are lost'])(
+  `${name} commits no offset beyond a message that is not finished, when our commits %s`,
+  async (commits, { expect }) => {
+    const topic = newName();
+    const client = newClient();
+    // Our commits would overwrite those that a client makes by itself, and so hide them.
+    const member: KafkaClient['member'] = (request) => ({
+      ...client.member(request),
+      commit: () => Promise.resolve(),
+    });
+    await using broker = kafkaBroker(commits === 'arrive' ? client : { ...client, member }, OPTIONS);
+    await broker.publish(
+      [0, 1, 2].map((n) => message(topic, 'a', n)),
+      NEVER,
+    );
+    const last = deferred();
+    const holdFirst = async ({ payload }: ReceivedMessage, signal: AbortSignal): Promise<void> => {
+      if (payload === 0) await abortable(deferred().promise, signal);
+      if (payload === 2) last.resolve();
+    };
+    const first = await broker.subscribe([topic], topic, holdFirst, { orderBy: 'none' });
+    await last.promise;
+    await first.close({ drainMs: 0 });
+    await broker.publish([message(topic, 'a', 3)], NEVER);
+    const next = deferred<unknown>();
+    await broker.subscribe([topic], topic, ({ payload }) => next.resolve(payload));
+    expect(await next.promise).toBe(0);
+  },
+);
 
 it.concurrent(
   `${name} goes on with a partition while a handler that always throws waits for its attempts`,
