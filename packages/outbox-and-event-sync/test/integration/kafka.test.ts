@@ -24,7 +24,7 @@ conformance({
   name: `a broker over ${name} conforms`,
   runner: { describe: describe.concurrent, it },
   restarts: false,
-  limitMs: 200_000,
+  timeoutMs: 200_000,
   async setup({ faults }) {
     if (faults && name === 'confluent') {
       const proxy = await kafkaProxy();
