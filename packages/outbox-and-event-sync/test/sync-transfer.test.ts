@@ -8,6 +8,7 @@ import {
   type SyncTarget,
 } from '@quorate/outbox-and-event-sync/sync';
 import { seededRandom } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
@@ -47,6 +48,25 @@ it('carries the values of rows as they are, compressed', async () => {
   });
   await remote.receive('n', { changes, position: '1' }, undefined);
   expect(target.changes).toStrictEqual(changes);
+});
+
+it('reports its rate since the beginning after each batch', async () => {
+  const runtime = createVirtualRuntime();
+  async function* collect() {
+    for (const ms of [100, 400]) {
+      await runtime.advance(ms);
+      yield { changes: [{ key: 'k', version: ms, row: ms }], position: String(ms) };
+    }
+  }
+  const rates: number[] = [];
+  await synchronize<unknown>({
+    name: 'n',
+    from: { collect },
+    to: listTarget(),
+    runtime,
+    onProgress: ({ perSecond }) => void rates.push(perSecond),
+  });
+  expect(rates).toEqual([10, 4]);
 });
 
 it('brings each batch once and in order while requests and answers are lost or come again, over 100 seeds', async () => {

@@ -23,7 +23,10 @@ export function deadLetterPublisher(
     Buffer.byteLength(whole.payload) + Buffer.byteLength(JSON.stringify({ ...whole, payload: '' }));
   const publish = async (one: BrokerRecord): Promise<void> => {
     const [outcome] = await driver.publish([one], signal);
-    if (outcome !== 'published') throw typeof outcome === 'object' ? outcome.failed : outcome;
+    if (outcome === 'published') return;
+    // The server may have lost the group that keeps the letters.
+    await driver.declare([topic], topic, true).catch(() => undefined);
+    throw typeof outcome === 'object' ? outcome.failed : outcome;
   };
   if (origin !== undefined && bytes > maxBytes)
     return () =>

@@ -419,7 +419,7 @@ class RedisConsumer implements DriverConsumer {
 
 /**
  * A connection like the user's that is replaced when it is lost, so that its unanswered commands fail. If ioredis connected
- * again, it would repeat them, or (6.0 with `autoResendUnfulfilledCommands: false`) leave them open for ever.
+ * again, it would repeat them, and version 6.0 could leave them open for ever.
  */
 class OwnConnection {
   #client: StreamsRedis | undefined;

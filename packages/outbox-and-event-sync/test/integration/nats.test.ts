@@ -71,6 +71,24 @@ it('stops publishing to a topic whose last consumer was deleted', async () => {
   expect(await broker.publish(placed(1), NEVER)).toMatchObject([UNWANTED]);
 });
 
+it('creates the consumer of its dead letters again, so that the key goes on', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  const seen: unknown[] = [];
+  await broker.subscribe(
+    ['placed'],
+    'mailer',
+    ({ payload }) => (payload === 0 ? Promise.reject(new Error('poison')) : seen.push(payload)),
+    { retry: { attempts: 1 }, deadLetter: 'letters' },
+  );
+  const all = await consumers.list(stream).next();
+  await consumers.delete(stream, all.find(({ name }) => name.startsWith('letters'))?.name ?? '');
+  await broker.publish(placed(2, 'a'), NEVER);
+  await expect.poll(() => seen).toEqual([1]);
+  await broker.subscribe(['letters'], 'letters', ({ payload }) => seen.push(payload));
+  await expect.poll(() => seen).toEqual([1, 0]);
+});
+
 it('goes on after somebody deleted its stream', async () => {
   const stream = newName();
   await using broker = natsBroker(client, { ...PATIENT, stream });
