@@ -157,6 +157,22 @@ it('reports each failed attempt of a standby to connect, and pauses before the n
   await expect.poll(() => ({ attempts, reports })).toEqual({ attempts: 1, reports: 2 });
 });
 
+it('asks the server to keep a group for sessionExpirySeconds', async () => {
+  const url = await service('mqtt');
+  const asked = new Set<number | undefined>();
+  await using broker = mqttBroker(
+    (options) => {
+      const client = connect(url, options);
+      if (client.options.clean === false) asked.add(client.options.properties?.sessionExpiryInterval);
+      return client;
+    },
+    { prefix: newName(), leaseMs: 900_000, sessionExpirySeconds: 777 },
+  );
+  await broker.declare(['placed'], 'mailer');
+  expect([...asked]).toEqual([777]);
+});
+
+// See findings/mosquitto-autosave-in-flight.sh.
 it.each([
   [5, true],
   [0, false],
