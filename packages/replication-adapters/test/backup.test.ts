@@ -118,6 +118,22 @@ it('restores any place and any time that it still has exactly', async () => {
   );
 });
 
+it('restores a write that came while a backup was storing its files, if the next one has it', async () => {
+  const live = memoryStore();
+  const node = await alone(live);
+  await node.write('x', 1);
+  const put: BackupStorage['put'] = async (name, bytes) => {
+    if (name.endsWith('.chunk')) await node.write('x', 2);
+    await storage.put(name, bytes);
+  };
+  const { at } = await backup(live, { ...storage, put });
+  await node.close();
+  await backup(live, storage);
+  const copy = memoryStore();
+  await restore(storage, copy, { to: at });
+  expect(await valueIn(copy, 'x')).toBe('2');
+});
+
 it('finds one flipped bit in any file, and then restores nothing', async () => {
   const live = memoryStore();
   const node = await alone(live);

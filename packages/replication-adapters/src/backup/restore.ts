@@ -15,7 +15,8 @@ export interface RestoreOptions {
   /**
    * The place to restore: the token of a write or the position of a backup, or a time. A time stands for the last state
    * before the first write that came later, by the clock of the node that took it. A replicated log can only be
-   * restored to the position of a backup.
+   * restored to the position of a backup. For a time at which a backup was running, the last writes come from the next
+   * backup of its series, and are missing if that does not have them.
    * @defaultValue the last backup
    */
   readonly to?: string | Date;
@@ -139,6 +140,7 @@ async function find(storage: BackupStorage, to: string | Date | undefined): Prom
   const wanted = typeof to === 'string' ? parseToken(to) : undefined;
   const known: string[] = [];
   for (const series of to === undefined ? [...all].reverse() : all) {
+    let found: Place | undefined;
     for (const file of to === undefined ? series.points.slice(-1) : series.points) {
       const point = await readPoint(storage, file);
       known.push(`${formatToken(point)} (${new Date(point.atMs).toISOString()})`);
@@ -154,8 +156,11 @@ async function find(storage: BackupStorage, to: string | Date | undefined): Prom
       }
       const exact = (wanted ?? end).seq >= point.exactFrom || end.seq === point.seq;
       if (exact && (wanted === undefined || wanted.epoch === end.epoch))
-        return { series, point, seq: wanted?.seq ?? end.seq };
+        found = { series, point, seq: wanted?.seq ?? end.seq };
+      // A backup lacks the writes that came while it stored its files. Only a later entry shows that it has all of a time.
+      if (found !== undefined && (later || !(to instanceof Date))) break;
     }
+    if (found !== undefined) return found;
   }
   throw new BackupError(
     'BACKUP_MISSING',
