@@ -39,7 +39,8 @@ export type Store = ReplicatedLog<KvResult, KvQuery, KvAnswer>;
 /** The HTTP API of one node: keys and values, changes as they happen, and the status of the cluster. */
 export function createApi(log: Store, machine: KvMachine, timeoutMs: number) {
   const http = Fastify({
-    logger: { level: 'warn' },
+    // The default stream of pino 9.14 (sonic-boom 4.2.1) has hung a process that was ending.
+    logger: { level: 'warn', stream: process.stdout },
     bodyLimit: 256 * 1_024,
     forceCloseConnections: true,
   }).withTypeProvider<TypeBoxTypeProvider>();

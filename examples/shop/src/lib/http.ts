@@ -53,7 +53,8 @@ export async function createHttp(
   healthy: () => Promise<void>,
 ): Promise<Http> {
   const http: Http = Fastify({
-    logger: { level: 'warn' },
+    // The default stream of pino 9.14 (sonic-boom 4.2.1) has hung a process that was ending.
+    logger: { level: 'warn', stream: process.stdout },
     bodyLimit: 64 * 1024,
     // A client that keeps its connection open must not hold up a service that is told to stop.
     forceCloseConnections: true,
