@@ -50,3 +50,11 @@ it('runs as many handlers at a time as its concurrency, and no more', async () =
   await expect.poll(() => handlers.done).toBe(10);
   expect(handlers.most).toBe(3);
 });
+
+it('refuses to subscribe to its own dead letters, where a failing message would circle forever', async () => {
+  await using broker = memoryBroker();
+  await expect(broker.subscribe(['t', 'g.dead'], 'g', () => undefined)).rejects.toMatchObject({
+    code: 'INVALID_OPTION',
+    message: expect.stringContaining('deadLetter') as string,
+  });
+});

@@ -110,6 +110,8 @@ export function createBroker<T extends object = Topics>(
       checkOpen();
       const names = topicsOption(topics);
       const settings = subscribeSettings(identifierOption('group', group), handler, subscribeOptions);
+      if (names.includes(settings.deadLetter))
+        throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
       await driver.declare(names, settings.group, settings.ordered);
       // The group of this name keeps them until somebody subscribes as it.
       await driver.declare([settings.deadLetter], settings.deadLetter, true);

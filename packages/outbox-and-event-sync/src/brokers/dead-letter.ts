@@ -12,12 +12,12 @@ const WHOLE_ATTEMPTS = 3;
 export function deadLetterPublisher(
   driver: BrokerDriver,
   { record, origin }: Delivery,
-  verdict: Pick<BrokerRecord, 'topic' | 'headers'>,
+  verdict: Pick<BrokerRecord, 'id' | 'topic' | 'headers'>,
   signal: AbortSignal,
 ): () => Promise<void> {
   const { maxBytes } = driver.capabilities;
-  const { topic, headers } = verdict;
-  const whole = { ...record, topic, headers: { ...record.headers, ...headers } };
+  const { id, topic, headers } = verdict;
+  const whole = withJsonPayload({ ...record, id, topic, headers: { ...record.headers, ...headers } });
   // Another producer's id and key can have any length.
   const bytes =
     Buffer.byteLength(whole.payload) + Buffer.byteLength(JSON.stringify({ ...whole, payload: '' }));
@@ -55,6 +55,17 @@ export function deadLetterPublisher(
       storedParts++;
     }
   };
+}
+
+/** Turns a payload that is not JSON into a string. Otherwise the subscriber of the letters could not read it either. */
+function withJsonPayload(letter: BrokerRecord): BrokerRecord {
+  try {
+    JSON.parse(letter.payload);
+    return letter;
+  } catch {
+    const headers = { ...letter.headers, 'dead-letter-payload': 'text' };
+    return { ...letter, payload: JSON.stringify(letter.payload), headers };
+  }
 }
 
 /** The record as JSON in base64, cut into messages of one key. A redelivery makes the same parts, with the same ids. */

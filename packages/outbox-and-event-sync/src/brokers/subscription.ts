@@ -20,6 +20,7 @@ import {
   optionNames,
   type Place,
   Places,
+  randomId,
   retry,
   type Runtime,
   sleep,
@@ -66,8 +67,8 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
    */
   readonly retry?: BackoffOptions & { readonly attempts?: number };
   /**
-   * The topic for messages that were given up. Subscribe to it like to any other. A letter that is too large for the broker
-   * comes in parts, with the header `dead-letter-part`.
+   * The topic for messages that were given up. Read it with a subscription of its own. A letter that is too large for
+   * the broker comes in parts, with the header `dead-letter-part`.
    * @defaultValue the group's name, followed by `.dead`
    */
   readonly deadLetter?: string;
@@ -390,7 +391,8 @@ export class GroupSubscription implements Subscription {
       'dead-letter-attempts': String(attempts),
       'dead-letter-reason': reason,
     };
-    const publish = deadLetterPublisher(this.#driver, delivery, { topic: deadLetter, headers }, signal);
+    const id = record.id === '' ? randomId(this.#runtime) : record.id;
+    const publish = deadLetterPublisher(this.#driver, delivery, { id, topic: deadLetter, headers }, signal);
     await retry(this.#runtime, publish, {
       attempts: Number.POSITIVE_INFINITY,
       signal,
