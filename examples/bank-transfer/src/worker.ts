@@ -1,5 +1,6 @@
 // A process that moves money back and forth until it is killed.
 import { randomId, systemRuntime } from '@quorate/runtime';
+import { endWithParent } from '@quorate/testing/child';
 import { type BankUrls, openBank } from './bank.js';
 import type { Place } from './place.js';
 import { protocols } from './protocol.js';
@@ -25,6 +26,5 @@ async function moveMoney(): Promise<never> {
     }
   }
 }
-// Its parent is gone.
-process.on('disconnect', () => process.exit());
+endWithParent();
 await Promise.all([moveMoney(), moveMoney(), moveMoney()]);

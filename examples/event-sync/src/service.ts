@@ -1,3 +1,4 @@
+import { endWithParent } from '@quorate/testing/child';
 import { brokers } from './brokers.js';
 
 /** The orders that `main.ts` gives a service. */
@@ -12,7 +13,7 @@ export interface ServiceArguments {
 /** The arguments of this process, and its connection to the broker. It ends with the process that started it. */
 export async function serviceArguments() {
   const given = JSON.parse(process.argv[2] ?? '{}') as ServiceArguments;
-  process.on('disconnect', () => process.exit());
+  endWithParent();
   const broker = await brokers[given.broker]?.open(given.brokerUrl);
   if (broker === undefined) throw new Error(`there is no broker ${given.broker}`);
   return { ...given, broker };

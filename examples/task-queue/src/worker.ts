@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { createLocks } from '@quorate/distributed-lock';
 import { sleep, systemRuntime } from '@quorate/runtime';
+import { endWithParent } from '@quorate/testing/child';
 import { backends } from './backends.js';
 import type { Answer, Given, Question, WorkerArguments } from './protocol.js';
 
@@ -21,7 +22,7 @@ async function ask<T extends Answer>(question: Question): Promise<T> {
   return answer;
 }
 
-process.on('disconnect', () => process.exit());
+endWithParent();
 for (;;) {
   try {
     const lease = await locks.acquire(given.directory);

@@ -1,5 +1,6 @@
 // A process that moves money until it is told to end, and kills itself with SIGKILL at the point that it is given.
 import { atomicCommitEvents, createTransactionManager, sqlDecisions } from '@quorate/atomic-commit';
+import { endWithParent } from '@quorate/testing/child';
 import { type BankUrls, openBank, transfer } from './bank.fixture.js';
 
 /** The first argument of the process, as JSON. */
@@ -11,6 +12,7 @@ export interface Task {
   readonly account: number;
 }
 
+endWithParent();
 const task = JSON.parse(process.argv[2] ?? '') as Task;
 const bank = openBank(task.urls);
 const participants = [bank.orders, bank.stock] as const;

@@ -1,6 +1,7 @@
 // A service that takes part in transactions over TCP, and kills itself with SIGKILL at the moment that it is given.
 import { serveParticipant } from '@quorate/atomic-commit/transport';
 import type { SqlTransaction } from '@quorate/sql';
+import { endWithParent } from '@quorate/testing/child';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
 import { type BankUrls, openBank } from './bank.fixture.js';
@@ -26,4 +27,4 @@ const transport = createTransport(
 const participant = dying(openBank(urls).stock, () => process.kill(process.pid, 'SIGKILL'), dieAt);
 serveParticipant(transport, { participant, operations });
 await transport.start();
-process.on('disconnect', () => process.exit());
+endWithParent();

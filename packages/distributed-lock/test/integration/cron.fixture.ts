@@ -5,6 +5,7 @@ import { leaseRowBackend } from '@quorate/distributed-lock/postgres';
 import { redisBackend } from '@quorate/distributed-lock/redis';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { pgDatabase } from '@quorate/sql/pg';
+import { endWithParent } from '@quorate/testing/child';
 import { Redis } from 'ioredis';
 import cron from 'node-cron';
 import { on } from 'node:events';
@@ -35,7 +36,7 @@ globalThis.Date = class extends RealDate {
   }
 } as DateConstructor;
 
-process.on('disconnect', () => process.exit(0));
+endWithParent();
 const backend = url.startsWith('redis')
   ? redisBackend(new Redis(url))
   : leaseRowBackend(pgDatabase(new Pool({ connectionString: url })));

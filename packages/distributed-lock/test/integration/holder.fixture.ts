@@ -8,6 +8,7 @@ import { redisBackend } from '@quorate/distributed-lock/redis';
 import { redlockBackend } from '@quorate/distributed-lock/redlock';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
+import { endWithParent } from '@quorate/testing/child';
 import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis';
 import { createPool } from 'mysql2/promise';
@@ -85,7 +86,7 @@ const sides: Readonly<Record<HolderTask['backend'], () => Side>> = {
 };
 
 // Nothing that a test starts may outlive it.
-process.on('disconnect', () => process.exit(0));
+endWithParent();
 const side = sides[backend]();
 // An attempt has a third of the lease, which may be too little for a process that has just started.
 const locks = createLocks(side.backend, { leaseMs, attempts: 1_000 });

@@ -30,6 +30,7 @@ import type { Outbox, TopicMessage } from '@quorate/outbox-and-event-sync';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { BranchRefused, type Coordinator, createCoordinator, defineTcc } from '@quorate/tcc-saga';
+import { endWithParent } from '@quorate/testing/child';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { Redis } from 'ioredis';
 import pg from 'pg';
@@ -211,6 +212,7 @@ const calls: Record<string, (value: number) => Promise<void>> = {
     await Promise.all([...jobs].map((job) => job.fireOnTick()));
   },
 };
+endWithParent();
 process.on('message', ({ call, value }: { call: string; value: number }) => {
   void calls[call]?.(value).then(
     () => process.send?.({ call, value }),

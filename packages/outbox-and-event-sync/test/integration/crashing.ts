@@ -10,6 +10,7 @@ import {
   createRelay,
   type RelayOptions,
 } from '@quorate/outbox-and-event-sync';
+import { endWithParent } from '@quorate/testing/child';
 
 const [role = '', url = '', seedText = '', crashes = '', slot] = process.argv.slice(2);
 const random = seededRandom(Number(seedText));
@@ -23,7 +24,7 @@ function crashPoint(): void {
 }
 
 // Nothing that a test starts may outlive it.
-process.on('disconnect', () => process.exit(0));
+endWithParent();
 
 if (role === 'producer') {
   const outbox = createOutbox(slot === undefined ? {} : { slot });

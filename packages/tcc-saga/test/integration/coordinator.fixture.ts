@@ -2,6 +2,7 @@
 // kills itself with SIGKILL at the point that it is given, if any.
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, tccSagaEvents } from '@quorate/tcc-saga';
+import { endWithParent } from '@quorate/testing/child';
 import { Pool } from 'pg';
 import { type Order, orderTcc } from './shop.fixture.js';
 
@@ -49,6 +50,6 @@ if (order !== undefined) {
   });
   coordinator.wake();
 }
-process.on('disconnect', () => {
+endWithParent(() => {
   void coordinator.close().then(() => pool.end());
 });

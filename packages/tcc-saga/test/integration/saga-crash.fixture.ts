@@ -2,6 +2,7 @@
 // for the `dieAfter`th time.
 import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator, tccSagaEvents } from '@quorate/tcc-saga';
+import { endWithParent } from '@quorate/testing/child';
 import { openDatabase } from '../../src/cli-database.js';
 import { type Trip, tripSaga } from './travel.fixture.js';
 
@@ -14,6 +15,7 @@ export interface SagaTask {
   readonly dieAfter: number;
 }
 
+endWithParent();
 const task = JSON.parse(process.argv[2] ?? '') as SagaTask;
 const db = (await openDatabase(task.url)).database as SqlDatabase;
 const definition = tripSaga(db, task.definition);
