@@ -1,9 +1,11 @@
+import { AtomicCommitError } from '@quorate/atomic-commit';
 import {
   abortable,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
   identifierOption,
+  linkSignals,
   optionNames,
   retry,
   type Runtime,
@@ -43,7 +45,10 @@ export interface FollowOptions extends ErrorReportOptions {
 
 /** A database that follows the log. Made by {@link followLog}. */
 export interface LogFollower extends AsyncDisposable {
-  /** Resolves once the database holds everything up to a position of the log, such as the result of `transact`. */
+  /**
+   * Resolves once the database holds everything up to a position of the log, such as the result of `transact`.
+   * @throws AtomicCommitError with the code `FOLLOWER_CLOSED` if the follower is closed before that
+   */
   reached(index: number, options?: { readonly signal?: AbortSignal }): Promise<void>;
   /** Lets the transaction under way end. */
   close(): Promise<void>;
@@ -88,11 +93,14 @@ class Follower implements LogFollower {
   async reached(index: number, { signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
     if (this.#position >= index) return;
     const there = new Promise<void>((resolve) => this.#waiting.push({ index, resolve }));
-    await abortable(there, signal);
+    using wanted = linkSignals(this.#stop.signal, signal);
+    await abortable(there, wanted.signal);
   }
 
   async close(): Promise<void> {
-    this.#stop.abort(new Error('the follower was closed'));
+    this.#stop.abort(
+      new AtomicCommitError('FOLLOWER_CLOSED', 'this follower is closed; wait at another one'),
+    );
     await this.#running;
   }
 

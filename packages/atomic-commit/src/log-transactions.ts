@@ -39,7 +39,8 @@ export interface LogTransaction {
 export interface LogTransactions extends AsyncDisposable {
   /**
    * Runs `work` and commits what it wrote, everywhere or nowhere. Serializable, across all databases: the work runs again until
-   * nothing that it read was changed meanwhile, so it must bear that. Holds no locks.
+   * nothing that it read was changed meanwhile, so it must bear that. Holds no locks. If the work throws, nothing takes
+   * effect, and the error is passed on only if what the work read is still current.
    *
    * Resolves with the position in the log from which on the change is there: wait for it at a follower with `reached`.
    * @throws AtomicCommitError with the code `CONFLICT` when the retries are used up
@@ -74,7 +75,14 @@ class LogClient implements LogTransactions {
       // Everything that was acknowledged before is visible from here on.
       await this.log.read({ type: 'current', reads: [], scans: [] }, 'linearizable');
       const tx = new OpenTransaction(this.log);
-      const result = await work(tx);
+      let result: T;
+      try {
+        result = await work(tx);
+      } catch (error) {
+        // The work may have failed only because it saw half of another transaction.
+        if ((await this.#validate(tx)).committed) throw error;
+        continue;
+      }
       const { committed, index } = await this.#commit(tx);
       if (committed) return { result, index };
     }
@@ -94,14 +102,19 @@ class LogClient implements LogTransactions {
     await this.close();
   }
 
+  /** Commits the reads alone: values that were read one after another existed at the same moment if none has changed since. */
+  async #validate({ reads, scans }: OpenTransaction): Promise<LogCommit> {
+    const { current, at } = await this.log.read(
+      { type: 'current', reads: [...reads], scans: [...scans] },
+      'stale',
+    );
+    return { committed: current, index: at };
+  }
+
   async #commit(tx: OpenTransaction): Promise<LogCommit> {
     const { reads, scans, writes } = tx;
+    if (writes.size === 0) return this.#validate(tx);
     const intention = { reads: [...reads], scans: [...scans], writes: [...writes] };
-    if (writes.size === 0) {
-      // Values that were read one after another existed at the same moment if none has changed since.
-      const { current, at } = await this.log.read({ type: 'current', ...intention }, 'stale');
-      return { committed: current, index: at };
-    }
     // A session makes it take effect once, however often it has to be sent.
     if (this.#session !== undefined && (await this.#session.catch(() => undefined))?.ended.aborted !== false)
       this.#session = undefined;

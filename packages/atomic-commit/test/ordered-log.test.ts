@@ -55,6 +55,25 @@ describe('isolation across databases in the log-based manager', () => {
     expect((await client(1).transact((tx) => tx.get(x))).result).toBe(2);
   });
 
+  it('passes on only errors of work that saw a state which existed', async () => {
+    const [x, y] = await keys(1, 0);
+    let runs = 0;
+    const outcome = client(0).transact(async (tx) => {
+      const left = Number(await tx.get(x));
+      if (runs++ === 0) {
+        await client(0).transact((other) => {
+          other.put(x, 0);
+          other.put(y, 1);
+          return Promise.resolve();
+        });
+      }
+      tx.put(x, 'never');
+      throw new Error(`the sum is ${String(left + Number(await tx.get(y)))}`);
+    });
+    await expect(outcome).rejects.toThrow('the sum is 1');
+    expect((await client(0).transact((tx) => tx.get(x))).result).toBe(0);
+  });
+
   it('forbids non-repeatable reads and half of a commit: the reader runs again', async () => {
     const [x, y] = await keys(1, 1);
     let runs = 0;

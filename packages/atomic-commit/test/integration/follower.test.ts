@@ -58,3 +58,13 @@ it('brings transactions to both databases, whole and in order, also after it was
   await Promise.all(followers.map((follower) => follower.close()));
   await transactions.close();
 });
+
+it('ends the wait for a position when it closes', async () => {
+  const [member] = members;
+  if (member === undefined) throw new Error('no member');
+  const follower = followLog({ machine: member.machine, db: bank.postgres, prefix: 'none/', apply: book });
+  const waiting = follower.reached(1_000).catch((error: unknown) => error);
+  await follower.close();
+  expect(await waiting).toMatchObject({ code: 'FOLLOWER_CLOSED' });
+  await expect(follower.reached(1_000)).rejects.toMatchObject({ code: 'FOLLOWER_CLOSED' });
+});
