@@ -48,7 +48,7 @@ const ambient = {
   ),
 };
 
-/** What keeps code from using them. */
+/** The rules that keep code from using them. */
 const noAmbient = {
   'no-restricted-globals': ['error', ...ambient.globals.map((name) => ({ name, message: REASON }))],
   'no-restricted-properties': [

@@ -1,3 +1,4 @@
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -51,6 +52,26 @@ export async function createBank({ postgres, mysql }: Bank): Promise<void> {
       name: 'bank',
       migrations: [{ id: 1, name: 'tables', sql: { postgres: TABLES, mysql: TABLES } }],
     });
+  }
+}
+
+/** Creates a user for the workers, so that their connections can be told from others. Returns its addresses. */
+export async function createWorkerUser({ postgres, mysql }: Bank, urls: BankUrls): Promise<BankUrls> {
+  await postgres.query(`create user worker superuser password 'worker'`);
+  await mysql.query(`create user worker identified by 'worker'`);
+  await mysql.query(`grant all on *.* to worker`);
+  const asWorker = (url: string): string =>
+    Object.assign(new URL(url), { username: 'worker', password: 'worker' }).href;
+  return { postgres: asWorker(urls.postgres), mysql: asWorker(urls.mysql) };
+}
+
+/** Waits until both servers have closed the connections of the workers. Until then, a dead worker's commit may still succeed. */
+export async function workersDisconnected({ ledger, mysql }: Bank): Promise<void> {
+  for (const [db, connections] of [
+    [ledger, `select 1 from pg_stat_activity where usename = 'worker'`],
+    [mysql, `select 1 from information_schema.processlist where user = 'worker'`],
+  ] as const) {
+    while ((await db.query(connections)).rows.length > 0) await sleep(systemRuntime, 10);
   }
 }
 

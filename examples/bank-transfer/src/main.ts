@@ -6,7 +6,17 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { claimPorts, compiled, isolated } from '@quorate/testing';
-import { audit, type Bank, type BankUrls, createBank, moneyIn, openBank, TOTAL } from './bank.js';
+import {
+  audit,
+  type Bank,
+  type BankUrls,
+  createBank,
+  createWorkerUser,
+  moneyIn,
+  openBank,
+  TOTAL,
+  workersDisconnected,
+} from './bank.js';
 import type { Place } from './place.js';
 import { protocols, type Transfers } from './protocol.js';
 import type { WorkerTask } from './worker.js';
@@ -42,9 +52,10 @@ async function main(): Promise<number> {
   console.log('Starting PostgreSQL and MariaDB…');
   await using left = await isolated('postgres');
   await using right = await isolated('mysql');
-  const urls: BankUrls = { postgres: left.url, mysql: right.url };
-  const bank = openBank(urls);
+  const servers: BankUrls = { postgres: left.url, mysql: right.url };
+  const bank = openBank(servers);
   await createBank(bank);
+  const urls = await createWorkerUser(bank, servers);
   const directory = await mkdtemp(join(tmpdir(), 'bank-transfer-'));
   const names = ['main', ...Array.from({ length: WORKERS }, (_, index) => `worker-${String(index)}`)];
   const ports = await claimPorts(
@@ -82,6 +93,7 @@ async function report(
   transfers: Transfers,
 ): Promise<number> {
   const started = systemRuntime.monotonic();
+  await workersDisconnected(bank);
   await transfers.settle();
   const settledMs = systemRuntime.monotonic() - started;
   const { money, transfers: count, faults } = await audit(bank);

@@ -54,7 +54,11 @@ export async function orderedLog({ postgres, mysql }: Bank, place: Place): Promi
       });
     },
     async settle() {
-      const { index } = await balances();
+      // A write comes after the last proposals of the dead. A read would overtake those that are not yet committed.
+      const { index } = await transactions.transact((tx) => {
+        tx.put('settled', true);
+        return Promise.resolve();
+      });
       await Promise.all(followers.map((follower) => follower.reached(index)));
     },
     async look() {
