@@ -1,5 +1,5 @@
 import { abortable, backoffDelayMs, deadline, describeValue, onAbort, validUntilMs } from '@quorate/runtime';
-import { attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
+import { adviceOf, attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
 import type { ClaimNews } from './claim-news.js';
 import type { BackendCall, ClaimGrant, ClaimRequest, ConvertResult, RenewResult } from './contract.js';
@@ -144,7 +144,7 @@ function listen(
   const isTimed = waitMs > 0 && waitMs < Number.POSITIVE_INFINITY;
   const timeOut = (): void => {
     const isSilent = waitMs >= MIN_SILENCE_MS && !hasAnswered();
-    const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms`;
+    const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms${adviceOf(backend)}`;
     stop.cancel(isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs));
   };
   const timer = isTimed ? settings.runtime.setTimer(waitMs, timeOut, { keepAlive: true }) : undefined;

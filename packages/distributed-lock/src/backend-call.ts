@@ -90,7 +90,13 @@ function backendError(
   cause: unknown,
 ): LockBackendError {
   const what = `${name} of ${describeValue(key)} failed on ${describeValue(backend.name)}`;
-  return new LockBackendError(key, `${what}: ${describeError(cause)}`, { cause });
+  const advice = cause instanceof DeadlineError ? adviceOf(backend) : '';
+  return new LockBackendError(key, `${what}: ${describeError(cause)}${advice}`, { cause });
+}
+
+/** The end of a message about a backend that does not answer. */
+export function adviceOf({ silenceAdvice }: LockBackend): string {
+  return silenceAdvice === undefined ? '' : `; ${silenceAdvice}`;
 }
 
 function pause({ runtime, backoff }: Settings, attempt: number, stop?: Cancellation): Promise<void> {

@@ -141,6 +141,8 @@ export interface LockBackend {
   /** Shown in errors and events. */
   readonly name: string;
   readonly capabilities: LockCapabilities;
+  /** Added to the error of a call that was not answered in time, such as the client's setting against silent connections. */
+  readonly silenceAdvice?: string;
   /**
    * Makes a claim, or renews an existing one and returns its state. An owner that has the lock is granted it again,
    * with the same fence, for `leaseMs` from now; an owner that waits keeps its place for as long. It never shortens

@@ -15,14 +15,14 @@ import {
   type RenewResult,
 } from '@quorate/distributed-lock';
 import { integerOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
-import { addressOf, assertOpen, clientOption, type RedisClient } from './client.js';
+import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
+import { assertOpen, clientOption, warnOfEviction } from './client.js';
+import type { NodeRedisClient, RedisClient } from './contract.js';
 import { GrantChannel, type GrantListener } from './grants.js';
-import type { NodeRedisClient } from './node-redis.js';
 import { prefixOption } from './options.js';
-import { lockName, MODE_LETTERS, NO_WAIT, type Script, ScriptRunner, scripts } from './scripts.js';
+import { lockName, MODE_LETTERS, NO_WAIT, scripts } from './scripts.js';
 
-export type { RedisClient } from './client.js';
-export type { NodeRedisClient } from './node-redis.js';
+export type { NodeRedisClient, RedisClient } from './contract.js';
 export { type GlideCommands, type GlideMessages, valkeyGlide } from './valkey-glide.js';
 
 /** Capabilities of locks on Redis. */
@@ -93,27 +93,30 @@ export function redisBackend(
 class RedisBackend implements LockBackend {
   readonly name = 'redis';
   readonly capabilities = redisCapabilities;
-  readonly #client: RedisClient;
-  readonly #runner: ScriptRunner;
+  readonly silenceAdvice: string;
+  readonly #redis: Redis;
+  readonly #reachability: Reachability;
   readonly #prefix: string;
   readonly #wait: RedisBackendOptions['wait'];
   readonly #grants: GrantChannel;
+  #hasWritten = false;
   #closed = false;
 
   constructor(client: RedisClient | NodeRedisClient, options: RedisBackendOptions) {
     if (typeof (options as unknown) !== 'object')
       throw new InvalidOptionError('options', options, 'an object');
-    this.#client = clientOption('client', client, true);
-    this.#runner = ScriptRunner.of(this.#client);
-    this.#prefix = prefixOption(options.prefix);
     const { wait, runtime = systemRuntime } = options;
+    this.#redis = clientOption('client', client, runtime, true);
+    this.#reachability = this.#redis.reachability();
+    this.silenceAdvice = this.#redis.advice;
+    this.#prefix = prefixOption(options.prefix);
     if (wait !== undefined) {
       integerOption('wait.replicas', wait.replicas, { min: 1 });
       // Redis takes zero for no limit.
       integerOption('wait.timeoutMs', wait.timeoutMs, { min: 1 });
     }
     this.#wait = wait;
-    this.#grants = GrantChannel.join(this.#client, runtime);
+    this.#grants = GrantChannel.join(client, this.#redis, runtime);
   }
 
   async claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
@@ -139,21 +142,21 @@ class RedisBackend implements LockBackend {
 
   async release({ key, owner }: ClaimId): Promise<ReleaseResult> {
     const hasWaited = this.#grants.forget(owner);
-    const { losses } = this.#runner;
+    const { losses } = this.#reachability;
     const lock = this.#nameOf(key);
     // A lock that nobody waits for is released by deleting its holder, for half the cost of a script. A claim that has
     // waited knows that there are others.
-    if (!hasWaited && (await this.#runner.deleteField(lock, owner))) return 'released';
-    if (Number(await this.#runner.run(scripts.release, lock, [owner])) === 1) return 'released';
+    if (!hasWaited && Number(await this.#redis.command(['hdel', lock, owner])) === 1) return 'released';
+    if (Number(await this.#redis.run(scripts.release, [lock], [owner])) === 1) return 'released';
     // The client may have repeated the command, and its first run may have released the lock. The core handles a failure
     // of that kind.
-    if (losses !== this.#runner.losses)
-      throw new Error(`the connection to ${addressOf(this.#client)} was lost during the release`);
+    if (losses !== this.#reachability.losses)
+      throw new Error(`the connection to ${this.#redis.address} was lost during the release`);
     return 'lost';
   }
 
   async inspect(key: string): Promise<LockStatus> {
-    const [waiting, ...fields] = (await this.#runner.run(scripts.inspect, this.#nameOf(key), [])) as (
+    const [waiting, ...fields] = (await this.#redis.run(scripts.inspect, [this.#nameOf(key)], [])) as (
       string | number
     )[];
     const holders: LockStatus['holders'][number][] = [];
@@ -175,15 +178,31 @@ class RedisBackend implements LockBackend {
   }
 
   /** Runs a script whose effect should survive a failover. */
-  #write(script: Script, key: string, args: readonly string[], isNew = false): Promise<unknown> {
-    const lock = this.#nameOf(key);
-    if (this.#wait !== undefined) return this.#runner.runAndWait(script, lock, args, this.#wait);
-    return isNew ? this.#runner.runIfReachable(script, lock, args) : this.#runner.run(script, lock, args);
+  #write(script: RedisScript, key: string, args: readonly string[], isNew = false): Promise<unknown> {
+    const keys = [this.#nameOf(key)];
+    if (!this.#hasWritten) warnOfEviction(this.#redis);
+    this.#hasWritten = true;
+    if (this.#wait !== undefined) return this.#replicate(script, keys, args, this.#wait);
+    const run = (): Promise<unknown> => this.#redis.run(script, keys, args);
+    return isNew ? this.#reachability.ifReachable(run) : run();
+  }
+
+  /** Rejects if too few replicas have a grant or renewal. The core then asks again. */
+  async #replicate(
+    script: RedisScript,
+    keys: readonly string[],
+    args: readonly string[],
+    wait: NonNullable<RedisBackendOptions['wait']>,
+  ): Promise<unknown> {
+    const { reply, replicas } = await this.#redis.runAndWait(script, keys, args, wait);
+    if (Number(reply) <= 0 || replicas >= wait.replicas) return reply;
+    const confirmed = `${String(replicas)} of ${String(wait.replicas)} replicas confirmed`;
+    throw new Error(`${confirmed} within ${String(wait.timeoutMs)} ms`);
   }
 
   #nameOf(key: string): string {
     if (this.#closed) throw new LockClosedError(key);
-    assertOpen(this.#client, key);
+    assertOpen(this.#redis, key);
     return lockName(this.#prefix, key);
   }
 

@@ -68,3 +68,21 @@ export interface RedisClusterClient extends RedisCommands {
 
 /** A client of ioredis 5 or 6 or of iovalkey, of one server, of Sentinels or of a cluster, or the like. */
 export type RedisClient = RedisServerClient | RedisClusterClient;
+
+/** A client of node-redis 4 to 6 (the package `redis`), made by `createClient`: the little of it that locks need. */
+export interface NodeRedisClient {
+  readonly isOpen: boolean;
+  readonly isReady: boolean;
+  sendCommand(args: string[]): Promise<unknown>;
+  on(event: string | symbol, listen: (...args: unknown[]) => void): unknown;
+  duplicate(overrides: object): NodeRedisSubscriber;
+}
+
+interface NodeRedisSubscriber {
+  connect(): Promise<unknown>;
+  subscribe(channel: string, listen: (message: string) => void): Promise<unknown>;
+  on(event: string, listen: (...args: unknown[]) => void): unknown;
+  /** Version 4 has only `disconnect`. */
+  destroy?(): void;
+  disconnect?(): unknown;
+}

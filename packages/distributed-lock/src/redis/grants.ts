@@ -1,13 +1,6 @@
 import type { ClaimWatch } from '@quorate/distributed-lock';
-import {
-  backoff,
-  errorReporter,
-  type ErrorReporter,
-  randomId,
-  type Runtime,
-  type Timer,
-} from '@quorate/runtime';
-import type { RedisClient, RedisSubscriber } from './client.js';
+import { errorReporter, type ErrorReporter, randomId, type Runtime } from '@quorate/runtime';
+import { type Redis, RedisError, type RedisSubscription } from '@quorate/runtime/internal/redis';
 
 /** Receives the announced grant of one claim. */
 export interface GrantListener {
@@ -26,30 +19,26 @@ export interface GrantListener {
  * the connection is down; after that all waiting claims ask again.
  */
 export class GrantChannel {
-  static readonly #channels = new WeakMap<RedisClient, GrantChannel>();
+  static readonly #channels = new WeakMap<object, GrantChannel>();
 
   readonly #name: string;
-  readonly #client: RedisClient;
-  readonly #runtime: Runtime;
+  readonly #client: object;
+  readonly #redis: Redis;
   readonly #listeners = new Map<string, GrantListener>();
-  readonly #pauses;
   readonly #report: ErrorReporter;
   #users = 0;
-  #subscriber: RedisSubscriber | undefined;
-  #isSubscribed = false;
-  #retry: Timer | undefined;
+  #subscription: RedisSubscription | undefined;
 
-  private constructor(client: RedisClient, runtime: Runtime) {
+  private constructor(client: object, redis: Redis, runtime: Runtime) {
     this.#client = client;
-    this.#runtime = runtime;
-    this.#pauses = backoff(runtime, { minMs: 50, maxMs: 2_000 });
+    this.#redis = redis;
     this.#name = `quorate:lock:inbox:${randomId(runtime)}`;
     this.#report = errorReporter(runtime, {});
   }
 
   /** The channel of a client. Each `join` takes a {@link GrantChannel.leave}. */
-  static join(client: RedisClient, runtime: Runtime): GrantChannel {
-    const channel = GrantChannel.#channels.get(client) ?? new GrantChannel(client, runtime);
+  static join(client: object, redis: Redis, runtime: Runtime): GrantChannel {
+    const channel = GrantChannel.#channels.get(client) ?? new GrantChannel(client, redis, runtime);
     GrantChannel.#channels.set(client, channel);
     channel.#users++;
     return channel;
@@ -60,10 +49,7 @@ export class GrantChannel {
       if (listener.user === user) this.#listeners.delete(owner);
     if (--this.#users > 0) return;
     GrantChannel.#channels.delete(this.#client);
-    this.#retry?.cancel();
-    this.#subscriber?.disconnect();
-    this.#subscriber = undefined;
-    this.#isSubscribed = false;
+    this.#unsubscribe();
   }
 
   /**
@@ -71,7 +57,7 @@ export class GrantChannel {
    * name of the channel, or an empty string while nobody listens to it.
    */
   expect(owner: string, listener: GrantListener): string {
-    if (this.#subscriber === undefined) return '';
+    if (this.#subscription === undefined) return '';
     this.#listeners.set(owner, listener);
     return this.#name;
   }
@@ -85,9 +71,9 @@ export class GrantChannel {
   listen(owner: string, listener: GrantListener): void {
     const wasExpected = this.#listeners.has(owner);
     this.#listeners.set(owner, listener);
-    if (this.#subscriber === undefined && this.#retry === undefined && this.#users > 0) this.#connect();
+    if (this.#subscription === undefined && this.#users > 0) this.#subscription = this.#subscribe();
     // The server does not know the channel of this claim yet.
-    else if (!wasExpected && this.#isSubscribed) listener.watch.changed();
+    else if (!wasExpected && this.#subscription?.isUp === true) listener.watch.changed();
   }
 
   /** Returns whether the claim was known to wait. */
@@ -95,56 +81,28 @@ export class GrantChannel {
     return this.#listeners.delete(owner);
   }
 
-  #connect(): void {
-    const node = 'nodes' in this.#client ? randomOf(this.#client.nodes('all'), this.#runtime) : this.#client;
-    if (node === undefined) {
-      this.#connectLater();
-      return;
-    }
-    const subscriber = node.duplicate({
-      lazyConnect: true,
-      autoResubscribe: false,
-      retryStrategy: () => null,
-    });
-    this.#subscriber = subscriber;
-    // A failure also ends the connection. Waiting claims poll meanwhile.
-    subscriber.on('error', () => undefined);
-    subscriber.on('message', (channel, message) => {
-      if (channel === this.#name) this.#announce(String(message));
-    });
-    subscriber.once('end', () => {
-      if (this.#subscriber !== subscriber) return;
-      this.#subscriber = undefined;
-      this.#isSubscribed = false;
-      this.#connectLater();
-    });
-    this.#subscribe(subscriber).catch(() => {
-      subscriber.disconnect();
+  #subscribe(): RedisSubscription {
+    return this.#redis.subscribe([this.#name], {
+      message: (channel, message) => {
+        if (channel === this.#name) this.#announce(message);
+      },
+      up: () => {
+        for (const { watch } of [...this.#listeners.values()]) watch.changed();
+      },
+      // Waiting claims poll meanwhile.
+      down: (error) => {
+        // A user without the right to the channel would wait longer than needed, and never know why.
+        if (!(error instanceof RedisError))
+          this.#report(error, `locks are handed over slowly: subscribing to ${this.#name} failed`);
+        // The next claim that waits subscribes again.
+        if (this.#listeners.size === 0) this.#unsubscribe();
+      },
     });
   }
 
-  async #subscribe(subscriber: RedisSubscriber): Promise<void> {
-    await subscriber.connect();
-    await subscriber.subscribe(this.#name).catch((error: unknown) => {
-      // A user without the right to the channel would wait longer than needed, and never know why.
-      if (this.#subscriber === subscriber)
-        this.#report(error, `locks are handed over slowly: subscribing to ${this.#name} failed`);
-      throw error;
-    });
-    this.#pauses.reset();
-    this.#isSubscribed = this.#subscriber === subscriber;
-    for (const { watch } of [...this.#listeners.values()]) watch.changed();
-  }
-
-  #connectLater(): void {
-    this.#retry?.cancel();
-    this.#retry = undefined;
-    // The next claim that waits connects.
-    if (this.#listeners.size === 0 || this.#users === 0) return;
-    this.#retry = this.#runtime.setTimer(this.#pauses.nextMs(), () => {
-      this.#retry = undefined;
-      this.#connect();
-    });
+  #unsubscribe(): void {
+    this.#subscription?.close();
+    this.#subscription = undefined;
   }
 
   /**
@@ -159,8 +117,4 @@ export class GrantChannel {
     const isGrant = Number.isSafeInteger(fence) && validMs > 0;
     listener.watch.changed(isGrant ? { state: 'granted', fence, validMs } : undefined);
   }
-}
-
-function randomOf<T>(items: readonly T[], runtime: Runtime): T | undefined {
-  return items[Math.floor(runtime.random() * items.length)];
 }

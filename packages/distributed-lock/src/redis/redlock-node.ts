@@ -1,7 +1,7 @@
 import type { ClaimId, ClaimRequest, LockMode } from '@quorate/distributed-lock';
-import { abortable, deadline, type Runtime } from '@quorate/runtime';
-import { addressOf, assertOpen, type RedisClient } from './client.js';
-import { lockName, MODE_LETTERS, NO_WAIT, type Script, ScriptRunner, scripts } from './scripts.js';
+import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
+import { assertOpen, warnOfEviction } from './client.js';
+import { lockName, MODE_LETTERS, NO_WAIT, scripts } from './scripts.js';
 
 /** The vote of one server. */
 export type NodeAnswer = 'yes' | 'no';
@@ -9,17 +9,15 @@ export type NodeAnswer = 'yes' | 'no';
 /** One of the servers that vote. Each call ends within its timeout, and rejects when the answer is not known then. */
 export class RedlockNode {
   readonly address: string;
-  readonly #client: RedisClient;
-  readonly #runner: ScriptRunner;
+  readonly #redis: Redis;
+  readonly #reachability: Reachability;
   readonly #prefix: string;
-  readonly #runtime: Runtime;
 
-  constructor(client: RedisClient, prefix: string, runtime: Runtime) {
-    this.address = addressOf(client);
-    this.#client = client;
-    this.#runner = ScriptRunner.of(client);
+  constructor(redis: Redis, prefix: string) {
+    this.address = redis.address;
+    this.#redis = redis;
+    this.#reachability = redis.reachability();
     this.#prefix = prefix;
-    this.#runtime = runtime;
   }
 
   async claim({ key, owner, mode, leaseMs }: ClaimRequest, timeoutMs: number): Promise<NodeAnswer> {
@@ -33,10 +31,10 @@ export class RedlockNode {
   }
 
   async release({ key, owner }: ClaimId, timeoutMs: number): Promise<NodeAnswer> {
-    const { losses } = this.#runner;
+    const { losses } = this.#reachability;
     if (Number(await this.#run(scripts.release, key, [owner], timeoutMs)) === 1) return 'yes';
     // The client may have repeated the command, and its first run may have released the lock.
-    if (losses !== this.#runner.losses) throw new Error('the connection was lost during the release');
+    if (losses !== this.#reachability.losses) throw new Error('the connection was lost during the release');
     return 'no';
   }
 
@@ -49,16 +47,12 @@ export class RedlockNode {
   }
 
   /** Rejects when the server does not answer in time, and when nothing can be sent to it. */
-  async #run(script: Script, key: string, args: readonly string[], timeoutMs: number): Promise<unknown> {
-    assertOpen(this.#client, key);
+  async #run(script: RedisScript, key: string, args: readonly string[], timeoutMs: number): Promise<unknown> {
+    assertOpen(this.#redis, key);
     // The client would queue the command, and send it long after the timeout.
-    const { status } = this.#client;
+    const { status } = this.#redis;
     if (status === 'reconnecting' || status === 'close') throw new Error('not connected');
-    const limit = deadline(this.#runtime, timeoutMs, { what: 'an answer' });
-    try {
-      return await abortable(this.#runner.run(script, lockName(this.#prefix, key), args), limit.signal);
-    } finally {
-      limit[Symbol.dispose]();
-    }
+    warnOfEviction(this.#redis);
+    return this.#redis.run(script, [lockName(this.#prefix, key)], args, { timeoutMs });
   }
 }

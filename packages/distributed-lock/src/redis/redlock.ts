@@ -17,8 +17,8 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { addressOf, clientOption, type RedisServerClient } from './client.js';
-import type { NodeRedisClient } from './node-redis.js';
+import { clientOption } from './client.js';
+import type { NodeRedisClient, RedisServerClient } from './contract.js';
 import { prefixOption } from './options.js';
 import { type NodeAnswer, RedlockNode } from './redlock-node.js';
 
@@ -99,10 +99,12 @@ class RedlockBackend implements LockBackend {
     }
     if (typeof (options as unknown) !== 'object')
       throw new InvalidOptionError('options', options, 'an object');
+    const { nodeTimeoutMs, runtime = systemRuntime } = options;
     const addresses = new Set<string>();
-    const checked = clients.map((client, index) => clientOption(`clients[${String(index)}]`, client, false));
-    for (const [index, client] of checked.entries()) {
-      const address = addressOf(client);
+    const checked = clients.map((client, index) =>
+      clientOption(`clients[${String(index)}]`, client, runtime, false),
+    );
+    for (const [index, { address }] of checked.entries()) {
       if (addresses.has(address))
         throw new InvalidOptionError(
           `clients[${String(index)}]`,
@@ -111,12 +113,11 @@ class RedlockBackend implements LockBackend {
         );
       addresses.add(address);
     }
-    const { nodeTimeoutMs, runtime = systemRuntime } = options;
     if (nodeTimeoutMs !== undefined) numberOption('nodeTimeoutMs', nodeTimeoutMs, { min: 1 });
     this.#nodeTimeoutMs = nodeTimeoutMs;
     this.#runtime = runtime;
     const prefix = prefixOption(options.prefix);
-    this.#nodes = checked.map((client) => new RedlockNode(client, prefix, runtime));
+    this.#nodes = checked.map((redis) => new RedlockNode(redis, prefix));
     this.#quorum = (count + 1) / 2;
   }
 

@@ -3,6 +3,14 @@
  *
  * @packageDocumentation
  */
+import { deferred, systemRuntime } from '@quorate/runtime';
+import {
+  openRedis,
+  type Redis,
+  type RedisConnection,
+  RedisError,
+  type RedisSubscription,
+} from '@quorate/runtime/internal/redis';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The methods of an `ioredis` client (5 or 6) that the bus calls. */
@@ -17,55 +25,73 @@ export interface PubSubRedis {
 
 /** Redis accepts 512 MB; half of that leaves room for the command. */
 const MAX_BYTES = 2 ** 28;
+/** `close` waits this long for the last messages, such as the node's goodbye. */
+const FLUSH_MS = 1_000;
 
 /**
- * Redis as the medium of `createBrokerLink`. Publishes over `redis`, and opens one connection of its own like it, because a
- * subscribed connection can do nothing else. Redis ends the connection of a subscriber that is too far behind
+ * Redis as the medium of `createBrokerLink`. Opens two connections like `redis`, one to publish and one to subscribe, and
+ * replaces them when they end or go silent for 5 seconds. Redis ends the connection of a subscriber that is too far behind
  * (`client-output-buffer-limit pubsub`), which ends its sessions.
  */
 export function redisBus(redis: PubSubRedis): Bus {
-  return new RedisBus(redis);
+  return new RedisBus(openRedis(redis, { option: 'redis' }));
 }
 
 class RedisBus implements Bus {
   readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
-  #subscriber: PubSubRedis | undefined;
+  readonly #redis: Redis;
+  #subscription: RedisSubscription | undefined;
+  /** Exists while the subscription is up. Otherwise messages are lost, and not kept until Redis is back. */
+  #publisher: RedisConnection | undefined;
+  #lastPublish: Promise<unknown> | undefined;
 
-  constructor(readonly redis: PubSubRedis) {}
+  constructor(redis: Redis) {
+    this.#redis = redis;
+  }
 
-  async start(subjects: readonly string[], events: BusEvents): Promise<void> {
-    const subscriber = this.redis.duplicate();
-    this.#subscriber = subscriber;
-    // Without a listener ioredis prints each failed attempt to connect.
-    subscriber.on('error', () => undefined);
-    subscriber.on('messageBuffer', (_channel: Buffer, message: Buffer) => {
-      events.message(message);
+  start(subjects: readonly string[], events: BusEvents): Promise<void> {
+    const started = deferred();
+    let wasUp = false;
+    this.#subscription = this.#redis.subscribeToBytes(subjects, {
+      message: (_channel, message) => {
+        events.message(message);
+      },
+      up: () => {
+        this.#publisher = this.#redis.connection();
+        if (wasUp) events.up();
+        wasUp = true;
+        started.resolve();
+      },
+      down: (error) => {
+        // A server that is not up yet gets until the link's `connectTimeoutMs`.
+        if (isRefusal(error)) started.reject(error);
+        if (this.#publisher === undefined) return;
+        // Whatever silenced the subscriber has probably silenced the publisher too.
+        this.#publisher.close();
+        this.#publisher = undefined;
+        events.down();
+      },
     });
-    await subscriber.subscribe(...subjects);
-    subscriber.on('close', () => {
-      events.down();
-    });
-    subscriber.on('ready', () => {
-      subscriber.subscribe(...subjects).then(
-        () => {
-          events.up();
-        },
-        () => undefined, // the connection is lost again
-      );
-    });
+    return started.promise;
   }
 
   publish(subject: string, message: Uint8Array): void {
-    // Otherwise the client would keep it until Redis is back.
-    if (this.redis.status !== 'ready') return;
-    this.redis
-      .publish(subject, Buffer.from(message.buffer, message.byteOffset, message.length))
-      .catch(() => undefined);
+    this.#lastPublish = this.#publisher?.command(['publish', subject, message]).catch(() => undefined);
   }
 
-  close(): Promise<void> {
-    this.#subscriber?.disconnect();
-    return Promise.resolve();
+  async close(): Promise<void> {
+    this.#subscription?.close();
+    const publisher = this.#publisher;
+    this.#publisher = undefined;
+    const timer = systemRuntime.setTimer(FLUSH_MS, () => publisher?.close());
+    await this.#lastPublish;
+    timer.cancel();
+    publisher?.close();
   }
+}
+
+/** Whether the server refused the password or the channels. */
+function isRefusal(error: Error): boolean {
+  return !(error instanceof RedisError) || (error.cause as Error | undefined)?.name === 'ReplyError';
 }

@@ -1,4 +1,8 @@
-import type { RedisServerClient, RedisStream } from './client.js';
+/** The socket of a client. */
+export interface RedisStream {
+  cork(): void;
+  uncork(): void;
+}
 
 /** With more commands in a write, the server is idle while the client makes them, and the client while it answers them. */
 const MAX_COMMANDS = 16;
@@ -10,7 +14,7 @@ const sent = new WeakMap<RedisStream, number>();
  * Lets the commands that a client issues in one turn of the event loop share writes. ioredis makes one write per command.
  * Sharing them gives about twice the rate with 64 locks at once.
  */
-export function shareWrites({ stream }: RedisServerClient): void {
+export function shareWrites(stream: RedisStream | undefined): void {
   if (stream === undefined) return;
   const count = sent.get(stream) ?? 0;
   if (count === 0) {

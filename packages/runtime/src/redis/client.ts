@@ -1,0 +1,191 @@
+/** The user's client: its checks, its commands, and the connections that we open like it. */
+import {
+  describeValue,
+  InvalidOptionError,
+  numberOption,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { type Call, RedisCommands } from './commands.js';
+import type { Driver } from './driver.js';
+import { RedisError } from './error.js';
+import { ioredisDriver } from './ioredis.js';
+import { isNodeRedis, nodeRedisDriver } from './node-redis.js';
+import { RedisConnection } from './own-connection.js';
+import { Reachability } from './reachability.js';
+import { RedisSubscription, type SubscriptionEvents, type SubscriptionOptions } from './subscription.js';
+
+/** Options of {@link openRedis}. */
+export interface RedisOptions {
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime | undefined;
+  /**
+   * The deadline of each call, in milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * The name of the client in errors.
+   * @defaultValue 'client'
+   */
+  readonly option?: string | undefined;
+  /** Ignores the `keyPrefix` of node-redis, for a package whose released keys lack it. */
+  readonly ignoreNodeRedisPrefix?: boolean | undefined;
+}
+
+/** The properties by which a client is recognised. */
+interface Traits {
+  readonly mode?: string;
+  readonly isPipeline?: unknown;
+  readonly customCommand?: unknown;
+}
+
+const METHODS = ['evalsha', 'eval', 'call', 'publish'];
+const WANTED = 'a Redis or Cluster of ioredis or iovalkey, or an open client of node-redis';
+
+/** State that all users of one client share, so that it gets our listeners and each warning once. */
+const reachabilities = new WeakMap<object, Reachability>();
+const warnings = new WeakMap<object, Set<string>>();
+
+/**
+ * Checks a client of ioredis, iovalkey or node-redis, or a `glideView`. It sends nothing, adds no listener and needs no closing.
+ *
+ * @throws `InvalidOptionError` unless it is a client that takes commands.
+ */
+export function openRedis(client: unknown, options: RedisOptions = {}): Redis {
+  const { option = 'client', runtime = systemRuntime, timeoutMs = 10_000 } = options;
+  if (timeoutMs !== Infinity) numberOption('timeoutMs', timeoutMs, { min: 1 });
+  if (typeof client !== 'object' || client === null) throw new InvalidOptionError(option, client, WANTED);
+  const refuse = (what: string): never => {
+    throw new InvalidOptionError(option, what, WANTED);
+  };
+  if (isNodeRedis(client)) {
+    if (client.isOpen === false) refuse('a client that is not open: await client.connect() first');
+    return new Redis(
+      client,
+      nodeRedisDriver(client, options.ignoreNodeRedisPrefix !== true),
+      runtime,
+      timeoutMs,
+    );
+  }
+  const { isPipeline, customCommand, mode = 'normal' } = client as Traits;
+  if (isPipeline === true) refuse('a pipeline, whose commands are sent later');
+  if (typeof customCommand === 'function')
+    refuse('a client of Valkey GLIDE: pass valkeyGlide(client, subscriber)');
+  if (!METHODS.some((name) => typeof (client as Record<string, unknown>)[name] === 'function'))
+    refuse(describeValue(client));
+  if (mode !== 'normal') refuse(`a client in ${mode} mode, which takes no commands`);
+  return new Redis(client, ioredisDriver(client), runtime, timeoutMs);
+}
+
+/** The user's client. We never close or reconnect it; a missed deadline names the setting with which it does so itself. */
+export class Redis extends RedisCommands {
+  /** For messages: without user and password. */
+  readonly address: string;
+  /** The prefix that keys get. Add it to channels that a script names by a key, and expect it in replies. */
+  readonly keyPrefix: string;
+  readonly isCluster: boolean;
+  /** Names the client's setting against silence, for callers with a deadline of their own. */
+  readonly advice: string;
+  readonly #client: object;
+  readonly #driver: Driver;
+  readonly #runtime: Runtime;
+  readonly #call: Call;
+
+  constructor(client: object, driver: Driver, runtime: Runtime, timeoutMs: number) {
+    super(runtime, timeoutMs);
+    this.address = driver.address;
+    this.keyPrefix = driver.keyPrefix;
+    this.isCluster = driver.isCluster;
+    this.advice = driver.advice;
+    this.#client = client;
+    this.#driver = driver;
+    this.#runtime = runtime;
+    this.#call = {
+      sender: driver,
+      silent: (ms) =>
+        new RedisError(
+          'REDIS_SILENT',
+          `Redis at ${this.address} did not answer within ${String(ms)} ms (the client is ${this.status}); ${this.advice}`,
+        ),
+    };
+  }
+
+  /** In the words of ioredis: `ready`, `reconnecting`, `end` (closed for good) and others. */
+  get status(): string {
+    return this.#driver.status();
+  }
+
+  /** Starts to follow the client's connection. All users of a client share the listeners. */
+  reachability(): Reachability {
+    let known = reachabilities.get(this.#client);
+    if (known === undefined) reachabilities.set(this.#client, (known = new Reachability(this.#driver)));
+    return known;
+  }
+
+  /** A connection of our own, which the caller closes. */
+  connection(options: { readonly timeoutMs?: number | undefined } = {}): RedisConnection {
+    return new RedisConnection(this.#driver, this.#runtime, options.timeoutMs ?? this.timeoutMs);
+  }
+
+  /** Listens to channels on a connection of our own, until the caller closes the subscription. */
+  subscribe(
+    channels: readonly string[],
+    events: SubscriptionEvents<string>,
+    options: SubscriptionOptions = {},
+  ): RedisSubscription {
+    return this.#subscribe(channels, events, options, false);
+  }
+
+  /** Like {@link Redis.subscribe}, for messages that are bytes. */
+  subscribeToBytes(
+    channels: readonly string[],
+    events: SubscriptionEvents<Uint8Array>,
+    options: SubscriptionOptions = {},
+  ): RedisSubscription {
+    return this.#subscribe(channels, events, options, true);
+  }
+
+  /**
+   * Emits a process warning with `code`, once for each client, if the server may evict `what` to free memory. Keys that expire are
+   * at risk under every policy but `noeviction`, others only under `allkeys-*`. It never rejects.
+   */
+  async warnOfEviction(risk: {
+    readonly code: string;
+    readonly what: string;
+    readonly keysExpire: boolean;
+  }): Promise<void> {
+    const codes = warnings.get(this.#client) ?? new Set();
+    if (codes.has(risk.code)) return;
+    warnings.set(this.#client, codes.add(risk.code));
+    // The user of the client may lack the right to ask.
+    const memory = await this.command(['info', 'memory']).catch(() => '');
+    const policy = /^maxmemory_policy:(\S+)/m.exec(String(memory))?.[1] ?? 'noeviction';
+    if (risk.keysExpire ? policy === 'noeviction' : !policy.startsWith('allkeys')) return;
+    const safe = risk.keysExpire ? 'noeviction' : 'noeviction or volatile-*';
+    process.emitWarning(
+      `Redis may evict ${risk.what}: its maxmemory-policy is ${policy}, and must be ${safe}`,
+      {
+        code: risk.code,
+      },
+    );
+  }
+
+  protected begin(): Call {
+    return this.#call;
+  }
+
+  #subscribe(
+    channels: readonly string[],
+    events: SubscriptionEvents<never>,
+    { heartbeatMs = 2_500 }: SubscriptionOptions,
+    bytes: boolean,
+  ): RedisSubscription {
+    const timeoutMs = Math.min(this.timeoutMs, 10_000);
+    return new RedisSubscription(this.#driver, this.#runtime, channels, events, {
+      bytes,
+      heartbeatMs,
+      timeoutMs,
+    });
+  }
+}

@@ -1,0 +1,101 @@
+import { asError, describeError, type Runtime } from '@quorate/runtime';
+import { type Call, RedisCommands } from './commands.js';
+import type { Driver, Line } from './driver.js';
+import { RedisError } from './error.js';
+
+/**
+ * A connection like the user's, for blocking reads and for commands that must never be sent twice. It opens with the first
+ * command. When it is lost, or a call misses its deadline or is aborted, it is dropped: all calls in flight reject, and the next
+ * one opens a new connection. So a blocking read is ended by its signal, or by `close`.
+ */
+export class RedisConnection extends RedisCommands {
+  readonly #driver: Driver;
+  #current: Dialled | undefined;
+  #isClosed = false;
+
+  constructor(driver: Driver, runtime: Runtime, timeoutMs: number) {
+    super(runtime, timeoutMs);
+    this.#driver = driver;
+  }
+
+  /** Drops the connection at once. Calls in flight and later ones reject with `REDIS_CLOSED`. */
+  close(): void {
+    this.#isClosed = true;
+    this.#current?.end(this.#closed());
+  }
+
+  protected begin(): Call {
+    if (this.#isClosed) throw this.#closed();
+    if (this.#current === undefined || this.#current.hasEnded) this.#current = new Dialled(this.#driver);
+    return this.#current;
+  }
+
+  #closed(): RedisError {
+    return new RedisError('REDIS_CLOSED', `the connection to Redis at ${this.#driver.address} was closed`);
+  }
+}
+
+/** One connection. It rejects its own calls when it ends, because not every client does. */
+class Dialled implements Call {
+  hasEnded = false;
+  readonly #address: string;
+  readonly #line: Line;
+  readonly #inFlight = new Set<(error: Error) => void>();
+
+  readonly sender: Call['sender'] = {
+    send: (command, bytes) => this.#track(this.#line.send(command, bytes)),
+    batch: (commands, atomic) => this.#track(this.#line.batch(commands, atomic)),
+  };
+
+  constructor(driver: Driver) {
+    this.#address = driver.address;
+    this.#line = driver.dial((cause) => {
+      const why = cause === undefined ? '' : `: ${describeError(cause)}`;
+      this.end(
+        new RedisError('REDIS_UNREACHABLE', `no connection to Redis at ${this.#address}${why}`, { cause }),
+      );
+    });
+  }
+
+  silent(timeoutMs: number): Error {
+    return new RedisError(
+      'REDIS_SILENT',
+      `Redis at ${this.#address} did not answer within ${String(timeoutMs)} ms; the connection is replaced`,
+    );
+  }
+
+  abandoned(): void {
+    this.end(
+      new RedisError(
+        'REDIS_UNREACHABLE',
+        `the connection to Redis at ${this.#address} was dropped, because another call on it was given up`,
+      ),
+    );
+  }
+
+  end(error: Error): void {
+    if (this.hasEnded) return;
+    this.hasEnded = true;
+    for (const reject of this.#inFlight) reject(error);
+    this.#inFlight.clear();
+    this.#line.drop();
+  }
+
+  #track<T>(answer: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#inFlight.add(reject);
+      answer.then(
+        (value) => {
+          this.#inFlight.delete(reject);
+          resolve(value);
+        },
+        (error: unknown) => {
+          // `end` follows, with the reason.
+          if (this.#line.isGone()) return;
+          this.#inFlight.delete(reject);
+          reject(asError(error));
+        },
+      );
+    });
+  }
+}
