@@ -66,6 +66,8 @@ export interface MigrationReport {
   readonly moved: number;
   /** Moves that a checkpoint listed as finished. */
   readonly resumed: number;
+  /** Set if the checkpoint had no epochs, as in the first release, and could be stale: all moves ran again. */
+  readonly startedOver?: true;
 }
 
 /**
@@ -109,8 +111,9 @@ export async function migrate(
   const { moves } = plan;
   const saved =
     checkpoint === undefined ? undefined : await abortable(Promise.resolve(checkpoint.load()), signal);
-  const done =
+  const finished =
     saved === undefined || saved === null ? new Uint8Array(moves.length) : decodeCheckpoint(saved, plan);
+  const done = finished ?? new Uint8Array(moves.length);
   const resumed = done.reduce((sum, flag) => sum + flag, 0);
   const sizes = moves.map(({ start, end }) => end - start + 1);
   const totalSize = sizes.reduce((sum, size) => sum + size, 0);
@@ -163,7 +166,7 @@ export async function migrate(
   }
   if (failure !== undefined) throw failure.error;
   if (doneCount < moves.length) signal?.throwIfAborted();
-  return { moved: doneCount - resumed, resumed };
+  return { moved: doneCount - resumed, resumed, ...(finished === undefined && { startedOver: true }) };
 }
 
 /** Runs `write` one at a time. Calls that arrive before a run has begun share it. */

@@ -1,5 +1,5 @@
 import { InvalidOptionError, integerOption } from '@quorate/runtime';
-import { xxh32 } from './core/xxh32.js';
+import { checksumOf } from './core/plan-checksum.js';
 import { IncompatiblePlacementsError } from './errors.js';
 import { type RangedPlacement, type ReplicaOptions, type TokenRange, TOKENS } from './placement.js';
 
@@ -225,9 +225,4 @@ function changedWeights(from: RangedPlacement, to: RangedPlacement): ReadonlySet
 
 function same(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((value, index) => value === b[index]);
-}
-
-function checksumOf(...parts: readonly unknown[]): string {
-  const text = JSON.stringify(parts);
-  return [0, 1].map((seed) => xxh32.string(text, seed).toString(16).padStart(8, '0')).join('');
 }

@@ -172,6 +172,31 @@ describe('migrate', () => {
     );
   });
 
+  describe('with a checkpoint of the first release, which has no epochs', () => {
+    // Five moves of `movement` are done.
+    const checkpoint = {
+      load: () => Buffer.from('011034643838616331313061623338636461101f0054aaacc6', 'hex'),
+      save: () => undefined,
+    };
+
+    it('resumes the first change of a placement', async () => {
+      const seen: number[] = [];
+      const report = await migrate(movement, (_, { index }) => void seen.push(index), { checkpoint });
+      expect(report).toEqual({ moved: movement.moves.length - 5, resumed: 5 });
+      expect(seen[0]).toBe(5);
+    });
+
+    it('starts over, and says so, where the node may have joined before', async () => {
+      const later = ring.with({ add: ['e'] }).with({ remove: ['e'] });
+      const again = plan(later, later.with({ add: ['e'] }), { replicas: 2 });
+      expect(await migrate(again, () => undefined, { checkpoint })).toEqual({
+        moved: again.moves.length,
+        resumed: 0,
+        startedOver: true,
+      });
+    });
+  });
+
   it('refuses a damaged checkpoint and garbage', async () => {
     const checkpoint = new MemoryCheckpoint();
     await migrate(movement, () => undefined, { checkpoint });

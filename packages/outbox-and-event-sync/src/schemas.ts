@@ -27,8 +27,19 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           mysql: fill(sql['outbox-1.mysql']),
           sqlite: fill(sql['outbox-1.sqlite']),
         },
+        earlier: [
+          {
+            sql: { postgres: fill(sql['outbox-1-earlier.postgres']) },
+            upgrade: { postgres: sql['outbox-1-upgrade.postgres'] },
+          },
+        ],
       },
-      { id: 2, name: 'outbox_fetch', sql: { postgres: [sql['outbox-2.postgres']], mysql: [], sqlite: [] } },
+      {
+        id: 2,
+        name: 'outbox_fetch',
+        sql: { postgres: [sql['outbox-2.postgres']], mysql: [], sqlite: [] },
+        earlier: [{ sql: { postgres: [sql['outbox-2-earlier.postgres']] }, upgrade: { postgres: [] } }],
+      },
       {
         id: 3,
         name: 'priorities, scheduled messages, outbox_publish',
@@ -78,6 +89,9 @@ export const inboxSchema: MigrationSet = {
       id: 1,
       name: 'inbox',
       sql: { postgres: sql['inbox-1.postgres'], mysql: sql['inbox-1.mysql'], sqlite: sql['inbox-1.sqlite'] },
+      earlier: [
+        { sql: { mysql: sql['inbox-1-earlier.mysql'] }, upgrade: { mysql: sql['inbox-1-upgrade.mysql'] } },
+      ],
     },
     {
       id: 2,

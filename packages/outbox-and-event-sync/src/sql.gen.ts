@@ -177,6 +177,22 @@ select json_build_object(
     select coalesce(json_agg(owner), '[]') from outbox_relay where owner <> $1 and lease_until > clock_timestamp()
   )
 )::text as view`,
+  'inbox-1-earlier.mysql': `-- Binary columns compare byte by byte: no collation makes two identifiers one.
+create table if not exists inbox_seen (
+  consumer varbinary(255) not null,
+  message_id varbinary(255) not null,
+  result longtext character set utf8mb4,
+  seen_at timestamp(3) not null default current_timestamp(3),
+  primary key (consumer, message_id),
+  key inbox_seen_age (consumer, seen_at)
+) engine = InnoDB`,
+  'inbox-1-upgrade.mysql': `-- From inbox-1-earlier to inbox-1. The server converts the times to the session's time zone.
+alter table inbox_seen modify seen_at datetime(3) not null default (utc_timestamp(3));
+
+-- Times only move forward: a row that is written meanwhile is in UTC already, and must not be pruned early.
+update inbox_seen
+set seen_at = convert_tz(seen_at, @@session.time_zone, '+00:00')
+where convert_tz(seen_at, @@session.time_zone, '+00:00') > seen_at;`,
   'inbox-1.mysql': `-- Binary columns compare byte by byte: no collation makes two identifiers one.
 create table if not exists inbox_seen (
   consumer varbinary(255) not null,
@@ -258,6 +274,82 @@ where ($1::text is null or topic = $1) and (partition, seq, id) > ($2::integer, 
 -- A bare \`seq\` would name the text above, and put 10 before 9.
 order by partition, outbox_dead.seq, id
 limit $5`,
+  'outbox-1-earlier.postgres': `-- {partitions} is replaced by the number of partitions.
+create table outbox_settings (
+  singleton boolean primary key default true check (singleton),
+  -- Fixed for ever: a key's partition is its hash modulo this number.
+  partitions integer not null check (partitions between 1 and 1024)
+);
+insert into outbox_settings (partitions) values ({partitions});
+
+-- Messages that are committed and not yet published. \`seq\` rises within a key in the order of the commits.
+create table outbox_message (
+  partition integer not null,
+  seq bigint generated always as identity,
+  -- The first four bytes of SHA-256 of the key.
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  -- json, not jsonb: a message is delivered as it was published, and never queried by content.
+  payload json not null,
+  headers json not null,
+  attempts integer not null default 0,
+  last_error text,
+  created_at timestamptz not null default clock_timestamp(),
+  primary key (partition, seq)
+) with (
+  -- Rows live for milliseconds, so the table is vacuumed by the number of dead rows, not by its size.
+  autovacuum_vacuum_scale_factor = 0,
+  autovacuum_vacuum_threshold = 20000
+);
+
+-- Who publishes which partition. \`fence\` rises with every change of hands.
+create table outbox_partition (
+  partition integer primary key,
+  owner text,
+  fence bigint not null default 0,
+  lease_until timestamptz not null default '-infinity'
+);
+insert into outbox_partition (partition) select generate_series(0, {partitions} - 1);
+
+-- Relays that are alive, so that they can share the partitions.
+create table outbox_relay (
+  owner text primary key,
+  lease_until timestamptz not null
+);
+
+-- Keys whose messages wait: after a failure until its backoff is over, after a dead letter for ever.
+create table outbox_key_block (
+  partition integer not null,
+  topic text not null,
+  key text not null,
+  until timestamptz not null,
+  reason text not null,
+  primary key (partition, topic, key)
+);
+
+-- Messages that were given up, with the reason.
+create table outbox_dead (
+  partition integer not null,
+  seq bigint not null,
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload json not null,
+  headers json not null,
+  attempts integer not null,
+  reason text not null,
+  created_at timestamptz not null,
+  died_at timestamptz not null default clock_timestamp(),
+  primary key (partition, seq)
+);
+create index outbox_dead_id on outbox_dead (id);`,
+  'outbox-1-upgrade.postgres': `-- From outbox-1-earlier to outbox-1. Publishers and relays of the earlier release keep working.
+alter table outbox_settings add column notify_until timestamptz not null default '-infinity';
+alter table outbox_relay add column process text;
+alter table outbox_dead drop constraint outbox_dead_pkey, add primary key (partition, seq, id);`,
   'outbox-1.mysql': `-- Times are milliseconds since the Unix epoch. Binary columns compare byte by byte: no collation makes two keys one.
 create table if not exists outbox_settings (
   singleton tinyint primary key,
@@ -522,6 +614,41 @@ create table outbox_dead (
   primary key (partition, seq, id)
 );
 create index outbox_dead_id on outbox_dead (id)`,
+  'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
+-- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
+-- was published.
+--
+-- The settings bind the planner to the primary key, from which it stops reading when it has enough. Left alone it
+-- prefers, while the backlog is short, to read all of a partition and to sort it; such scans do not mark the index
+-- entries of deleted rows either, so that each look at an empty outbox would visit all that was published since the
+-- last vacuum. A plan per call knows how many keys are in flight, and hashes them.
+create function outbox_fetch(wanted integer[], in_flight integer[], most integer)
+returns setof outbox_message
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+as $$
+begin
+  return query
+  select m.*
+  from unnest(wanted) as p (partition)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = p.partition
+      and m.key_hash <> all (in_flight)
+      and not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      )
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$$`,
   'outbox-2.postgres': `-- Returns the messages that a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

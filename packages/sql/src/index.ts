@@ -28,7 +28,7 @@ export {
 } from './core/classify.js';
 export { InvalidIdentifierError, quoteIdentifier } from './core/identifier.js';
 export { toSafeInteger, UnsafeIntegerError } from './core/integer.js';
-export { type Migration, MigrationError } from './core/migrations.js';
+export { type EarlierMigration, type Migration, MigrationError } from './core/migrations.js';
 export { splitStatements } from './core/statements.js';
 export {
   type AdoptedClient,

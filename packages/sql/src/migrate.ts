@@ -42,7 +42,7 @@ export interface MigrateOptions extends MigrationSet {
 
 /** The result of {@link migrate}. */
 export interface MigrateResult {
-  /** The migrations that this call ran to their end. */
+  /** The migrations that this call ran to their end, or upgraded from an earlier text. */
   readonly applied: readonly number[];
 }
 
@@ -73,9 +73,8 @@ export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions)
   options.signal?.throwIfAborted();
   const applied = await readAppliedIfAny(db, set);
   if (pendingMigrations(set.name, set.migrations, applied).length === 0) return { applied: [] };
-  return {
-    applied: db.dialect === 'mysql' ? await migrateMysql(db, set) : await migrateInTransactions(db, set),
-  };
+  const ran = db.dialect === 'mysql' ? await migrateMysql(db, set) : await migrateInTransactions(db, set);
+  return { applied: [...new Set(ran.map((id) => Math.abs(id)))] };
 }
 
 interface PreparedSet {
@@ -131,7 +130,7 @@ async function readApplied(
 ): Promise<AppliedMigration[]> {
   const { rows } = await run<AppliedRow>(
     db,
-    `select id, title, checksum, done, applied_at is not null as complete from ${table} where name = ?`,
+    `select id, title, checksum, done, case when applied_at is null then 0 else 1 end as complete from ${table} where name = ?`,
     [name],
   );
   return rows.map(({ id, title, checksum, done, complete }) => ({
@@ -139,7 +138,7 @@ async function readApplied(
     title,
     checksum,
     done: toSafeInteger(done),
-    complete: Boolean(complete),
+    complete: toSafeInteger(complete) === 1,
   }));
 }
 
@@ -206,23 +205,30 @@ async function migrateNext(
  * concurrently` waits for all snapshots.
  */
 async function preparePostgres(tx: SqlConnection<Dialect>, set: PreparedSet): Promise<boolean> {
-  const lock = await tx.query<{ taken: boolean }>(
-    `select pg_try_advisory_xact_lock(${POSTGRES_LOCK}) as taken`,
-  );
-  if (lock.rows[0]?.taken !== true) return false;
+  if (!(await holds(tx, `pg_try_advisory_xact_lock(${POSTGRES_LOCK})`))) return false;
   if (set.schema !== undefined) {
     const schema = quoteIdentifier('postgres', set.schema);
-    const { rows } = await tx.query<{ missing: boolean }>('select to_regnamespace($1) is null as missing', [
-      schema,
-    ]);
-    if (rows[0]?.missing === true) await tx.query(`create schema ${schema}`);
+    if (await holds(tx, 'to_regnamespace($1) is null', [schema])) await tx.query(`create schema ${schema}`);
     await tx.query(`set local search_path to ${schema}, public`);
   }
-  const { rows } = await tx.query<{ missing: boolean }>('select to_regclass($1) is null as missing', [
-    set.table,
-  ]);
-  if (rows[0]?.missing === true) await tx.query(postgresTable(set));
+  if (await holds(tx, 'to_regclass($1) is null', [set.table])) await tx.query(postgresTable(set));
   return true;
+}
+
+/** Evaluates a condition in PostgreSQL. The answer is a row or none, so the driver's parsers have no say. */
+async function holds(
+  connection: SqlConnection<Dialect>,
+  condition: string,
+  values: readonly unknown[] = [],
+): Promise<boolean> {
+  return (await connection.query(`select 1 as yes where ${condition}`, values)).rows.length > 0;
+}
+
+/** The table of the first release has no room for a migration that is unfinished. */
+async function allowUnfinished(connection: SqlConnection, { table }: PreparedSet): Promise<void> {
+  const required = `exists (select from pg_attribute where attrelid = to_regclass($1) and attname = 'applied_at' and attnotnull)`;
+  if (await holds(connection, required, [table]))
+    await connection.query(`alter table ${table} alter column applied_at drop not null`);
 }
 
 /** Runs a migration statement by statement, under a lock of the session. False if another process ran it meanwhile. */
@@ -235,13 +241,9 @@ function migrateInSteps(
     async (connection) => {
       await checkOwnSession(db, connection, { runtime: set.runtime, signal: set.signal });
       const pauses = backoff(set.runtime, BUSY);
-      for (;;) {
-        const { rows } = await connection.query<{ taken: boolean }>(
-          `select pg_try_advisory_lock(${POSTGRES_LOCK}) as taken`,
-        );
-        if (rows[0]?.taken === true) break;
+      while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
         await sleep(set.runtime, pauses.nextMs(), { signal: set.signal });
-      }
+      await allowUnfinished(connection, set);
       if (set.schema !== undefined)
         await connection.query(`set search_path to ${quoteIdentifier('postgres', set.schema)}, public`);
       const applied = await readApplied(connection, set);

@@ -13,6 +13,12 @@ export const tccSagaSchema: MigrationSet = {
         mysql: sql['001-saga-mysql'],
         sqlite: sql['001-saga-sqlite'],
       },
+      earlier: [
+        {
+          sql: { postgres: sql['001-saga-earlier-postgres'] },
+          upgrade: { postgres: sql['001-saga-upgrade-postgres'] },
+        },
+      ],
     },
   ],
 };
@@ -29,6 +35,12 @@ export const barrierSchema: MigrationSet = {
         mysql: sql['001-barrier-mysql'],
         sqlite: sql['001-barrier-sqlite'],
       },
+      earlier: [
+        {
+          sql: { postgres: sql['001-barrier-earlier-postgres'], mysql: sql['001-barrier-earlier-mysql'] },
+          upgrade: { postgres: sql['001-barrier-upgrade-postgres'], mysql: sql['001-barrier-upgrade-mysql'] },
+        },
+      ],
     },
   ],
 };

@@ -1,5 +1,33 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
+  '001-barrier-earlier-mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
+-- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
+create table tx_barrier (
+  gid varbinary(255) not null,
+  branch varbinary(255) not null,
+  op varbinary(16) not null,
+  seq integer not null,
+  -- The op of the call that put the row in: the row of a try with the reason 'cancel' forbids that try.
+  reason varbinary(16) not null,
+  result longtext character set utf8mb4 collate utf8mb4_bin,
+  created_at datetime(3) not null default current_timestamp(3),
+  primary key (gid, branch, op, seq),
+  key tx_barrier_created (created_at)
+) engine = InnoDB`,
+  '001-barrier-earlier-postgres': `-- The memory of a participant for the calls that it has seen, in its own database.
+create table tx_barrier (
+  gid text not null,
+  branch text not null,
+  op text not null check (op in ('try', 'confirm', 'cancel')),
+  seq integer not null,
+  -- The op of the call that put the row in: the row of a try with the reason 'cancel' forbids that try.
+  reason text not null,
+  result json,
+  created_at timestamptz not null default clock_timestamp(),
+  primary key (gid, branch, op, seq)
+);
+
+create index tx_barrier_created on tx_barrier (created_at);`,
   '001-barrier-mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
 -- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
 create table tx_barrier (
@@ -43,6 +71,50 @@ create table tx_barrier (
 );
 
 create index tx_barrier_created on tx_barrier (created_at);`,
+  '001-barrier-upgrade-mysql': `-- From 001-barrier-earlier to 001-barrier. Existing times are in the session's time zone.
+alter table tx_barrier modify created_at datetime(3) not null default (utc_timestamp(3));
+
+-- Times only move forward: a row that is written meanwhile is in UTC already, and must not be pruned early.
+update tx_barrier
+set created_at = convert_tz(created_at, @@session.time_zone, '+00:00')
+where convert_tz(created_at, @@session.time_zone, '+00:00') > created_at;`,
+  '001-barrier-upgrade-postgres': `-- From 001-barrier-earlier to 001-barrier. Participants of the earlier release keep working.
+alter table tx_barrier
+  drop constraint tx_barrier_op_check,
+  add constraint tx_barrier_op_check check (op in ('try', 'confirm', 'cancel', 'run', 'compensate'));`,
+  '001-saga-earlier-postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.
+create table saga_instance (
+  id text primary key,
+  definition text not null,
+  version integer not null,
+  status text not null check (status in ('trying', 'confirming', 'cancelling', 'confirmed', 'cancelled')),
+  -- Why it was cancelled: 'refused' or 'deadline'.
+  reason text,
+  -- json, not jsonb: kept as it was given, and \\u0000 is allowed.
+  input json not null,
+  -- {"<branch>": {"try": "pending|succeeded|refused", "second": "pending|done", "output": ...,
+  --   "tryError": "...", "secondError": "..."}}
+  branches json not null,
+  -- The last error of the instance as a whole, such as that of a hook.
+  error text,
+  dedupe_key text,
+  deadline_at timestamptz not null,
+  -- From when on any coordinator may take it: the due time of its next attempt, or while one works on it the end of
+  -- that lease.
+  next_run_at timestamptz not null,
+  lease_owner text,
+  -- Counts claims. Every write names it, so that a coordinator that lost its lease changes nothing.
+  fence bigint not null,
+  -- Rounds begun in the present phase.
+  attempts integer not null,
+  created_at timestamptz not null default clock_timestamp(),
+  decided_at timestamptz,
+  ended_at timestamptz,
+  constraint saga_instance_dedupe unique (definition, dedupe_key)
+);
+
+create index saga_instance_due on saga_instance (next_run_at) where ended_at is null;
+create index saga_instance_ended on saga_instance (ended_at) where ended_at is not null;`,
   '001-saga-mysql': `-- As in PostgreSQL; see there. Times are milliseconds since 1970 in the database's clock.
 -- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
 create table saga_instance (
@@ -139,6 +211,26 @@ create table saga_instance (
 
 create index saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
 create index saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;`,
+  '001-saga-upgrade-postgres': `-- From 001-saga-earlier to 001-saga. A coordinator of the earlier release can neither claim nor write an instance afterwards.
+alter table saga_instance rename column branches to state;
+
+alter table saga_instance
+  -- As text, because JSON functions refuse \\u0000.
+  alter column state type json using ('{"branches":' || state::text || '}')::json,
+  add column shape text not null default '',
+  add column deadline_ms double precision,
+  add column mail text not null default '',
+  add column mail_count integer not null default 0,
+  alter column deadline_at drop not null,
+  drop constraint saga_instance_status_check,
+  add constraint saga_instance_status_check check (status in (
+    'trying', 'confirming', 'cancelling', 'confirmed', 'cancelled',
+    'running', 'compensating', 'stuck', 'completed', 'compensated'
+  ));
+
+update saga_instance set deadline_ms = round(extract(epoch from deadline_at - created_at) * 1000);
+
+alter table saga_instance alter column shape drop default, alter column deadline_ms set not null;`,
   'barrier-enter-mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
   'barrier-enter-postgres': `-- One statement, insert only; a cancel's rows go in after one another. A conflicting call that is still under way is
 -- waited for; under REPEATABLE READ and above a conflict with a row that the snapshot does not show fails with 40001.

@@ -1,5 +1,6 @@
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { MovementPlan } from '../plan.js';
+import { checksumOf } from './plan-checksum.js';
 import { xxh32 } from './xxh32.js';
 
 const VERSION = 1;
@@ -20,8 +21,13 @@ export function encodeCheckpoint(done: Uint8Array, plan: MovementPlan): Uint8Arr
   return writer.u32(xxh32.bytes(writer.finish(), 0)).finish();
 }
 
-/** Returns one flag per move of the plan. */
-export function decodeCheckpoint(bytes: Uint8Array, plan: MovementPlan): Uint8Array {
+/**
+ * Returns one flag per move of the plan, or undefined if the migration must start over.
+ *
+ * The first release left the epochs out of a plan's checksum. Its checkpoint may stem from the same change made earlier, to
+ * a node that has lost the data since. It is trusted only for a placement's first change, which has no earlier one.
+ */
+export function decodeCheckpoint(bytes: Uint8Array, plan: MovementPlan): Uint8Array | undefined {
   const end = bytes.length - CHECK_BYTES;
   const reader = new ByteReader(bytes.subarray(0, Math.max(0, end)));
   const version = reader.u8();
@@ -31,7 +37,10 @@ export function decodeCheckpoint(bytes: Uint8Array, plan: MovementPlan): Uint8Ar
   }
   const checksum = reader.string(CHECKSUM_CHARACTERS);
   if (checksum !== plan.checksum) {
-    reader.fail(`a checkpoint of plan ${checksum}, not of ${plan.checksum}: the placements changed since,`);
+    const parts = [plan.moves, plan.releases, plan.lost];
+    if (checksum !== checksumOf(...parts))
+      reader.fail(`a checkpoint of plan ${checksum}, not of ${plan.checksum}: the placements changed since,`);
+    if (plan.checksum !== checksumOf(0, 1, ...parts)) return undefined;
   }
   if (reader.varint() !== plan.moves.length) reader.fail('another number of moves');
   const bits = reader.raw(Math.ceil(plan.moves.length / 8));

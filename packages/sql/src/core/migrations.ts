@@ -23,6 +23,19 @@ export interface Migration {
    * @defaultValue true
    */
   readonly transaction?: boolean;
+  /**
+   * Other texts that were released under this id. A database on which one of them ran is upgraded instead of refused. This
+   * repairs a migration that was edited after its release; a planned change is a new migration.
+   */
+  readonly earlier?: readonly EarlierMigration[];
+}
+
+/** A text that was released under the id of a {@link Migration} before the present one. */
+export interface EarlierMigration {
+  /** The statements exactly as they were released. */
+  readonly sql: Migration['sql'];
+  /** Turns their result into that of the present text, for each dialect in `sql`. An empty list: the results are equal. */
+  readonly upgrade: Migration['sql'];
 }
 
 /** The migrations do not fit those that ran on the database. Nothing was changed. */
@@ -38,6 +51,11 @@ export interface PreparedMigration {
   readonly checksum: string;
   /** Whether it runs in one transaction, where the dialect has that. */
   readonly transaction: boolean;
+  /**
+   * Earlier texts, each with its upgrade. An upgrade is noted under the negative id, so that the note of the earlier text
+   * stays as the release that wrote it expects.
+   */
+  readonly earlier?: readonly (readonly [text: PreparedMigration, upgrade: PreparedMigration])[];
 }
 
 /** A migration that the database has noted. */
@@ -73,7 +91,7 @@ export function prepareMigrations(
   migrations: readonly Migration[],
 ): readonly PreparedMigration[] {
   let last = 0;
-  return migrations.map(({ id, name, sql, transaction = true }, index) => {
+  return migrations.map(({ id, name, sql, transaction = true, earlier = [] }, index) => {
     const option = `migrations[${String(index)}]`;
     integerOption(`${option}.id`, id, { min: last + 1, max: 2 ** 31 - 1 });
     last = id;
@@ -81,23 +99,30 @@ export function prepareMigrations(
     if (!TITLE.test(title)) {
       throw new InvalidOptionError(`${option}.name`, name, 'made of letters, digits, spaces and _.,:()-');
     }
-    const script = sql[dialect];
-    if (script === undefined) {
-      throw new MigrationError(
-        'MIGRATION_UNSUPPORTED',
-        `migration ${String(id)} (${name}) of ${set} has no SQL for ${dialect}; it runs on ${Object.keys(sql).join(', ')}`,
-      );
-    }
-    const statements =
-      typeof script === 'string' ? splitStatements(dialect, unixLines(script)) : script.map(unixLines);
-    if (statements.length === 0 && typeof script === 'string')
-      throw new InvalidOptionError(`${option}.sql`, script, 'at least one statement');
+    const prepare = (field: string, scripts: Migration['sql']): PreparedMigration => {
+      const script = scripts[dialect];
+      if (script === undefined) {
+        throw new MigrationError(
+          'MIGRATION_UNSUPPORTED',
+          `migration ${String(id)} (${name}) of ${set} has no ${field === 'sql' ? 'SQL' : field} for ${dialect}; ` +
+            `it runs on ${Object.keys(scripts).join(', ')}`,
+        );
+      }
+      const statements =
+        typeof script === 'string' ? splitStatements(dialect, unixLines(script)) : script.map(unixLines);
+      if (statements.length === 0 && typeof script === 'string')
+        throw new InvalidOptionError(`${option}.${field}`, script, 'at least one statement');
+      const checksum = checksumOf(statements);
+      return { id, title, statements, checksum, transaction: transaction || dialect === 'sqlite' };
+    };
     return {
-      id,
-      title,
-      statements,
-      checksum: checksumOf(statements),
-      transaction: transaction || dialect === 'sqlite',
+      ...prepare('sql', sql),
+      earlier: earlier
+        .filter((one) => one.sql[dialect] !== undefined)
+        .map((one) => [
+          prepare('earlier.sql', one.sql),
+          { ...prepare('earlier.upgrade', one.upgrade), id: -id },
+        ]),
     };
   });
 }
@@ -115,7 +140,8 @@ function unixLines(text: string): string {
 
 /**
  * The migrations that have to run, in order. Those that the database has and this set has not are of a newer
- * release, which may run beside this one: they are left alone.
+ * release, which may run beside this one: they are left alone. Where an earlier text ran, its upgrade takes the
+ * place of the migration.
  *
  * A migration that was changed after it ran, or that would have to run before one that did, throws
  * {@link MigrationError}: then no order of running leads to the schema that either side expects.
@@ -127,7 +153,10 @@ export function pendingMigrations(
 ): readonly PreparedMigration[] {
   const byId = new Map(applied.map((one) => [one.id, one]));
   const latest = Math.max(0, ...applied.map(({ id }) => id));
-  return wanted.filter(({ id, title, checksum }) => {
+  const steps = wanted.flatMap(
+    (one) => one.earlier?.find(([text]) => text.checksum === byId.get(one.id)?.checksum) ?? [one],
+  );
+  return steps.filter(({ id, title, checksum }) => {
     const done = byId.get(id);
     if (done !== undefined && done.checksum !== checksum) {
       throw new MigrationError(
@@ -137,7 +166,7 @@ export function pendingMigrations(
           'restore it as it was and put the change into a new migration',
       );
     }
-    if (done === undefined && id < latest) {
+    if (done === undefined && id > 0 && id < latest) {
       throw new MigrationError(
         'MIGRATION_OUT_OF_ORDER',
         `migration ${String(id)} (${title}) of ${set} did not run on this database, but ${String(latest)} did; ` +

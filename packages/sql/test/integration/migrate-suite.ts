@@ -77,6 +77,25 @@ export function migrationSuite(open: () => SqlDatabase<Dialect>): void {
       await expect(rowsOf('edited_2')).rejects.toBeInstanceOf(Error);
     });
 
+    test('an earlier text is upgraded once, before later migrations, and its release still starts', async () => {
+      const everywhere = (script: string) => ({ postgres: script, mysql: script, sqlite: script });
+      const earlier = { id: 1, name: 'table', sql: everywhere('create table former (n int)') };
+      const migrations = [
+        {
+          ...earlier,
+          sql: everywhere('create table former (n int, m int)'),
+          earlier: [{ sql: earlier.sql, upgrade: everywhere('alter table former add column m int') }],
+        },
+        { id: 2, name: 'row', sql: everywhere('insert into former (n, m) values (1, 2)') },
+      ];
+      await migrate(db, { name: 'former', migrations: [earlier] });
+      const results = await Promise.all([1, 2, 3].map(() => migrate(open(), { name: 'former', migrations })));
+      expect(results.flatMap(({ applied }) => applied).sort()).toEqual([1, 2]);
+      expect(await migrate(db, { name: 'former', migrations })).toEqual({ applied: [] });
+      expect(await migrate(db, { name: 'former', migrations: [earlier] })).toEqual({ applied: [] });
+      expect(await rowsOf('former')).toBe(1);
+    });
+
     test('an aborted caller changes nothing', async () => {
       const migrations = tables('abort', 1);
       await expect(

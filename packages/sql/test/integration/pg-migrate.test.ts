@@ -56,3 +56,34 @@ test('an abort ends the wait for another process that migrates', async () => {
     await expect(waiting).rejects.toThrow('enough');
   });
 });
+
+test('a pool that parses nothing migrates, and goes on with an unfinished migration', async () => {
+  const pool = new pg.Pool({ connectionString: database.url, types: { getTypeParser: () => String } });
+  pools.push(pool);
+  const db = pgDatabase(pool);
+  const migrations = [
+    { id: 1, name: 'table', sql: { postgres: 'create table raw (n int)' } },
+    { id: 2, name: 'index', transaction: false, sql: { postgres: 'create index concurrently on later (n)' } },
+  ];
+  const set = { name: 'raw', migrations, schema: 'raw' };
+  await expect(migrate(db, set)).rejects.toMatchObject({ code: '42P01' });
+  await db.query('create table raw.later (n int)');
+  expect(await migrate(db, set)).toEqual({ applied: [2] });
+  expect(await migrate(db, set)).toEqual({ applied: [] });
+});
+
+test('a migration without a transaction runs beside the notes of the first release', async () => {
+  const db = open();
+  const first = { id: 1, name: 'table', sql: { postgres: 'create table old (n int)' } };
+  await migrate(db, { name: 'old', migrations: [first], schema: 'old' });
+  await db.query('alter table old.quorate_migration alter column applied_at set not null');
+  const index = {
+    id: 2,
+    name: 'index',
+    transaction: false,
+    sql: { postgres: 'create index concurrently on old (n)' },
+  };
+  expect(await migrate(db, { name: 'old', migrations: [first, index], schema: 'old' })).toEqual({
+    applied: [2],
+  });
+});

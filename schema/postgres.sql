@@ -1,0 +1,607 @@
+-- The result of all migrations, for reading. Written by `npm run schemas`; `migrate` creates the tables.
+
+create table config_change (
+  revision bigint not null,
+  key text collate "C" not null,
+  value text,
+  expired boolean not null,
+  constraint config_change_pkey PRIMARY KEY (revision, key)
+);
+
+create table config_entry (
+  key text collate "C" not null,
+  value text not null,
+  revision bigint not null,
+  expires_at timestamp with time zone,
+  constraint config_entry_pkey PRIMARY KEY (key)
+);
+CREATE INDEX config_entry_expires ON config_entry USING btree (expires_at) WHERE expires_at IS NOT NULL;
+
+create table config_revision (
+  singleton boolean not null default true,
+  revision bigint not null default 0,
+  history_after bigint not null default 0,
+  constraint config_revision_pkey PRIMARY KEY (singleton),
+  constraint config_revision_singleton_check CHECK (singleton)
+);
+
+create table inbox_seen (
+  consumer text not null,
+  message_id text not null,
+  result json,
+  seen_at timestamp with time zone not null default clock_timestamp(),
+  constraint inbox_seen_pkey PRIMARY KEY (consumer, message_id)
+);
+CREATE INDEX inbox_seen_age ON inbox_seen USING btree (consumer, seen_at);
+
+create table inbox_series (
+  consumer text not null,
+  series text not null,
+  last_number bigint not null,
+  constraint inbox_series_pkey PRIMARY KEY (consumer, series)
+);
+
+create table outbox_dead (
+  partition integer not null,
+  seq bigint not null,
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload json not null,
+  headers json not null,
+  attempts integer not null,
+  reason text not null,
+  created_at timestamp with time zone not null,
+  died_at timestamp with time zone not null default clock_timestamp(),
+  priority smallint not null default 0,
+  constraint outbox_dead_pkey PRIMARY KEY (partition, seq, id)
+);
+CREATE INDEX outbox_dead_id ON outbox_dead USING btree (id);
+
+create table outbox_key (
+  name text not null,
+  series text not null,
+  last_number bigint not null,
+  constraint outbox_key_pkey PRIMARY KEY (name)
+);
+
+create table outbox_key_block (
+  partition integer not null,
+  topic text not null,
+  key text not null,
+  until timestamp with time zone not null,
+  reason text not null,
+  constraint outbox_key_block_pkey PRIMARY KEY (partition, topic, key)
+);
+
+create table outbox_message (
+  partition integer not null,
+  seq bigint not null generated always as identity,
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload json not null,
+  headers json not null,
+  attempts integer not null default 0,
+  last_error text,
+  created_at timestamp with time zone not null default clock_timestamp(),
+  priority smallint not null default 0,
+  constraint outbox_message_pkey PRIMARY KEY (partition, priority, seq)
+) with (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=20000);
+
+create table outbox_partition (
+  partition integer not null,
+  owner text,
+  fence bigint not null default 0,
+  lease_until timestamp with time zone not null default '-infinity'::timestamp with time zone,
+  first_seq bigint not null default 0,
+  numbering text,
+  constraint outbox_partition_pkey PRIMARY KEY (partition)
+);
+
+create table outbox_published (
+  seq bigint not null generated always as identity,
+  priority smallint not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at bigint not null,
+  published_at bigint not null,
+  constraint outbox_published_pkey PRIMARY KEY (seq)
+);
+CREATE INDEX outbox_published_age ON outbox_published USING btree (published_at);
+
+create table outbox_relay (
+  owner text not null,
+  lease_until timestamp with time zone not null,
+  process text,
+  constraint outbox_relay_pkey PRIMARY KEY (owner)
+);
+
+create table outbox_scheduled (
+  seq bigint not null generated always as identity,
+  partition integer not null,
+  priority smallint not null default 0,
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload json not null,
+  headers json not null,
+  created_at timestamp with time zone not null default clock_timestamp(),
+  deliver_at timestamp with time zone not null,
+  constraint outbox_scheduled_pkey PRIMARY KEY (seq)
+);
+CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at);
+
+create table outbox_settings (
+  singleton boolean not null default true,
+  partitions integer not null,
+  notify_until timestamp with time zone not null default '-infinity'::timestamp with time zone,
+  constraint outbox_settings_partitions_check CHECK (partitions >= 1 AND partitions <= 1024),
+  constraint outbox_settings_pkey PRIMARY KEY (singleton),
+  constraint outbox_settings_singleton_check CHECK (singleton)
+);
+
+create table queue_group (
+  topic text not null,
+  name text not null,
+  constraint queue_group_pkey PRIMARY KEY (topic, name)
+);
+
+create table queue_lease (
+  name text not null,
+  holder text not null,
+  until timestamp with time zone not null,
+  constraint queue_lease_pkey PRIMARY KEY (name)
+);
+
+create table queue_message (
+  group_name text not null,
+  seq bigint not null generated always as identity,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at double precision not null,
+  holder text,
+  until timestamp with time zone,
+  constraint queue_message_pkey PRIMARY KEY (group_name, seq)
+);
+
+create table quorate_entry (
+  name text not null,
+  seq bigint not null,
+  epoch bigint not null,
+  at_ms bigint not null,
+  hash text not null,
+  key text collate "C" not null,
+  value bytea,
+  constraint quorate_entry_pkey PRIMARY KEY (name, seq)
+);
+CREATE INDEX quorate_entry_key ON quorate_entry USING btree (name, key, seq DESC);
+
+create table quorate_lock (
+  key bytea not null,
+  fence bigint not null,
+  state text not null,
+  changed_at timestamp with time zone not null default clock_timestamp(),
+  constraint quorate_lock_pkey PRIMARY KEY (key)
+) with (fillfactor=50);
+
+create table quorate_lock_floor (
+  id integer not null,
+  fence bigint not null,
+  constraint quorate_lock_floor_id_check CHECK (id = 1),
+  constraint quorate_lock_floor_pkey PRIMARY KEY (id)
+);
+
+create table quorate_lock_guard (
+  key bytea not null,
+  fence bigint not null,
+  constraint quorate_lock_guard_pkey PRIMARY KEY (key)
+) with (fillfactor=50);
+
+create table quorate_lock_since_crash (
+  id integer not null,
+  constraint quorate_lock_since_crash_id_check CHECK (id = 1),
+  constraint quorate_lock_since_crash_pkey PRIMARY KEY (id)
+) /* unlogged */;
+
+create table quorate_log (
+  log_name text not null,
+  epoch bigint not null,
+  state bytea not null,
+  anchor_index bigint not null,
+  anchor_term bigint not null,
+  snapshot_id bigint,
+  constraint quorate_log_pkey PRIMARY KEY (log_name)
+);
+
+create table quorate_log_chunk (
+  log_name text not null,
+  snapshot_id bigint not null,
+  chunk integer not null,
+  data bytea not null,
+  constraint quorate_log_chunk_pkey PRIMARY KEY (log_name, snapshot_id, chunk)
+);
+
+create table quorate_log_entry (
+  log_name text not null,
+  entry_index bigint not null,
+  term bigint not null,
+  kind text not null,
+  proposal text,
+  data bytea not null,
+  constraint quorate_log_entry_pkey PRIMARY KEY (log_name, entry_index)
+);
+
+create table quorate_log_snapshot (
+  log_name text not null,
+  snapshot_id bigint not null,
+  entry_index bigint not null,
+  term bigint not null,
+  membership bytea not null,
+  size_bytes bigint not null,
+  constraint quorate_log_snapshot_pkey PRIMARY KEY (log_name, snapshot_id)
+);
+
+create table quorate_migration (
+  name text not null,
+  id integer not null,
+  title text not null,
+  checksum text not null,
+  done integer not null,
+  applied_at timestamp with time zone default clock_timestamp(),
+  constraint quorate_migration_pkey PRIMARY KEY (name, id)
+);
+
+create table quorate_replica (
+  name text not null,
+  epoch bigint not null default 0,
+  last_seq bigint not null default 0,
+  notes text not null default ''::text,
+  constraint quorate_replica_pkey PRIMARY KEY (name)
+) with (fillfactor=50);
+
+create table saga_instance (
+  id text not null,
+  definition text not null,
+  version integer not null,
+  shape text not null,
+  status text not null,
+  reason text,
+  input json not null,
+  state json not null,
+  error text,
+  dedupe_key text,
+  deadline_ms double precision not null,
+  deadline_at timestamp with time zone,
+  next_run_at timestamp with time zone not null,
+  lease_owner text,
+  fence bigint not null,
+  attempts integer not null,
+  mail text not null default ''::text,
+  mail_count integer not null default 0,
+  created_at timestamp with time zone not null default clock_timestamp(),
+  decided_at timestamp with time zone,
+  ended_at timestamp with time zone,
+  constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
+  constraint saga_instance_pkey PRIMARY KEY (id),
+  constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
+);
+CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
+CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
+
+create table sync_position (
+  name text not null,
+  position text not null,
+  constraint sync_position_pkey PRIMARY KEY (name)
+);
+
+create table tx_barrier (
+  gid text not null,
+  branch text not null,
+  op text not null,
+  seq integer not null,
+  reason text not null,
+  result json,
+  created_at timestamp with time zone not null default clock_timestamp(),
+  constraint tx_barrier_op_check CHECK (op = ANY (ARRAY['try'::text, 'confirm'::text, 'cancel'::text, 'run'::text, 'compensate'::text])),
+  constraint tx_barrier_pkey PRIMARY KEY (gid, branch, op, seq)
+);
+CREATE INDEX tx_barrier_created ON tx_barrier USING btree (created_at);
+
+create table tx_decision (
+  id text not null,
+  outcome text not null,
+  receipts json not null,
+  decided_at timestamp with time zone not null default clock_timestamp(),
+  completed_at timestamp with time zone,
+  constraint tx_decision_outcome_check CHECK (outcome = ANY (ARRAY['commit'::text, 'abort'::text])),
+  constraint tx_decision_pkey PRIMARY KEY (id)
+);
+CREATE INDEX tx_decision_completed ON tx_decision USING btree (completed_at);
+CREATE INDEX tx_decision_open ON tx_decision USING btree (id text_pattern_ops) WHERE completed_at IS NULL;
+
+create table tx_log_position (
+  prefix text not null,
+  log_index bigint not null,
+  constraint tx_log_position_pkey PRIMARY KEY (prefix)
+);
+
+CREATE OR REPLACE FUNCTION outbox_ack(relay text, partitions integer[], fences bigint[], priorities smallint[], ends integer[], numbers bigint[], id_list json, keep boolean)
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  ids text[] := array(select json_array_elements_text(id_list));
+  first integer;
+  places tid[];
+  deleted integer;
+  total integer := 0;
+begin
+  for run in 1 .. cardinality(ends) loop
+    first := coalesce(ends[run - 1], 0) + 1;
+    places := array(
+      select m.ctid from outbox_message as m
+      where m.partition = partitions[run] and m.priority = priorities[run] and m.seq between numbers[first] and numbers[ends[run]]
+        -- IS TRUE makes this a look into a hash table. As a join, it may become a nested loop.
+        and ((m.seq, m.id) in (select unnest(numbers[first : ends[run]]), unnest(ids[first : ends[run]]))) is true
+        and exists (
+          select from outbox_partition as p
+          where p.partition = partitions[run] and p.fence = fences[run] and p.owner = relay
+        )
+    );
+    if keep then
+      with gone as (delete from outbox_message where ctid = any (places) returning *)
+      insert into outbox_published (priority, id, topic, key, payload, headers, created_at, published_at)
+      select priority, id, topic, key, payload, headers, date_part('epoch', created_at) * 1000,
+        date_part('epoch', statement_timestamp()) * 1000
+      from gone
+      order by seq;
+    else
+      delete from outbox_message where ctid = any (places);
+    end if;
+    get diagnostics deleted = row_count;
+    total := total + deleted;
+  end loop;
+  return total;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_check_start(wanted integer[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+AS $function$
+begin
+  if exists (
+    select from outbox_partition as p
+    cross join (values (1), (0), (-1)) as l (priority)
+    cross join lateral (
+      select from outbox_message as m
+      where m.partition = p.partition and m.priority = l.priority and m.seq < p.first_seq
+      limit 1
+    ) as m
+    where p.partition = any (wanted)
+  ) then
+    perform from outbox_partition where partition = any (wanted) order by partition for no key update;
+    update outbox_partition set first_seq = 0 where partition = any (wanted);
+  end if;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_deliver_due(wanted integer[])
+ RETURNS double precision
+ LANGUAGE plpgsql
+AS $function$
+declare
+  next_at timestamptz;
+begin
+  select min(s.deliver_at) into next_at
+  from unnest(wanted) as p (partition)
+  cross join lateral (
+    select deliver_at from outbox_scheduled as s where s.partition = p.partition order by s.deliver_at limit 1
+  ) as s;
+  if next_at is null or next_at > clock_timestamp() then
+    return extract(epoch from next_at - clock_timestamp())::float8 * 1000;
+  end if;
+  with due as (
+    delete from outbox_scheduled where seq in (
+      select seq from outbox_scheduled
+      where partition = any (wanted) and deliver_at <= clock_timestamp()
+      order by deliver_at, seq limit 1000 for update
+    )
+    returning *
+  )
+  insert into outbox_message (partition, priority, key_hash, id, topic, key, payload, headers, created_at)
+  select partition, priority, key_hash, id, topic, key, payload, headers, created_at from due order by deliver_at, seq;
+  return 0;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer)
+ RETURNS SETOF outbox_message
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  present text := outbox_numbering();
+  -- The planner then leaves the look at each message's key out.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.*
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = w.partition
+      and m.priority = w.priority
+      and m.seq >= w.first_seq
+      and m.key_hash <> all (in_flight)
+      and (nothing_blocked or not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      ))
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_move_start(wanted integer[], decided bigint, decided_under text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+AS $function$
+begin
+  -- The table comes first, as in a truncation, so that the two cannot deadlock.
+  lock table outbox_message in access share mode;
+  if decided > (select last_value from outbox_message_seq_seq) then
+    return;
+  end if;
+  perform from outbox_partition where partition = any (wanted) order by partition for no key update;
+  update outbox_partition as p
+  set first_seq = lowest.seq, numbering = decided_under
+  from (
+    select w.partition, coalesce(min(m.seq), decided + 1) as seq
+    from outbox_partition as w
+    cross join (values (1), (0), (-1)) as l (priority)
+    left join lateral (
+      select seq from outbox_message as m
+      where m.partition = w.partition and m.priority = l.priority and m.seq <= decided
+        and m.seq >= case when w.numbering = decided_under and w.first_seq <= decided + 1 then w.first_seq else 0 end
+      order by m.seq
+      limit 1
+    ) as m on true
+    where w.partition = any (wanted)
+    group by w.partition
+  ) as lowest
+  where p.partition = lowest.partition and (p.first_seq, p.numbering) is distinct from (lowest.seq, decided_under);
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_numbering()
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+begin
+  return concat_ws(' ', pg_relation_filenode('outbox_message'), pg_relation_filenode('outbox_message_seq_seq'),
+    extract(epoch from pg_postmaster_start_time()));
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_publish(topic text, key text, payload json, headers json DEFAULT '{}'::json, id text DEFAULT (gen_random_uuid())::text, priority integer DEFAULT 0, in_commit_order boolean DEFAULT true)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+declare
+  -- The first four bytes of SHA-256, with a sign and without one.
+  hash integer := ('x' || left(encode(sha256(convert_to(coalesce(key, id), 'UTF8')), 'hex'), 8))::bit(32)::integer;
+  unsigned_hash bigint := hash::bigint & 4294967295;
+  settings outbox_settings;
+begin
+  -- Held until the transaction ends, and taken before the row draws its number: so numbers of one key rise in the order in
+  -- which transactions commit.
+  if in_commit_order and key is not null then
+    perform pg_advisory_xact_lock(1364148824, (unsigned_hash % 4096)::integer);
+  end if;
+  select * into strict settings from outbox_settings;
+  if settings.notify_until > statement_timestamp() then
+    perform pg_notify('quorate_outbox', '');
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values (unsigned_hash % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
+  return id;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION queue_take(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean)
+ RETURNS SETOF queue_message
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+AS $function$
+declare
+  places tid[];
+begin
+  execute format(
+    'select array(
+      select ctid from queue_message
+      where group_name = $1 and topic = any ($2) and (holder is null or until < clock_timestamp())
+      order by seq limit $3 for update %s)',
+    case when not ordered then 'skip locked' end
+  ) into places using wanted, topics, most;
+  return query
+  update queue_message
+  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'
+  where ctid = any (places)
+  returning *;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION quorate_lock_check_fence()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+declare
+  state text := coalesce(current_setting('quorate.fence', true), '');
+begin
+  if state = 'held' or (state = '' and tg_argv[0] = 'allow') then
+    return null;
+  end if;
+  if state = 'stale' then
+    raise exception 'a former holder of a lock may not write to %: its fence is stale', tg_table_name
+      using errcode = 'QF002', hint = 'Let the StaleFenceError roll back the transaction.';
+  end if;
+  raise exception 'a write to the fenced table % needs a fence', tg_table_name
+    using errcode = 'QF001', hint = 'Call fenceGuard(tx, key, lease.fence) first in the transaction.';
+end
+$function$;
+
+CREATE OR REPLACE PROCEDURE outbox_publish_hashed(IN topic text, IN key text, IN payload text, IN headers text, IN id text, IN priority integer, IN hash integer, IN slot integer)
+ LANGUAGE plpgsql
+AS $procedure$
+declare
+  ignored boolean;
+begin
+  ignored := pg_advisory_xact_lock(1364148824, slot) is null;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
+  perform pg_notify('quorate_outbox', '') from outbox_settings where notify_until > statement_timestamp();
+end
+$procedure$;
+
+create sequence quorate_lock_fence start 1 increment 1 cache 1;

@@ -1,0 +1,184 @@
+-- The result of all migrations, for reading. Written by `npm run schemas`; `migrate` creates the tables.
+
+CREATE TABLE inbox_seen (
+  consumer text not null,
+  message_id text not null,
+  result text,
+  -- Milliseconds since the Unix epoch.
+  seen_at integer not null default (cast(unixepoch('subsec') * 1000 as integer)),
+  primary key (consumer, message_id)
+);
+CREATE INDEX inbox_seen_age on inbox_seen (consumer, seen_at);
+
+CREATE TABLE inbox_series (
+  consumer text not null,
+  series text not null,
+  last_number bigint not null,
+  primary key (consumer, series)
+);
+
+CREATE TABLE outbox_dead (
+  partition integer not null,
+  seq integer not null,
+  id text not null,
+  priority integer not null,
+  key_hash integer not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  attempts integer not null,
+  reason text not null,
+  created_at integer not null,
+  died_at integer not null,
+  primary key (partition, seq, id)
+);
+CREATE INDEX outbox_dead_id on outbox_dead (id);
+
+CREATE TABLE outbox_key (
+  name text primary key,
+  series text not null,
+  last_number bigint not null
+);
+
+CREATE TABLE outbox_key_block (
+  partition integer not null,
+  topic text not null,
+  key text not null,
+  until integer not null,
+  reason text not null,
+  primary key (partition, topic, key)
+) without rowid;
+
+CREATE TABLE outbox_message (
+  seq integer primary key autoincrement,
+  partition integer not null,
+  priority integer not null default 0,
+  -- The first four bytes of SHA-256 of the key.
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  attempts integer not null default 0,
+  last_error text,
+  created_at integer not null
+);
+CREATE INDEX outbox_message_turn on outbox_message (partition, priority, seq);
+
+CREATE TABLE outbox_partition (
+  partition integer primary key,
+  owner text,
+  fence integer not null default 0,
+  lease_until integer not null default 0
+);
+
+CREATE TABLE outbox_published (
+  seq integer primary key autoincrement,
+  priority integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at integer not null,
+  published_at integer not null
+);
+CREATE INDEX outbox_published_age on outbox_published (published_at);
+
+CREATE TABLE outbox_relay (
+  owner text primary key,
+  lease_until integer not null,
+  -- The process, so that a successor on the same machine can see whether it has ended.
+  process text
+);
+
+CREATE TABLE outbox_scheduled (
+  seq integer primary key autoincrement,
+  partition integer not null,
+  priority integer not null default 0,
+  key_hash integer not null,
+  id text not null,
+  topic text not null,
+  key text not null,
+  payload text not null,
+  headers text not null,
+  created_at integer not null,
+  deliver_at integer not null
+);
+CREATE INDEX outbox_scheduled_due on outbox_scheduled (partition, deliver_at);
+
+CREATE TABLE outbox_settings (
+  singleton integer primary key check (singleton = 1),
+  -- Fixed forever: a key's partition is its hash modulo this number.
+  partitions integer not null
+);
+
+CREATE TABLE quorate_entry (
+  name text not null,
+  seq integer not null,
+  epoch integer not null,
+  at_ms integer not null,
+  hash text not null,
+  entry_key text not null,
+  value blob,
+  primary key (name, seq)
+) without rowid;
+CREATE INDEX quorate_entry_key on quorate_entry (name, entry_key, seq);
+
+CREATE TABLE quorate_migration (
+  name text not null,
+  id integer not null,
+  title text not null,
+  checksum text not null,
+  done integer not null,
+  applied_at text default current_timestamp,
+  primary key (name, id)
+);
+
+CREATE TABLE quorate_replica (
+  name text primary key,
+  epoch integer not null default 0,
+  last_seq integer not null default 0,
+  notes text not null default ''
+);
+
+CREATE TABLE saga_instance (
+  id text primary key,
+  definition text not null,
+  version integer not null,
+  shape text not null,
+  status text not null,
+  reason text,
+  input text not null,
+  state text not null,
+  error text,
+  dedupe_key text,
+  limit_ms integer not null,
+  deadline_ms integer,
+  next_run_ms integer not null,
+  lease_owner text,
+  fence integer not null,
+  attempts integer not null,
+  mail text not null default '',
+  mail_count integer not null default 0,
+  created_ms integer not null,
+  ended_ms integer,
+  unique (definition, dedupe_key)
+);
+CREATE INDEX saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
+CREATE INDEX saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;
+
+CREATE TABLE tx_barrier (
+  gid text not null,
+  branch text not null,
+  op text not null,
+  seq integer not null,
+  -- The op of the call that put the row in: the row of a try with the reason 'cancel' forbids that try.
+  reason text not null,
+  result text,
+  created_at integer not null default (cast(round(unixepoch('subsec') * 1000) as integer)),
+  primary key (gid, branch, op, seq)
+);
+CREATE INDEX tx_barrier_created on tx_barrier (created_at);
