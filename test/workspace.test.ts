@@ -14,8 +14,11 @@ interface Manifest {
   readonly peerDependencies?: Record<string, string>;
   readonly peerDependenciesMeta?: Record<string, { optional: boolean }>;
   readonly devDependencies?: Record<string, string>;
-  /** `framework`: modules of the framework that a package extends. It is of no use without them. */
-  readonly quorate?: { floor: number; framework?: readonly string[] };
+  /**
+   * `framework`: modules of the framework that a package extends. It is of no use without them.
+   * `libraries`: small third-party dependencies for what is not our subject. Clients of servers are never among them.
+   */
+  readonly quorate?: { floor: number; framework?: readonly string[]; libraries?: readonly string[] };
 }
 
 const packages = readdirSync(join(root, 'packages')).map((folder) => ({
@@ -42,12 +45,14 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
   const dir = join(root, 'packages', folder);
 
   const framework = manifest.quorate?.framework ?? [];
+  const libraries = manifest.quorate?.libraries ?? [];
 
   it('depends on floors below its own only, and every peer is optional, ranged and tested', () => {
     const floors = new Map(packages.map((one) => [one.manifest.name, one.manifest.quorate?.floor]));
     const own = manifest.quorate?.floor;
     expect(own).toBeTypeOf('number');
     for (const name of Object.keys(manifest.dependencies ?? {})) {
+      if (libraries.includes(name)) continue;
       expect(name, 'third-party modules are optional peers of a subpath').toMatch(/^@quorate\//);
       expect(floors.get(name)).toBeLessThan(own ?? -1);
     }
@@ -68,12 +73,13 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
     expect(binding).toEqual([]);
   });
 
-  it('imports no third-party module from its root entry', () => {
+  it('imports no third-party module from its root entry but those that it names', () => {
     for (const file of reachable(join(dir, 'src/index.ts'))) {
       for (const [, path] of readFileSync(file, 'utf8').matchAll(
         /^(?:import|export) (?!type)[^;]*?from '([^'.][^']*)'/gms,
       )) {
-        if (!framework.includes(path ?? '')) expect(path, file).toMatch(/^(node:|#platform$|@quorate\/)/);
+        if (![...framework, ...libraries].includes(path ?? ''))
+          expect(path, file).toMatch(/^(node:|#platform$|@quorate\/)/);
       }
     }
   });

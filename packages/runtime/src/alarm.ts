@@ -7,17 +7,20 @@ import type { Runtime, Timer } from './runtime.js';
  */
 export class Alarm {
   readonly #runtime: Runtime;
+  readonly #keepAlive: boolean;
   #rung = false;
   /** The next wait ends by then, on the monotonic clock. */
   #dueAt = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
   #waiting: Deferred<void> | undefined;
 
-  constructor(runtime: Runtime) {
+  /** A wait keeps the process alive unless `keepAlive` is false. */
+  constructor(runtime: Runtime, { keepAlive = true }: { readonly keepAlive?: boolean | undefined } = {}) {
     this.#runtime = runtime;
+    this.#keepAlive = keepAlive;
   }
 
-  /** Resolves after `delayMs` (by default never), or as soon as it rings. The wait keeps the process alive. */
+  /** Resolves after `delayMs` (by default never), or as soon as it rings. */
   async wait(delayMs: number = Number.POSITIVE_INFINITY): Promise<void> {
     if (!this.#rung) {
       this.#waiting = deferred();
@@ -54,7 +57,7 @@ export class Alarm {
       () => {
         this.ring();
       },
-      { keepAlive: true },
+      { keepAlive: this.#keepAlive },
     );
   }
 }

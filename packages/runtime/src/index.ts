@@ -34,6 +34,8 @@ export {
   type QuorateErrorOptions,
 } from './errors.js';
 export { type EventChannel, eventChannel, subscribeToAllEvents } from './events.js';
+export type { Health, HealthSource, HealthStatus } from './health.js';
+export { type HealthHandler, healthHandler, type HealthHandlerOptions } from './health-handler.js';
 export { type ClockDrift, DEFAULT_CLOCK_DRIFT, validUntilMs } from './lease.js';
 export {
   booleanOption,

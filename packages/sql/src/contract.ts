@@ -51,12 +51,45 @@ export interface TransactionOptions {
    * its reason. During COMMIT it can no more than end the waiting, which leaves the outcome unknown.
    */
   readonly signal?: AbortSignal;
+  /**
+   * The deadline of each statement, BEGIN and COMMIT included, and of the wait for a connection, in milliseconds on this
+   * process's clock. Past it the transaction ends as by `signal`, with a `DeadlineError`, and its connection is destroyed.
+   * @defaultValue none
+   */
+  readonly statementTimeoutMs?: number | undefined;
+  /**
+   * The server rolls the transaction back and closes its connection when no statement comes for this many milliseconds, so
+   * that a process which vanishes does not keep its locks. MySQL and MariaDB round up to whole seconds, and it costs them
+   * one more round trip. SQLite and PGlite end with their process and ignore it.
+   * @defaultValue the server's setting
+   */
+  readonly idleTimeoutMs?: number | undefined;
+}
+
+/**
+ * Limits of one statement outside of a transaction. A statement that is given up may still take effect. Its connection is
+ * destroyed and never goes back to the pool; a database of one connection only stops waiting.
+ */
+export interface StatementOptions {
+  /** Gives the statement up; the error is its reason. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Gives the statement up with a `DeadlineError` when it, or the wait for a connection, takes this many milliseconds.
+   * @defaultValue none
+   */
+  readonly timeoutMs?: number | undefined;
 }
 
 /** How long a session is waited for and kept. */
 export interface SessionOptions {
   /** Ends the waiting for a connection, and the session. */
   readonly signal?: AbortSignal;
+  /**
+   * The deadline of each statement and of the wait for a connection, in milliseconds. Past it the session ends as by
+   * `signal`, with a `DeadlineError`.
+   * @defaultValue none
+   */
+  readonly statementTimeoutMs?: number | undefined;
   /**
    * Called once if the connection is lost while `work` runs, also while no statement runs on it; as early as the driver
    * hears of it, which for a peer that vanished silently is only with the next statement. Statements fail from then
@@ -76,6 +109,12 @@ export interface SqlTransaction<D extends Dialect = ServerDialect> extends SqlCo
 
 /** A database that can begin transactions. */
 export interface SqlDatabase<D extends Dialect = ServerDialect> extends SqlConnection<D> {
+  /** Runs one statement, which commits by itself. */
+  query<Row = SqlRow>(
+    text: string,
+    values?: readonly unknown[],
+    options?: StatementOptions,
+  ): Promise<SqlResult<Row>>;
   /**
    * Runs `work` in a transaction on a connection of its own. Committed when `work` resolves and this resolves;
    * rolled back when `work` throws, and its error is thrown on. When the connection is lost during COMMIT the

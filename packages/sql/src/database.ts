@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
+import { abortable, Deadlines, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
 import type {
   Dialect,
   ServerDialect,
@@ -8,12 +8,16 @@ import type {
   SqlDatabase,
   SqlResult,
   SqlTransaction,
+  StatementOptions,
   TransactionOptions,
 } from './contract.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
+import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
-import { runSession, runTransaction } from './transaction.js';
+import { dropSilentConnections } from './silent-connections.js';
+import { limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
+import { runTransaction } from './transaction.js';
 
 /** The result of one statement, as a driver gives it. */
 export interface StatementResult {
@@ -179,35 +183,45 @@ export function createDatabase<D extends Dialect>(
 }
 
 class PooledDatabase implements SqlDatabase<Dialect> {
+  protected readonly watchdog: Watchdog;
   readonly #connection: SqlConnection<Dialect>;
+  #pinging: Promise<void> | undefined;
 
   constructor(
     protected readonly driver: SqlDriver<Dialect>,
-    protected readonly runtime: Runtime,
+    runtime: Runtime,
   ) {
     this.#connection = sqlConnection(driver.dialect, driver.run);
+    const onSilence = (): void => {
+      this.#pinging ??= dropSilentConnections(driver, runtime).finally(() => {
+        this.#pinging = undefined;
+      });
+    };
+    this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
   }
 
   get dialect(): Dialect {
     return this.driver.dialect;
   }
 
-  query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    return this.#connection.query<Row>(text, values);
+  query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
+    return options?.signal === undefined && options?.timeoutMs === undefined
+      ? this.#connection.query<Row>(text, values)
+      : (runStatement(this.driver, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>);
   }
 
   transaction<T>(
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    return runTransaction(this.driver, this.runtime, work, options);
+    return runTransaction(this.driver, this.watchdog, work, options);
   }
 
   session<T>(
     work: (connection: SqlConnection<Dialect>) => Promise<T>,
     options: SessionOptions = {},
   ): Promise<T> {
-    return runSession(this.driver, work, options);
+    return runSession(this.driver, this.watchdog, work, options);
   }
 }
 
@@ -219,8 +233,14 @@ class SingleDatabase extends PooledDatabase {
   readonly #inside = new AsyncLocalStorage<{ active: boolean }>();
   #lastTurn: Promise<void> = Promise.resolve();
 
-  override async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    return this.#inTurn(undefined, () => super.query<Row>(text, values));
+  /** A statement that is given up keeps its turn until it ends: the only connection is not destroyed for it. */
+  override async query<Row>(
+    text: string,
+    values?: readonly unknown[],
+    { signal, timeoutMs }: StatementOptions = {},
+  ): Promise<SqlResult<Row>> {
+    using limit = new StatementLimit(this.watchdog, signal, limitOption('timeoutMs', timeoutMs));
+    return await limit.wait(this.#inTurn(limit.signal, () => super.query<Row>(text, values)));
   }
 
   override async transaction<T>(

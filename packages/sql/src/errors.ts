@@ -71,3 +71,10 @@ export class MissingRowCountError extends SqlError {
     );
   }
 }
+
+export function endedError(what: 'session' | 'transaction'): TransactionMisuseError {
+  return new TransactionMisuseError(
+    'TRANSACTION_ENDED',
+    `a statement came after the end of its ${what} and was not run; is an await missing?`,
+  );
+}

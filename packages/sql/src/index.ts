@@ -9,6 +9,7 @@ export type {
   SqlResult,
   SqlRow,
   SqlTransaction,
+  StatementOptions,
   TransactionOptions,
 } from './contract.js';
 export { arraysAsText } from './core/array-literal.js';

@@ -1,4 +1,5 @@
-import { asError, deferred, InvalidOptionError } from '@quorate/runtime';
+import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 import {
   adoptTransaction,
   beginStatements,
@@ -14,10 +15,12 @@ import {
   type SqlConnection,
   sqlConnection,
   type SqlDatabase,
+  type SqlResult,
   type SqlTransaction,
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
+import { destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -86,8 +89,9 @@ export function mysqlDatabase(
       single,
       run: runAlone(given),
       acquire: single
-        ? () => Promise.resolve(session(given, undefined, () => undefined))
-        : (signal) => borrow(given, signal),
+        ? () => Promise.resolve(session(given))
+        : (signal) => borrow(given, signal, options.runtime ?? systemRuntime),
+      idleCount: () => idleCountOf(given),
     },
     options,
   );
@@ -226,18 +230,33 @@ function bindable(value: unknown): unknown {
   return value;
 }
 
-async function borrow(pool: MysqlPool, signal: AbortSignal | undefined): Promise<Session> {
+/** The pool of `mysql2` has no public count. */
+function idleCountOf(client: object): number {
+  const { pool } = client as { readonly pool?: { readonly _freeConnections?: { readonly length: number } } };
+  return pool?._freeConnections?.length ?? 0;
+}
+
+async function borrow(pool: MysqlPool, signal: AbortSignal | undefined, runtime: Runtime): Promise<Session> {
   const connection = await borrowConnection(pool.getConnection(), signal);
-  return session(connection, pool, () => {
-    connection.release();
+  return session(connection, {
+    giveBack: () => {
+      connection.release();
+    },
+    kill: () => killStatement(pool, connection, runtime),
   });
+}
+
+/** The pool's side of a session. */
+interface Lender {
+  giveBack(): void;
+  kill(): Promise<void>;
 }
 
 /** The lock table was full, and InnoDB rolled back the whole transaction. */
 const ER_LOCK_TABLE_FULL = 1206;
 const ER_LOCK_WAIT_TIMEOUT = 1205;
 
-function session(client: MysqlConnection, pool: MysqlPool | undefined, giveBack: () => void): Session {
+function session(client: MysqlConnection, lender?: Lender): Session {
   // A connection that is lost while nothing runs on it emits an event `error`, which ends the
   // process if nobody listens.
   let lost: Error | undefined;
@@ -247,15 +266,27 @@ function session(client: MysqlConnection, pool: MysqlPool | undefined, giveBack:
     lost ??= error;
   };
   client.on('error', hear);
-  const connection = sqlConnection('mysql', runOn(client));
+  const failed = (error: unknown): never => {
+    // The driver tells a loss either to the statement under way or by an event, never both.
+    if ((error as { readonly fatal?: unknown } | undefined)?.fatal === true) hear(asError(error));
+    throw error;
+  };
+  const send = runOn(client);
+  const connection = sqlConnection('mysql', (text, values) =>
+    // The driver would only say that the connection is closed.
+    lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost),
+  );
+  let hasIdleTimeout = false;
   return {
-    query: (text, values) =>
-      connection.query(text, values).catch((error: unknown) => {
-        // The driver tells a loss either to the statement under way or by an event, never both.
-        if ((error as { readonly fatal?: unknown } | undefined)?.fatal === true) hear(asError(error));
-        throw error;
-      }),
+    query: (text, values) => connection.query(text, values),
     async begin(options) {
+      if (options.idleTimeoutMs !== undefined) {
+        const seconds = String(Math.ceil(options.idleTimeoutMs / 1_000));
+        await connection.query(
+          `set @quorate_wait_timeout = @@session.wait_timeout, session wait_timeout = ${seconds}`,
+        );
+        hasIdleTimeout = true;
+      }
       for (const statement of beginStatements('mysql', options)) await connection.query(statement);
     },
     async commit() {
@@ -272,7 +303,7 @@ function session(client: MysqlConnection, pool: MysqlPool | undefined, giveBack:
     },
     cancel() {
       // Closing the socket ends the statement only once the server looks at it again.
-      if (pool !== undefined) killStatement(pool, client).catch(() => undefined);
+      lender?.kill().catch(() => undefined);
     },
     async commitEach() {
       if (await autocommitOf(client)) return () => Promise.resolve();
@@ -287,11 +318,15 @@ function session(client: MysqlConnection, pool: MysqlPool | undefined, giveBack:
     },
     release(broken) {
       if (broken === undefined && lost === undefined) {
+        // The driver runs statements in order, so the next user's come after this one, and nobody has to wait for it.
+        if (hasIdleTimeout)
+          send('set session wait_timeout = @quorate_wait_timeout', undefined).catch(() => undefined);
         client.removeListener('error', hear);
-        giveBack();
+        lender?.giveBack();
       } else {
         // It may still have to say why it ended, so it is listened to on.
         client.destroy();
+        destroySocketSoon(client);
       }
     },
   };
@@ -302,22 +337,26 @@ function session(client: MysqlConnection, pool: MysqlPool | undefined, giveBack:
  * server, where the same number is somebody else's session. So the server must first list the session with the port that
  * this client has; otherwise the connection is only closed.
  */
-async function killStatement(pool: MysqlPool, client: MysqlConnection): Promise<void> {
+async function killStatement(pool: MysqlPool, client: MysqlConnection, runtime: Runtime): Promise<void> {
   const { threadId, connection } = client as MysqlConnection & {
     readonly connection?: { readonly stream?: { readonly localPort?: number } };
   };
   const port = connection?.stream?.localPort;
-  const other = await pool.getConnection();
-  try {
-    const run = sqlConnection('mysql', runOn(other));
-    const { rows } = await run.query<{ readonly Id: unknown; readonly Host: unknown }>('show processlist');
+  const kill = async (other: Session): Promise<void> => {
+    const { rows } = (await other.query('show processlist')) as SqlResult<{ Id: unknown; Host: unknown }>;
     const listed = rows.some(({ Id, Host }) => {
       const [, clientPort] = /:(\d+)$/.exec(String(Host)) ?? [];
       return Number(Id) === threadId && clientPort === (port === undefined ? undefined : String(port));
     });
-    if (listed) await run.query(`kill ${String(threadId)}`);
-  } finally {
+    if (listed) await other.query(`kill ${String(threadId)}`);
+  };
+  const other = await borrow(pool, undefined, runtime);
+  try {
+    // The other connection may be as silent as the first.
+    await withDeadline(runtime, { timeoutMs: PING_TIMEOUT_MS, what: 'KILL' }, () => kill(other));
     other.release();
+  } catch (error) {
+    other.release(asError(error));
   }
 }
 

@@ -11,6 +11,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
+import { destroySocketSoon } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
 
@@ -31,6 +32,7 @@ export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions =
       single,
       run: runOn(client),
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
+      idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
     },
     options,
   );
@@ -101,7 +103,15 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
     lost ??= error;
   };
   client.on('error', hear);
-  const run = runOn(client);
+  const send = runOn(client);
+  const run: RunStatement = (text, values) =>
+    // The driver would only say that the client is not queryable.
+    lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost);
+  const failed = (error: unknown): never => {
+    // The server's reason for ending a session goes to the statement in flight, and not to the event.
+    if ((error as { readonly severity?: unknown } | undefined)?.severity === 'FATAL') hear(error as Error);
+    throw error;
+  };
   const connection = sqlConnection('postgres', run);
   return {
     query: (text, values) => connection.query(text, values),
@@ -123,7 +133,8 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
     release(broken) {
       giveBack(broken ?? lost);
       // A client that was given up may still have to say so.
-      if (broken === undefined) client.removeListener('error', hear);
+      if ((broken ?? lost) === undefined) client.removeListener('error', hear);
+      else destroySocketSoon(client);
     },
   };
 }

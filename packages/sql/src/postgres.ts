@@ -1,4 +1,5 @@
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import {
   adoptTransaction,
   arraysAsText,
@@ -12,6 +13,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
+import { PING_TIMEOUT_MS } from '@quorate/sql/internal';
 
 /** The `sql` of `postgres` (Porsager's), as far as statements go. */
 export interface PostgresQueryable {
@@ -49,7 +51,8 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
       dialect: 'postgres',
       single: false,
       run: runOn(sql),
-      acquire: async (signal) => session(await borrowConnection(sql.reserve(), signal)),
+      acquire: async (signal) =>
+        session(await borrowConnection(sql.reserve(), signal), options.runtime ?? systemRuntime),
     },
     options,
   );
@@ -70,7 +73,13 @@ export function postgresTransaction(sql: PostgresTransaction): SqlTransaction {
   });
 }
 
-function runOn(sql: PostgresQueryable, onSent?: (query: { cancel(): void }) => void): RunStatement {
+/** A statement that was sent. From version 4 on, the driver shows its connection there. */
+interface SentQuery {
+  cancel(): void;
+  readonly connection?: { destroy?(error: Error): void } | undefined;
+}
+
+function runOn(sql: PostgresQueryable, onSent?: (query: SentQuery) => void): RunStatement {
   return async (text, values) => {
     // Without values several statements may stand in one text.
     const query = values === undefined ? sql.unsafe(text) : sql.unsafe(text, arraysAsText(values) as never[]);
@@ -83,8 +92,8 @@ function runOn(sql: PostgresQueryable, onSent?: (query: { cancel(): void }) => v
   };
 }
 
-function session(reserved: PostgresReserved): Session {
-  let sent: { cancel(): void } | undefined;
+function session(reserved: PostgresReserved, runtime: Runtime): Session {
+  let sent: SentQuery | undefined;
   const connection = sqlConnection(
     'postgres',
     runOn(reserved, (query) => (sent = query)),
@@ -111,7 +120,13 @@ function session(reserved: PostgresReserved): Session {
       const released = (): void => {
         reserved.release();
       };
-      connection.query('select pg_terminate_backend(pg_backend_pid())').then(released, released);
+      const last = sent;
+      const ended = connection
+        .query('select pg_terminate_backend(pg_backend_pid())')
+        .then(released, released);
+      void settleWithin(runtime, PING_TIMEOUT_MS, ended).then((isEnded) => {
+        if (!isEnded) last?.connection?.destroy?.(broken);
+      });
     },
   };
 }

@@ -28,23 +28,27 @@ export interface SessionSource {
   readonly dialect: Dialect;
   /** Waits for a connection until `signal` aborts; one that comes later is given back unused. */
   acquire(signal: AbortSignal | undefined): Promise<Session>;
+  /** The number of idle connections, where the pool tells. They are pinged when another connection has fallen silent. */
+  idleCount?(): number;
 }
 
 /**
  * Statements that begin a transaction of a server. In MySQL the isolation level is set for the next transaction only, and an
- * access mode is always named: what a `set transaction` of somebody else left behind does not linger.
+ * access mode is always named: what a `set transaction` of somebody else left behind does not linger. `idleTimeoutMs` is
+ * left to the adapter there, because it must be taken back afterwards.
  */
 export function beginStatements(dialect: ServerDialect, options: TransactionOptions): readonly string[] {
-  const { isolation, readOnly = false } = options;
+  const { isolation, readOnly = false, idleTimeoutMs } = options;
   if (dialect === 'mysql') {
     return [
       ...(isolation === undefined ? [] : [`set transaction isolation level ${isolation}`]),
       `start transaction ${readOnly ? 'read only' : 'read write'}`,
     ];
   }
-  return [
-    `begin${isolation === undefined ? '' : ` isolation level ${isolation}`}${readOnly ? ' read only' : ''}`,
-  ];
+  const begin = `begin${isolation === undefined ? '' : ` isolation level ${isolation}`}${readOnly ? ' read only' : ''}`;
+  if (idleTimeoutMs === undefined) return [begin];
+  // One text, and so one round trip.
+  return [`${begin}; set local idle_in_transaction_session_timeout = ${String(Math.ceil(idleTimeoutMs))}`];
 }
 
 /** Rejects with an error whose stack leads to the caller that waits for the statement, as that of `pg` does. */

@@ -11,18 +11,14 @@ import {
   type SpanOptions,
   withSpan,
 } from '@quorate/runtime';
-import type {
-  Dialect,
-  SessionOptions,
-  SqlConnection,
-  SqlResult,
-  SqlTransaction,
-  TransactionOptions,
-} from './contract.js';
+import { withDeadline } from '@quorate/runtime/internal';
+import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
-import { TransactionAbortedError, TransactionMisuseError, UnknownOutcomeError } from './errors.js';
+import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { Session, SessionSource } from './session.js';
+import { PING_TIMEOUT_MS } from './silent-connections.js';
+import { CONNECTING, limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 
 const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
 const DEFAULT_RETRY = { retries: 5, minMs: 10, maxMs: 1000 };
@@ -30,13 +26,13 @@ const DEFAULT_RETRY = { retries: 5, minMs: 10, maxMs: 1000 };
 /** Runs `work` in a transaction, again and again while the server itself rolls it back and retries are left. */
 export async function runTransaction<T>(
   source: SessionSource,
-  runtime: Runtime,
+  watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
 ): Promise<T> {
   const { retries, minMs, maxMs } = checkOptions(work, options);
   const span = (): SpanOptions => transactionSpan(source.dialect);
-  return retry(runtime, () => withSpan(span, () => attempt(source, work, options)), {
+  return retry(watchdog.runtime, () => withSpan(span, () => attempt(source, watchdog, work, options)), {
     attempts: retries + 1,
     minMs,
     maxMs,
@@ -54,60 +50,11 @@ function transactionSpan(dialect: Dialect): SpanOptions {
   };
 }
 
-/** Runs `work` on a connection that it shares with nobody; ends the connection when `work` fails. */
-export async function runSession<T>(
-  source: SessionSource,
-  work: (connection: SqlConnection<Dialect>) => Promise<T>,
-  { signal, onLost }: SessionOptions,
-): Promise<T> {
-  functionOption('work', work);
-  if (onLost !== undefined) functionOption('onLost', onLost);
-  signal?.throwIfAborted();
-  const session = await source.acquire(signal);
-  let inFlight = 0;
-  let ended = false;
-  /** After a fail-over the pool has to connect anew to find the new primary. */
-  let readOnly: Error | undefined;
-  if (onLost !== undefined) {
-    session.onLost?.((error) => {
-      if (!ended) onLost(error);
-    });
-  }
-  const answered = <R>(result: R): R => {
-    inFlight--;
-    return result;
-  };
-  const failed = (error: unknown): never => {
-    inFlight--;
-    if (isReadOnlyServer(error)) readOnly = asError(error);
-    throw error;
-  };
-  const connection: SqlConnection<Dialect> = {
-    dialect: source.dialect,
-    query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-      if (ended) return Promise.reject(endedError('session'));
-      inFlight++;
-      return session.query(text, values).then(answered, failed) as Promise<SqlResult<Row>>;
-    },
-  };
-  try {
-    const restore = await session.commitEach?.();
-    const result = await abortable(work(connection), signal);
-    ended = true;
-    await restore?.();
-    session.release(readOnly);
-    return result;
-  } catch (error) {
-    ended = true;
-    if (inFlight > 0) session.cancel();
-    session.release(asError(error));
-    throw error;
-  }
-}
-
 function checkOptions(work: unknown, options: TransactionOptions): typeof DEFAULT_RETRY {
   functionOption('work', work);
   if (options.isolation !== undefined) choiceOption('isolation', options.isolation, ISOLATION_LEVELS);
+  limitOption('statementTimeoutMs', options.statementTimeoutMs);
+  limitOption('idleTimeoutMs', options.idleTimeoutMs);
   const { retry } = options;
   const chosen =
     typeof retry === 'object'
@@ -124,24 +71,23 @@ function checkOptions(work: unknown, options: TransactionOptions): typeof DEFAUL
 
 async function attempt<T>(
   source: SessionSource,
+  watchdog: Watchdog,
   work: (tx: SqlTransaction<Dialect>) => Promise<T>,
   options: TransactionOptions,
 ): Promise<T> {
-  const { signal } = options;
+  using limit = new StatementLimit(watchdog, options.signal, options.statementTimeoutMs);
+  const { signal } = limit;
   signal?.throwIfAborted();
-  const session = await source.acquire(signal);
-  const transaction = new Transaction(source.dialect, session, options.readOnly === true);
+  const session = await limit.time(source.acquire(signal), CONNECTING);
+  const transaction = new Transaction(source.dialect, session, limit, options.readOnly === true);
   try {
-    await abortable(
-      transaction.own(() => session.begin(options)),
-      signal,
-    );
+    await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
     signal?.throwIfAborted();
-    await transaction.commit(signal);
+    await transaction.commit();
     return result;
   } catch (error) {
-    await transaction.abandon(error);
+    await transaction.abandon(error, watchdog.runtime);
     throw error;
   }
 }
@@ -168,6 +114,7 @@ class Transaction implements TransactionBody {
   constructor(
     readonly dialect: Dialect,
     readonly session: Session,
+    private readonly limit: StatementLimit,
     private readonly readOnly: boolean,
   ) {
     session.onLost?.((error) => {
@@ -183,31 +130,34 @@ class Transaction implements TransactionBody {
     } catch (error) {
       this.#failure ??= error;
       if (!this.readOnly && isReadOnlyServer(error)) this.#unusable = asError(error);
-      if (await this.session.undoneBy(error)) this.#undone = true;
+      if (this.limit.signal?.aborted === true || (await this.own(async () => this.session.undoneBy(error))))
+        this.#undone = true;
       throw error;
     }
   }
 
-  /** Runs a statement and knows, while it runs, that it does. */
-  async own<T>(statement: () => Promise<T>): Promise<T> {
-    this.#inFlight++;
-    try {
-      return await statement();
-    } finally {
+  /** Runs a statement within the limit. It counts as in flight until the server answers, also if the wait ends earlier. */
+  own<T>(statement: () => Promise<T>): Promise<T> {
+    this.limit.signal?.throwIfAborted();
+    const answer = statement();
+    const answered = (): void => {
       this.#inFlight--;
-    }
+    };
+    this.#inFlight++;
+    answer.then(answered, answered);
+    return this.limit.wait(answer);
   }
 
-  async commit(signal: AbortSignal | undefined): Promise<void> {
+  async commit(): Promise<void> {
     if (this.#undone) throw new TransactionAbortedError(this.#failure);
     // The server rolled back when it lost the connection, so the outcome is known.
     if (this.#lost !== undefined) throw this.#lost;
     this.#ended = true;
     let command: string | undefined;
     try {
-      command = await abortable(this.session.commit(), signal);
+      command = await this.limit.wait(this.session.commit(), 'COMMIT');
     } catch (error) {
-      this.session.release(asError(error));
+      this.#drop(error);
       throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
     }
     this.session.release(this.#unusable);
@@ -216,21 +166,30 @@ class Transaction implements TransactionBody {
   }
 
   /** Rolls back what has not ended yet. Never throws: the error that led here is what counts. */
-  async abandon(reason: unknown): Promise<void> {
+  async abandon(reason: unknown, runtime: Runtime): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;
     if (this.#inFlight > 0) {
       this.session.cancel();
-      this.session.release(asError(reason));
+      this.#drop(reason);
       return;
     }
     try {
-      await this.session.rollback();
+      const rollback = this.session.rollback();
+      await this.limit.wait(rollback).catch(() =>
+        // The rollback of an aborted transaction gets a moment of its own, which saves a healthy connection.
+        withDeadline(runtime, { timeoutMs: PING_TIMEOUT_MS, what: 'ROLLBACK' }, () => rollback),
+      );
     } catch (error) {
-      this.session.release(asError(error));
+      this.#drop(error);
       return;
     }
     this.session.release(this.#unusable);
+  }
+
+  #drop(reason: unknown): void {
+    this.session.release(asError(reason));
+    this.limit.abandoned();
   }
 
   async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
@@ -258,11 +217,4 @@ class Transaction implements TransactionBody {
       return false;
     }
   }
-}
-
-function endedError(what: 'session' | 'transaction'): TransactionMisuseError {
-  return new TransactionMisuseError(
-    'TRANSACTION_ENDED',
-    `a statement came after the end of its ${what} and was not run; is an await missing?`,
-  );
 }

@@ -1,0 +1,104 @@
+import { Deadlines } from './deadlines.js';
+import type { Runtime } from './runtime.js';
+
+/** Options of {@link FairShare}. */
+export interface FairShareOptions {
+  /** The number of calls that run at a time, not counting slow ones. */
+  readonly limit: number;
+  /**
+   * A call that takes longer frees its slot, and goes on.
+   * @defaultValue 1_000
+   */
+  readonly slowAfterMs?: number;
+}
+
+/** A call that runs. */
+export interface Slot {
+  /** Whether it has taken so long that its slot is free again. */
+  readonly slow: boolean;
+  /** Ends it. Call it once. */
+  leave(): void;
+}
+
+/** A group's slow calls are at most this many times the limit. */
+const SLOW_FACTOR = 16;
+
+/**
+ * Shares slots between groups of calls, such as topics or saga definitions, so that a group whose calls hang cannot
+ * starve the others.
+ *
+ * No call keeps a slot for more than a second, and a free slot belongs to the waiting group with the fewest running
+ * calls. Slow calls count against their own group alone. So a healthy group starts within a second, provided that the
+ * caller has its work at hand: fetch work for each group, or leave out the groups that are `congested`.
+ */
+export class FairShare<Group = string> {
+  readonly #limit: number;
+  readonly #slowAfterMs: number;
+  readonly #onFree: () => void;
+  readonly #deadlines: Deadlines;
+  readonly #groups = new Map<Group, { running: number; slow: number }>();
+  #taken = 0;
+
+  /** `onFree` is called whenever there may be a free slot again. */
+  constructor(runtime: Runtime, { limit, slowAfterMs = 1_000 }: FairShareOptions, onFree: () => void) {
+    this.#limit = limit;
+    this.#slowAfterMs = slowAfterMs;
+    this.#onFree = onFree;
+    this.#deadlines = new Deadlines(runtime);
+  }
+
+  /** The number of free slots. */
+  get free(): number {
+    return this.#limit - this.#taken;
+  }
+
+  /** The number of calls of `group` that may begin now. */
+  freeFor(group: Group): number {
+    return Math.min(this.free, this.#limit * (1 + SLOW_FACTOR) - this.running(group));
+  }
+
+  /** The number of calls of `group` that run, slow ones included. */
+  running(group: Group): number {
+    return this.#groups.get(group)?.running ?? 0;
+  }
+
+  /** Whether `group` has slow calls. */
+  congested(group: Group): boolean {
+    return (this.#groups.get(group)?.slow ?? 0) > 0;
+  }
+
+  /** The one of the `waiting` groups that gets the next slot; of equals, the first. Undefined if none may begin a call. */
+  next(waiting: Iterable<Group>): Group | undefined {
+    let best: Group | undefined;
+    for (const group of waiting) {
+      if (this.freeFor(group) <= 0) continue;
+      if (best === undefined || this.running(group) < this.running(best)) best = group;
+    }
+    return best;
+  }
+
+  /** Begins a call of `group`. */
+  take(group: Group): Slot {
+    const counts = this.#groups.get(group) ?? { running: 0, slow: 0 };
+    this.#groups.set(group, counts);
+    counts.running++;
+    this.#taken++;
+    const timer = this.#deadlines.setTimer(this.#slowAfterMs, () => {
+      slot.slow = true;
+      counts.slow++;
+      this.#taken--;
+      this.#onFree();
+    });
+    const slot: { slow: boolean; leave(): void } = {
+      slow: false,
+      leave: () => {
+        timer.cancel();
+        if (slot.slow) counts.slow--;
+        else this.#taken--;
+        if (--counts.running === 0) this.#groups.delete(group);
+        this.#onFree();
+      },
+    };
+    return slot;
+  }
+}

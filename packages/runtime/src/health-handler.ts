@@ -1,0 +1,70 @@
+import { InvalidOptionError } from './errors.js';
+import type { Health, HealthSource } from './health.js';
+import { numberOption, optionNames } from './options.js';
+import type { Runtime } from './runtime.js';
+import { systemRuntime } from './system.js';
+import { errorCode } from './thrown-values.js';
+
+/** Options of {@link healthHandler}. */
+export interface HealthHandlerOptions {
+  /**
+   * Liveness fails once a part has been stalled for this many milliseconds. A restart does not bring a database back, so
+   * keep it well above the time of a fail-over.
+   * @defaultValue 300_000
+   */
+  readonly restartAfterMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** A listener for `node:http`, Express and every framework that hands out Node's request and response. */
+export type HealthHandler = (
+  request: { readonly url?: string | undefined; readonly originalUrl?: string | undefined },
+  response: {
+    writeHead(status: number, headers: Record<string, string>): unknown;
+    end(body: string): unknown;
+  },
+) => void;
+
+const OPTIONS = { restartAfterMs: true, runtime: true } as const;
+const LIVENESS = /\/(live|livez|liveness)\/?(\?|$)/;
+
+/**
+ * Serves the health of `parts` to probes such as those of Kubernetes.
+ *
+ * A path that ends in `/live`, `/livez` or `/liveness` is the liveness probe: 503 once a part has been stalled for
+ * `restartAfterMs`. Every other path is the readiness probe: 503 while a part is stalled. The body has each part's status
+ * and the code of its last error, but no message, because messages may name hosts and keys.
+ */
+export function healthHandler(
+  parts: Readonly<Record<string, HealthSource>>,
+  options: HealthHandlerOptions = {},
+): HealthHandler {
+  const { restartAfterMs = 300_000, runtime = systemRuntime } = optionNames('options', options, OPTIONS);
+  numberOption('restartAfterMs', restartAfterMs);
+  checkParts(parts);
+  return (request, response) => {
+    const all = Object.entries(parts).map(([name, part]) => [name, part.health()] as const);
+    const isLiveness = LIVENESS.test(request.originalUrl ?? request.url ?? '');
+    const fails = ({ status, sinceMs }: Health): boolean =>
+      status === 'stalled' && (!isLiveness || runtime.now() - sinceMs >= restartAfterMs);
+    const ok = !all.some(([, health]) => fails(health));
+    const body = { ok, parts: Object.fromEntries(all.map(([name, health]) => [name, shown(health)])) };
+    response.writeHead(ok ? 200 : 503, { 'content-type': 'application/json', 'cache-control': 'no-store' });
+    response.end(JSON.stringify(body));
+  };
+}
+
+function checkParts(parts: unknown): void {
+  if (typeof parts !== 'object' || parts === null || 'health' in parts)
+    throw new InvalidOptionError('parts', parts, 'an object of named parts, such as { relay, coordinator }');
+  for (const [name, part] of Object.entries(parts)) {
+    if (typeof (part as Partial<HealthSource> | undefined)?.health !== 'function')
+      throw new InvalidOptionError(`parts.${name}`, part, 'a part with a method health()');
+  }
+}
+
+function shown({ status, sinceMs, lastError }: Health): Record<string, string | undefined> {
+  const code = lastError && (errorCode(lastError) ?? errorCode(lastError.cause) ?? lastError.name);
+  return { status, since: new Date(sinceMs).toISOString(), lastError: code };
+}

@@ -1,0 +1,20 @@
+// Shared by the packages of this toolkit alone. Anything here may change in any release.
+export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
+export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
+export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';
+export {
+  type HeldLease,
+  holdLease,
+  type HoldLeaseOptions,
+  Lease,
+  type LeaseOptions,
+  renewalSchedule,
+} from './held-lease.js';
+export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
+export {
+  describeIssues,
+  type StandardSchemaV1,
+  validate,
+  type Validated,
+  type Validator,
+} from './standard-schema.js';

@@ -1,0 +1,164 @@
+/**
+ * The background loop of every long-running part.
+ *
+ *     wait ──▶ turn ──resolves with a delay──▶ wait
+ *               └────throws, or its deadline passes──▶ report ──▶ back off ──▶ turn
+ */
+import { abortable, sleep } from './abort.js';
+import { Alarm } from './alarm.js';
+import { type Backoff, backoff, type BackoffOptions } from './backoff.js';
+import { settleWithin } from './bounded-waits.js';
+import { DeadlineError, QuorateError } from './errors.js';
+import { type Health, type HealthSource, HealthTracker, type HealthTrackerOptions } from './health.js';
+import type { Runtime, Timer } from './runtime.js';
+
+/** One turn of a loop. */
+export interface Turn {
+  /**
+   * Aborts at the deadline, and when a stop has run out of time. Pass it to every call, so that a silent connection is
+   * dropped. The loop goes on without waiting for an aborted turn, which must not change shared state any more.
+   */
+  readonly signal: AbortSignal;
+  /** Aborts as soon as the loop is asked to stop. A turn that only waits, such as a watch, ends with it. */
+  readonly stopping: AbortSignal;
+  /** Counts as a success and restarts the deadline. For long turns, such as a stream, at each sign of life. */
+  readonly progress: () => void;
+}
+
+/** Options of {@link startLoop}. */
+export interface LoopOptions extends HealthTrackerOptions {
+  readonly runtime: Runtime;
+  /** The subject of errors, such as `fetching messages`. */
+  readonly what: string;
+  /** Does the work. Resolves with the milliseconds until the next turn: 0 for at once, `Infinity` for the next `wake`. */
+  readonly turn: (turn: Turn) => Promise<number>;
+  /** The deadline of a turn, in milliseconds since it began or last made progress. */
+  readonly turnTimeoutMs: number;
+  /** Called once for each turn that failed, unless the loop was stopping. Must not throw: an `ErrorReporter` fits. */
+  readonly report: (error: unknown, what: string) => void;
+  /**
+   * The wait before the first turn, in milliseconds.
+   * @defaultValue 0
+   */
+  readonly firstDelayMs?: number | undefined;
+  /**
+   * The pauses after failures. `wake` does not shorten them.
+   * @defaultValue from 50 ms to 2 s, with jitter
+   */
+  readonly backoff?: BackoffOptions | undefined;
+  /**
+   * Whether the loop keeps the process alive while it waits.
+   * @defaultValue true
+   */
+  readonly keepAlive?: boolean | undefined;
+}
+
+/** A running loop. */
+export interface Loop extends HealthSource {
+  /** Begins the next turn now, or within `delayMs`. A call during a turn counts for the wait that follows it. */
+  wake(delayMs?: number): void;
+  /**
+   * Begins no further turn, and aborts the current one after `drainMs`; with `Infinity`, at its own deadline. Resolves by
+   * then, and never rejects.
+   */
+  stop(drainMs: number): Promise<void>;
+}
+
+/** Starts a loop that survives every failure of its turns, and notices a turn that hangs. */
+export function startLoop(options: LoopOptions): Loop {
+  return new BackgroundLoop(options);
+}
+
+class BackgroundLoop implements Loop {
+  readonly #options: LoopOptions;
+  readonly #alarm: Alarm;
+  readonly #pauses: Backoff;
+  readonly #health: HealthTracker;
+  readonly #stopping = new AbortController();
+  readonly #finished: Promise<void>;
+  /** Turns share one controller until it aborts: most turns are short, and a new one costs microseconds. */
+  #abandon = new AbortController();
+
+  constructor(options: LoopOptions) {
+    const { runtime } = options;
+    this.#options = options;
+    this.#alarm = new Alarm(runtime, { keepAlive: options.keepAlive });
+    this.#pauses = backoff(runtime, options.backoff ?? { minMs: 50, maxMs: 2_000 });
+    this.#health = new HealthTracker(runtime, options);
+    this.#finished = this.#run();
+  }
+
+  wake(delayMs = 0): void {
+    if (delayMs > 0) this.#alarm.ringWithin(delayMs);
+    else this.#alarm.ring();
+  }
+
+  health(): Health {
+    return this.#health.health();
+  }
+
+  async stop(drainMs: number): Promise<void> {
+    this.#stopping.abort();
+    this.#alarm.ring();
+    const { runtime, what } = this.#options;
+    const isDrained =
+      drainMs === Infinity || (drainMs > 0 && (await settleWithin(runtime, drainMs, this.#finished)));
+    if (!isDrained) this.#abandon.abort(new QuorateError('STOPPED', `${what} was stopped`));
+    await this.#finished;
+  }
+
+  async #run(): Promise<void> {
+    const { runtime, what, report, keepAlive, firstDelayMs = 0 } = this.#options;
+    const { signal } = this.#stopping;
+    // The first turn begins after the caller has the loop.
+    await (firstDelayMs > 0 ? this.#alarm.wait(firstDelayMs) : Promise.resolve());
+    while (!this.#isStopping()) {
+      try {
+        const delayMs = await this.#turn();
+        this.#succeeded();
+        if (delayMs > 0 && !this.#isStopping()) await this.#alarm.wait(delayMs);
+      } catch (error) {
+        if (this.#isStopping()) break;
+        this.#health.failed(error);
+        report(error, `${what} failed`);
+        await sleep(runtime, this.#pauses.nextMs(), { signal, keepAlive }).catch(() => undefined);
+      }
+    }
+    this.#health.stopped();
+  }
+
+  async #turn(): Promise<number> {
+    const { runtime, what, turn, turnTimeoutMs, keepAlive = true } = this.#options;
+    if (this.#abandon.signal.aborted) this.#abandon = new AbortController();
+    const abandon = this.#abandon;
+    let dueAt = runtime.monotonic() + turnTimeoutMs;
+    let timer: Timer | undefined;
+    const watch = (): void => {
+      const leftMs = dueAt - runtime.monotonic();
+      timer = leftMs > 0 ? runtime.setTimer(leftMs, watch, { keepAlive }) : undefined;
+      if (timer === undefined) abandon.abort(new DeadlineError(turnTimeoutMs, what));
+    };
+    const progress = (): void => {
+      if (timer === undefined) return;
+      dueAt = runtime.monotonic() + turnTimeoutMs;
+      this.#succeeded();
+    };
+    watch();
+    try {
+      const { signal } = abandon;
+      return await abortable(turn({ signal, stopping: this.#stopping.signal, progress }), signal);
+    } finally {
+      timer?.cancel();
+      timer = undefined;
+    }
+  }
+
+  #succeeded(): void {
+    this.#pauses.reset();
+    this.#health.succeeded();
+  }
+
+  #isStopping(): boolean {
+    return this.#stopping.signal.aborted;
+  }
+}

@@ -1,0 +1,50 @@
+import { linkSignals } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from './contract.js';
+
+/** The limits that a long-running part puts on everything that it asks of a database. */
+export interface DatabaseLimits {
+  /** The deadline of each statement, and of each wait for a connection. */
+  readonly statementTimeoutMs: number;
+  /**
+   * The server ends a transaction that is idle for this long, so that a vanished process holds no row beyond it. A part
+   * with a lease passes the lease's length.
+   */
+  readonly idleTimeoutMs: number;
+  /** Abandons everything in flight, as a `close()` does when its time is up. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * The same database with `limits` as the defaults of every call. A part wraps the user's database once, and its stores need
+ * not know. Options of a call win, so a transaction that runs the user's code can allow more time.
+ */
+export function boundedDatabase<D extends Dialect>(
+  db: SqlDatabase<D>,
+  limits: DatabaseLimits,
+): SqlDatabase<D> {
+  const { statementTimeoutMs, idleTimeoutMs } = limits;
+  const withSignal = async <T>(
+    own: AbortSignal | undefined,
+    call: (options: { readonly signal?: AbortSignal }) => Promise<T>,
+  ): Promise<T> => {
+    using both =
+      own !== undefined && limits.signal !== undefined ? linkSignals(own, limits.signal) : undefined;
+    const signal = both?.signal ?? own ?? limits.signal;
+    return await call(signal === undefined ? {} : { signal });
+  };
+  return {
+    dialect: db.dialect,
+    query: (text, values, options) =>
+      withSignal(options?.signal, (signal) =>
+        db.query(text, values, { timeoutMs: options?.timeoutMs ?? statementTimeoutMs, ...signal }),
+      ),
+    transaction: (work, options) =>
+      withSignal(options?.signal, (signal) =>
+        db.transaction(work, { statementTimeoutMs, idleTimeoutMs, ...options, ...signal }),
+      ),
+    session: (work, options) =>
+      withSignal(options?.signal, (signal) =>
+        db.session(work, { statementTimeoutMs, ...options, ...signal }),
+      ),
+  };
+}

@@ -1,0 +1,75 @@
+// For the toolkit's commands alone. An entry of its own, so that bundlers of services never meet its imports of drivers.
+import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+
+/** A database that was opened for one command. */
+export interface OpenedDatabase extends AsyncDisposable {
+  readonly database: SqlDatabase<Dialect>;
+  readonly close: () => Promise<void>;
+}
+
+/** Options of {@link openDatabase}. */
+export interface OpenOptions {
+  /**
+   * The flag that errors name.
+   * @defaultValue '--database'
+   */
+  readonly option?: string;
+  /**
+   * The size of the pool.
+   * @defaultValue 2
+   */
+  readonly connections?: number;
+}
+
+const CONNECT_TIMEOUT_MS = 10_000;
+
+/**
+ * Opens `postgres://`, `postgresql://`, `mysql://`, `mariadb://`, `sqlite:FILE`, `file:FILE` or the path of an SQLite
+ * file, with the driver that the user's project has. Loads only that driver.
+ */
+export async function openDatabase(url: string, options: OpenOptions = {}): Promise<OpenedDatabase> {
+  const { option = '--database', connections = 2 } = options;
+  // One letter before the colon is a drive of Windows.
+  const scheme = /^([a-z][a-z\d+.-]+):/i.exec(url)?.[1]?.toLowerCase();
+  const rest = url.slice(scheme === undefined ? 0 : scheme.length + 1);
+  if (scheme === 'postgres' || scheme === 'postgresql') {
+    const { default: pg } = await driver('pg', import('pg'));
+    const { pgDatabase } = await import('@quorate/sql/pg');
+    const pool = new pg.Pool({
+      connectionString: `postgres:${rest}`,
+      max: connections,
+      connectionTimeoutMillis: CONNECT_TIMEOUT_MS,
+    });
+    return opened(pgDatabase(pool), () => pool.end());
+  }
+  if (scheme === 'mysql' || scheme === 'mariadb') {
+    const { createPool } = await driver('mysql2', import('mysql2/promise'));
+    const { mysqlDatabase } = await import('@quorate/sql/mysql2');
+    const pool = createPool({ uri: `mysql:${rest}`, connectionLimit: connections });
+    return opened(mysqlDatabase(pool), () => pool.end());
+  }
+  if (rest === '' || (scheme !== undefined && scheme !== 'sqlite' && scheme !== 'file')) {
+    // The rest may hold a password.
+    const shown = scheme === undefined ? url : `${scheme}:…`;
+    throw new InvalidOptionError(option, shown, 'a postgres:// or mysql:// address, or sqlite:FILE');
+  }
+  const { default: Database } = await driver('better-sqlite3', import('better-sqlite3'));
+  const { sqliteDatabase } = await import('@quorate/sql/sqlite');
+  // Without `fileMustExist` a mistyped name would make a new file.
+  const file = new Database(scheme === undefined ? url : rest.replace(/^\/\//, ''), { fileMustExist: true });
+  return opened(sqliteDatabase(file), () => Promise.resolve(void file.close()));
+}
+
+function opened(database: SqlDatabase<Dialect>, close: () => Promise<void>): OpenedDatabase {
+  return { database, close, [Symbol.asyncDispose]: close };
+}
+
+async function driver<T>(name: string, loading: Promise<T>): Promise<T> {
+  try {
+    return await loading;
+  } catch (cause) {
+    if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;
+    throw new QuorateError('DRIVER_MISSING', `this database needs a driver: npm install ${name}`, { cause });
+  }
+}
