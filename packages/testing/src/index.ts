@@ -2,6 +2,7 @@ export { isolated, service } from './api.js';
 export { chromiumPath } from './chromium-path.js';
 export { compiled } from './compiled.js';
 export { condaPrograms } from './conda.js';
+export { type CuttingRelay, cuttingRelay } from './cutting-relay.js';
 export type { ServiceName } from './descriptor.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
 export type { Instance, InstanceOptions } from './instance.js';

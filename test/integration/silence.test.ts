@@ -1,0 +1,33 @@
+// Takes every long-running part, with every backend, through the silent days. `SILENCE=tcc-saga` runs one file of rows.
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, it, vi } from 'vitest';
+import { throughSilence, throughTakeover, type Timings } from '../silence/days.js';
+import type { Row } from '../silence/row.js';
+import { tableOf } from '../silence/table.js';
+
+const { SILENCE: chosen = '', npm_lifecycle_event: script } = process.env;
+const isWhole = script === 'silence';
+const results = new Map<string, Timings>();
+vi.setConfig({ maxConcurrency: 16 });
+
+for (const file of readdirSync(join(import.meta.dirname, 'silence')).filter((name) =>
+  name.includes(chosen),
+)) {
+  const { rows } = (await import(join(import.meta.dirname, 'silence', file))) as { rows: readonly Row[] };
+  for (const row of rows.filter(({ slow }) => isWhole || slow !== true)) {
+    const name = `${row.parts[0] ?? ''} on ${row.backend}`;
+    const record = (timings: Timings) => void results.set(name, { ...results.get(name), ...timings });
+    it.concurrent(`${name} notices silence, says so, recovers and closes`, async () => {
+      record(await throughSilence(row));
+    });
+    if (row.takeover === undefined) continue;
+    it.concurrent(`${name} is taken over when its machine vanishes`, async () => {
+      record(await throughTakeover(row));
+    });
+  }
+}
+
+afterAll(() => {
+  if (isWhole) console.log(tableOf(results));
+});

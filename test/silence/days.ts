@@ -1,0 +1,118 @@
+// The silent days that every row goes through, and what must hold on each.
+import { describeError, sleep, systemRuntime } from '@quorate/runtime';
+import type { Row, Running } from './row.js';
+import { LEASE_MS, openWorld, TIMEOUT_MS } from './site.js';
+
+/** The bounds of docs/operations.md, for the matrix's lease and deadline. */
+const TOLD_WITHIN_MS = LEASE_MS + 2 * TIMEOUT_MS;
+const BACK_WITHIN_MS = 3 * LEASE_MS + 4 * TIMEOUT_MS;
+const DRAIN_MS = 500;
+const CLOSED_WITHIN_MS = DRAIN_MS + 1_000;
+/** Before any fault there is no bound to keep. */
+const UNBOUNDED_MS = 60_000;
+const TICK_MS = 50;
+
+/** Milliseconds that each step took, by its name. */
+export type Timings = Record<string, number>;
+
+/**
+ * A fail-over, then a frozen server, then a close while all connections are silent. One copy goes through all three, as a
+ * service does.
+ */
+export async function throughSilence(row: Row): Promise<Timings> {
+  await using world = await openWorld(row);
+  const { given, relay, told, lent } = await world.site(0);
+  const part = await start(row, given, relay);
+  const { timings, expect } = expectations(part, told);
+  const { toldWithinMs = TOLD_WITHIN_MS, backWithinMs = BACK_WITHIN_MS } = row;
+  const isWorking = () => part.health().status === 'working';
+  await expect('works at first', UNBOUNDED_MS, await part.work());
+  await expect('healthy at first', UNBOUNDED_MS, isWorking);
+
+  told.length = 0;
+  relay.cut();
+  const afterCut = await part.work();
+  await Promise.all([
+    expect('told of the cut', toldWithinMs, () => told.length > 0),
+    expect('back after the cut', backWithinMs, afterCut),
+  ]);
+  await expect('healthy after the cut', backWithinMs, isWorking);
+
+  told.length = 0;
+  relay.freeze();
+  const afterFreeze = await part.work();
+  await expect('told of the freeze', toldWithinMs, () => told.length > 0 && !isWorking());
+  relay.thaw();
+  await expect('back after the freeze', backWithinMs, afterFreeze);
+  await expect('healthy after the freeze', backWithinMs, isWorking);
+
+  relay.cut();
+  relay.freeze();
+  await part.work();
+  await sleep(systemRuntime, DRAIN_MS);
+  let isClosed = false;
+  const closing = part.close({ drainMs: DRAIN_MS }).catch(given.tell);
+  void closing.then(() => (isClosed = true));
+  await expect('closed', CLOSED_WITHIN_MS, () => isClosed);
+  relay.thaw();
+  await expect('pool whole', backWithinMs, () => lent() === 0);
+  return timings;
+}
+
+/** The machine of one copy vanishes, and its connections stay open on the server. Another copy must go on. */
+export async function throughTakeover(row: Row): Promise<Timings> {
+  await using world = await openWorld(row);
+  const first = await world.site(0);
+  const doomed = await start(row, first.given, first.relay);
+  const before = expectations(doomed, first.told);
+  await before.expect('works at first', UNBOUNDED_MS, await doomed.work());
+
+  let isGone = false;
+  void first.relay.vanish(row.takeover?.after).then(() => (isGone = true));
+  if (row.takeover?.after !== undefined) await doomed.work();
+  await before.expect('vanishes', UNBOUNDED_MS, () => isGone);
+
+  const second = await world.site(1);
+  const survivor = await start(row, second.given, second.relay);
+  const { timings, expect } = expectations(survivor, second.told);
+  await expect('taken over', row.backWithinMs ?? BACK_WITHIN_MS, await survivor.work());
+  return timings;
+}
+
+async function start(
+  row: Row,
+  ...[site, relay]: [Parameters<Row['start']>[0], AsyncDisposable]
+): Promise<Running> {
+  const endRelay = () => relay[Symbol.asyncDispose]();
+  try {
+    const part = await row.start(site);
+    // The relay ends before the clients, which would wait for their silent connections.
+    site.defer(() => part.close({ drainMs: 0 }).finally(endRelay));
+    return part;
+  } catch (error) {
+    site.defer(endRelay);
+    throw error;
+  }
+}
+
+/**
+ * Bounds are counted in short sleeps, one after the other, and not read from a clock. A busy machine stretches each of them
+ * as it does the part's own timers, so only a part that waits too long fails.
+ */
+function expectations(part: Running, told: readonly unknown[]) {
+  const timings: Timings = {};
+  async function expect(what: string, boundMs: number, holds: () => unknown): Promise<void> {
+    const begun = systemRuntime.monotonic();
+    for (let ticks = 0; !(await holds()); ticks++) {
+      if (ticks * TICK_MS >= boundMs) {
+        const errors = [...new Set(told.map((error) => describeError(error, 200)))].slice(-5).join('\n  ');
+        throw new Error(
+          `not "${what}" within ${boundMs} ms; it is ${part.health().status}, and told:\n  ${errors}`,
+        );
+      }
+      await sleep(systemRuntime, TICK_MS);
+    }
+    timings[what] = systemRuntime.monotonic() - begun;
+  }
+  return { timings, expect };
+}
