@@ -133,7 +133,7 @@ function stillValid({ settings }: Shared, { request }: PendingClaim, sentAtMs: n
 /** Cancels `stop` when the wait has to end, with the error for the caller. Returns a function that stops listening. */
 function listen(
   stop: Cancellation,
-  { backend, settings, closing }: Shared,
+  { backend, settings, closing, health }: Shared,
   { request: { key }, whileHeld }: PendingClaim,
   { waitMs, signal }: WaitOptions,
   hasAnswered: () => boolean,
@@ -145,7 +145,9 @@ function listen(
   const timeOut = (): void => {
     const isSilent = waitMs >= MIN_SILENCE_MS && !hasAnswered();
     const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms${adviceOf(backend)}`;
-    stop.cancel(isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs));
+    const error = isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs);
+    if (isSilent) health.failed(error);
+    stop.cancel(error);
   };
   const timer = isTimed ? settings.runtime.setTimer(waitMs, timeOut, { keepAlive: true }) : undefined;
   return () => {

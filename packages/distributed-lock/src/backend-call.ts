@@ -7,6 +7,7 @@ import {
   InvalidOptionError,
   sleep,
 } from '@quorate/runtime';
+import type { BackendHealth } from './backend-health.js';
 import type { Cancellation } from './cancellation.js';
 import type { BackendCall, ClaimId, LockBackend, ReleaseResult } from './contract.js';
 import { LockBackendError, LockError } from './errors.js';
@@ -19,6 +20,7 @@ export interface Shared {
   readonly settings: Settings;
   /** The time limits of calls and leases. Most are cancelled soon, and timers of their own cost a tenth of the rate. */
   readonly deadlines: Deadlines;
+  readonly health: BackendHealth;
   /** Cancelled when the locks are closed. */
   readonly closing: Cancellation;
   /** Makes `close` wait for this work before it closes the backend. */
@@ -62,12 +64,17 @@ export async function callBackend<T>(
   for (let attempt = 1; ; attempt++) {
     options.stop?.throwIfCancelled();
     try {
-      return await answerOf(shared, name, claim, call, options);
+      const answer = await answerOf(shared, name, claim, call, options);
+      // A backend whose session has ended knows of a loss without asking its server.
+      if (answer !== 'lost') shared.health.succeeded();
+      return answer;
     } catch (error) {
       options.stop?.throwIfCancelled();
       publishFailure(shared, name, claim, error);
-      if (error instanceof InvalidOptionError || error instanceof LockError) throw error;
-      if (attempt >= (options.attempts ?? 1)) throw backendError(shared, name, claim, error);
+      const isFinal = error instanceof InvalidOptionError || error instanceof LockError;
+      const failure = isFinal ? error : backendError(shared, name, claim, error);
+      shared.health.failed(failure);
+      if (isFinal || attempt >= (options.attempts ?? 1)) throw failure;
     }
     await pause(shared.settings, attempt, options.stop);
   }

@@ -11,6 +11,7 @@ import {
 } from './conformance/harness.js';
 import { kindChecks } from './conformance/kinds.js';
 import { lockChecks } from './conformance/locks.js';
+import { setbackChecks } from './conformance/setbacks.js';
 import { waitChecks } from './conformance/waits.js';
 
 export { checkLockHistory, type Held, LockHistory, type LockHistoryEvent } from './conformance/history.js';
@@ -37,6 +38,11 @@ export interface LockConformanceOptions {
    * @defaultValue none
    */
   readonly impossible?: Partial<Record<LockConformanceHook, string>>;
+  /**
+   * Adds the checks of a store that comes back empty or older. The world must offer `backup`.
+   * @defaultValue false
+   */
+  readonly backups?: boolean;
   /**
    * The lease of the checks, in milliseconds. A check takes some of them in real time. If the machine was too slow to
    * keep one, the check runs again with twice the lease, up to four times.
@@ -80,9 +86,9 @@ export function lockConformance(options: LockConformanceOptions): void {
   }
   runner.describe(name, () => {
     const left: string[] = [];
-    for (const check of checks) {
+    for (const check of options.backups === true ? [...checks, ...setbackChecks] : checks) {
       const { number, needs } = check;
-      const reason = needs === undefined ? undefined : impossible[needs];
+      const reason = needs === undefined || needs === 'backup' ? undefined : impossible[needs];
       if (check.applies?.(capabilities) === false) left.push(`${String(number)} (not promised)`);
       else if (reason !== undefined) left.push(`${String(number)} (${reason})`);
       else runner.it(`${String(number)}. ${check.name}`, () => run(check, options, manner));

@@ -164,9 +164,11 @@ export interface LockBackend {
   release(claim: ClaimId, call: BackendCall): Promise<ReleaseResult>;
   /** Tells who holds the key. Leave it out where the server cannot tell; `observe` then throws. */
   inspect?(key: string, call: BackendCall): Promise<LockStatus>;
+  /** Resolves when the server has answered. For `health()`, which uses `inspect` without it. */
+  ping?(call: BackendCall): Promise<unknown>;
   /**
    * Closes everything that the backend itself opened, but never the client that it was given. Called once, after every
-   * release.
+   * release, or when the time for them is over. When the signal aborts, drop whatever is still open.
    */
-  close(): Promise<void>;
+  close(call?: BackendCall): Promise<void>;
 }

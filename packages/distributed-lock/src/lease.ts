@@ -237,8 +237,9 @@ export class HeldLease implements ReadWriteLease {
 
   /** Leaves the lock taken for a while. If the locks are closed meanwhile, it ends with its lease. */
   #releaseAfter(delayMs: number): Promise<ReleaseResult> {
-    const { deadlines, track } = this.#shared;
+    const { deadlines, track, closing } = this.#shared;
     deadlines.setTimer(delayMs, () => {
+      if (closing.isCancelled) return;
       const release = releaseClaim(this.#shared, this.#request, this.#untilMs);
       track(
         release.catch((error: unknown) => {

@@ -1,15 +1,19 @@
 import {
   abortable,
   Deadlines,
-  deferred,
+  deadline,
   describeValue,
+  drainOption,
   functionOption,
+  type Health,
   integerOption,
   randomId,
   withSpan,
 } from '@quorate/runtime';
+import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
 import { acquire } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
+import { BackendHealth } from './backend-health.js';
 import { Cancellation } from './cancellation.js';
 import { ClaimNews } from './claim-news.js';
 import type { BackendCall, LockBackend, LockCapabilities, LockMode, LockStatus } from './contract.js';
@@ -91,10 +95,17 @@ export interface Locks extends AsyncDisposable {
   /** Tells who holds a key, by owner. Throws `LockUnsupportedError` where the backend cannot tell. */
   inspect(key: string, options?: { readonly signal?: AbortSignal }): Promise<LockStatus>;
   /**
-   * Ends all waits with `LockClosedError`, aborts and releases all held locks, and closes the backend. Idempotent;
-   * never rejects, and takes 5 seconds at most. A lock that could not be released by then ends with its lease.
+   * The condition of the backend, from the outcomes of the calls of all locks, elections and jobs: `degraded` after a failure,
+   * `stalled` after 30 seconds of them, and once closed. Idle locks notice nothing; after a failure they ask the backend every
+   * second until it answers.
    */
-  close(): Promise<void>;
+  health(): Health;
+  /**
+   * Ends all waits with `LockClosedError`, aborts and releases all held locks, and closes the backend. Idempotent;
+   * returns within `drainMs` (by default 5 seconds) and a second, whatever the backend does. A lock that could not be released
+   * by then ends with its lease.
+   */
+  close(options?: { readonly drainMs?: number | undefined }): Promise<void>;
 }
 
 /** Claim fields that vary by lock kind. */
@@ -104,8 +115,8 @@ interface Kind {
   readonly total: number;
 }
 
-/** How long `close` waits for a backend that does not answer. */
-const CLOSE_LIMIT_MS = 5_000;
+/** The key that is inspected to see whether the backend answers. Nobody takes it. */
+const PROBE_KEY = '~';
 
 const MUTEX: Kind = { mode: 'exclusive', permits: 1, total: 1 };
 const READ: Kind = { mode: 'shared', permits: 1, total: 1 };
@@ -133,6 +144,7 @@ class LocksOverBackend implements Locks {
       backend,
       settings,
       deadlines: new Deadlines(runtime),
+      health: new BackendHealth(runtime, this.#probeOf(backend)),
       closing: this.#closing,
       track: (work) => void this.#track(work),
     };
@@ -206,29 +218,46 @@ class LocksOverBackend implements Locks {
     return abortable(status, options.signal);
   }
 
-  close(): Promise<void> {
-    return (this.#closed ??= this.#close());
+  health(): Health {
+    return this.#shared.health.health();
+  }
+
+  close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    return (this.#closed ??= this.#close(drainOption(options?.drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  async #close(): Promise<void> {
+  async #close(drainMs: number): Promise<void> {
     this.#closing.cancel(new LockClosedError());
-    const { backend, deadlines, settings } = this.#shared;
-    const limit = deferred();
-    // The process stays alive for the clean-up, and a server that is down does not hold it up.
-    const timer = settings.runtime.setTimer(CLOSE_LIMIT_MS, limit.resolve, { keepAlive: true });
-    await Promise.race([this.#releaseAll(), limit.promise]);
-    await Promise.race([
-      backend.close().catch((error: unknown) => {
-        settings.report(error, `closing the locks on ${describeValue(backend.name)} failed`);
-      }),
-      limit.promise,
-    ]);
-    timer.cancel();
-    deadlines.clear();
+    const { backend, deadlines, health, settings } = this.#shared;
+    const { runtime, report } = settings;
+    health.close();
+    const dueMs = runtime.monotonic() + drainMs;
+    const isDrained = await settleWithin(runtime, drainMs, this.#releaseAll());
+    const leftMs = Math.max(dueMs - runtime.monotonic(), CLOSE_GRACE_MS);
+    using limit = deadline(runtime, leftMs, { what: 'closing the backend' });
+    const closed = backend.close({ signal: limit.signal }).catch((error: unknown) => {
+      report(error, `closing the locks on ${describeValue(backend.name)} failed`);
+    });
+    await abortable(closed, limit.signal).catch(() => undefined);
+    // Releases that are still in flight need their deadlines, or their callers would wait for ever.
+    if (isDrained) deadlines.clear();
+  }
+
+  /** A call that shows whether the backend answers, if it has one. */
+  #probeOf(backend: LockBackend): (() => Promise<unknown>) | undefined {
+    if (backend.ping === undefined && backend.inspect === undefined) return undefined;
+    const ask = async (call: BackendCall): Promise<true> => {
+      await (backend.ping?.(call) ?? backend.inspect?.(PROBE_KEY, call));
+      return true;
+    };
+    return () => {
+      const claim = { key: PROBE_KEY, owner: '', leaseMs: this.#shared.settings.leaseMs };
+      return callBackend(this.#shared, 'inspect', claim, ask, { stop: this.#closing });
+    };
   }
 
   async #releaseAll(): Promise<void> {

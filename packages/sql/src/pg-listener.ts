@@ -2,10 +2,14 @@ import {
   abortable,
   type Backoff,
   backoff,
-  deadline,
   type Deferred,
   deferred,
+  DeadlineError,
+  type ErrorReporter,
+  errorReporter,
+  type ErrorReportOptions,
   functionOption,
+  type Health,
   linkSignals,
   numberOption,
   randomId,
@@ -13,20 +17,27 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { borrowConnection, quoteIdentifier, SqlError } from '@quorate/sql';
+import { CLOSE_GRACE_MS, HealthTracker, settleWithin, withDeadline } from '@quorate/runtime/internal';
+import { quoteIdentifier, SqlError } from '@quorate/sql';
 import { type PgPool, type PgPoolClient, watchPool } from './pg-client.js';
+import { ListenerPool } from './pg-listener-pool.js';
 import { type ListenerEvent, pgEvents } from './pg-events.js';
 
-/** Options of {@link pgListener}. Times are in milliseconds. */
-export interface PgListenerOptions {
+/** Options of {@link pgListener}. Times are in milliseconds. `onError` and `logger` are told of each lost connection. */
+export interface PgListenerOptions extends ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
    * How often the connection is asked whether it still lives, and how long it has to answer: a peer that vanished
    * silently is noticed after at most twice as long.
-   * @defaultValue 15_000
+   * @defaultValue 5_000
    */
   readonly pingMs?: number;
+  /**
+   * The deadline of the wait for a connection, and of each statement other than a ping.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
   /**
    * How long the notification of the first test may take.
    * @defaultValue 5_000
@@ -60,14 +71,16 @@ export interface PgListener extends AsyncDisposable {
    * resolves with ends this listening.
    *
    * @throws ListenUnavailableError when notifications do not come through, as behind a transaction pooler: poll
-   * instead.
+   * instead. SqlError with the code `POOL_TOO_SMALL` when the listener would leave the pool no connection.
    */
   listen(
     channel: string,
     hear: (payload: string) => void,
     options?: ListenOptions,
   ): Promise<() => Promise<void>>;
-  /** Stops listening and gives the connection back. Close it before the pool. */
+  /** `degraded` from the loss of its connection until it listens again; `stalled` after 30 seconds of that, and once closed. */
+  health(): Health;
+  /** Stops listening and gives the connection back, within a second. Close it before the pool. */
   close(): Promise<void>;
 }
 
@@ -114,6 +127,8 @@ interface Current {
   readonly channels: Set<string>;
   /** Gives the connection back. */
   readonly leave: () => void;
+  /** Gives the connection up as lost. */
+  readonly fail: (error: unknown) => void;
 }
 
 interface Notification {
@@ -127,8 +142,15 @@ type NotifiedClient = PgPoolClient & {
   removeListener(event: 'notification', hear: (notification: Notification) => void): unknown;
 };
 
+/** A pool that has no second connection for this many self-tests in a row is too small. */
+const MAX_STARVED_TESTS = 3;
+
 class Listener implements PgListener {
   readonly #runtime: Runtime;
+  readonly #pool: ListenerPool;
+  readonly #health: HealthTracker;
+  readonly #report: ErrorReporter;
+  readonly #timeoutMs: number;
   readonly #pingMs: number;
   readonly #selfTestMs: number;
   readonly #delays: Backoff;
@@ -138,16 +160,19 @@ class Listener implements PgListener {
   #running: Promise<void> | undefined;
   #current: Current | undefined;
   #tested = false;
+  #starvedTests = 0;
 
-  constructor(
-    private readonly pool: PgPool,
-    { runtime = systemRuntime, pingMs = 15_000, selfTestMs = 5_000, ...delays }: PgListenerOptions,
-  ) {
+  constructor(pool: PgPool, options: PgListenerOptions) {
+    const { runtime = systemRuntime, pingMs = 5_000, selfTestMs = 5_000, timeoutMs = 10_000 } = options;
     watchPool(pool);
+    this.#pool = new ListenerPool(pool, runtime);
+    this.#health = new HealthTracker(runtime);
+    this.#report = errorReporter(runtime, options);
+    this.#timeoutMs = numberOption('timeoutMs', timeoutMs, { min: 1 });
     this.#runtime = runtime;
     this.#pingMs = numberOption('pingMs', pingMs, { min: 1 });
     this.#selfTestMs = numberOption('selfTestMs', selfTestMs, { min: 1 });
-    this.#delays = backoff(runtime, delays);
+    this.#delays = backoff(runtime, options);
   }
 
   async listen(
@@ -159,6 +184,7 @@ class Listener implements PgListener {
     functionOption('hear', hear);
     signal?.throwIfAborted();
     if (this.#closed()) throw closedError();
+    if (this.#running === undefined) this.#pool.reserve();
     const ready = quietly();
     const settle = (error?: Error): void => {
       if (error === undefined) ready.resolve();
@@ -167,7 +193,7 @@ class Listener implements PgListener {
     const subscription: Subscription = { channel, hear, missed, settle, inForce: false };
     this.#subscriptions.add(subscription);
     if (this.#current === undefined) this.#running ??= this.#run();
-    else this.#bringInForce(this.#current).catch(() => undefined);
+    else this.#bringInForce(this.#current).catch(this.#current.fail);
     try {
       await abortable(ready.promise, signal);
     } catch (error) {
@@ -177,7 +203,12 @@ class Listener implements PgListener {
     return () => this.#end(subscription);
   }
 
+  health(): Health {
+    return this.#health.health();
+  }
+
   async close(): Promise<void> {
+    this.#health.stopped();
     this.#closing.abort(closedError());
     for (const { settle } of this.#subscriptions) settle(closedError());
     this.#subscriptions.clear();
@@ -194,13 +225,14 @@ class Listener implements PgListener {
     const current = this.#current;
     if (this.#subscriptions.size === 0) {
       current?.leave();
-      await this.#running;
+      // Without a connection the loop ends after its present attempt.
+      await settleWithin(this.#runtime, CLOSE_GRACE_MS, this.#running);
       return;
     }
     if (current?.channels.has(channel) !== true || this.#channels().has(channel)) return;
     current.channels.delete(channel);
-    // A connection on which this fails is lost, and nothing is listened to there.
-    await current.client.query(`unlisten ${quoteIdentifier('postgres', channel)}`).catch(() => undefined);
+    const ended = this.#answer(current.client, `unlisten ${quoteIdentifier('postgres', channel)}`);
+    await settleWithin(this.#runtime, CLOSE_GRACE_MS, ended.catch(current.fail));
   }
 
   #closed(): boolean {
@@ -217,21 +249,29 @@ class Listener implements PgListener {
       try {
         await this.#listenUntilLost();
       } catch (error) {
-        if (error instanceof ListenUnavailableError) {
-          for (const { settle } of this.#subscriptions) settle(error);
+        if (error instanceof ListenUnavailableError || this.#starvedTests >= MAX_STARVED_TESTS) {
+          const refusal = error instanceof ListenUnavailableError ? error : this.#pool.usedUp(error);
+          this.#starvedTests = 0;
+          for (const { settle } of this.#subscriptions) settle(refusal);
           this.#subscriptions.clear();
-        } else if (!this.#closed()) {
+        } else if (!this.#closed() && this.#subscriptions.size > 0) {
+          this.#health.failed(error);
+          this.#report(error, 'listening for notifications failed, and will be tried again');
           this.#announce('lost', error);
+          if (error instanceof DeadlineError) this.#pool.dropSilent();
           await sleep(this.#runtime, this.#delays.nextMs(), { signal }).catch(() => undefined);
         }
       }
     }
     this.#running = undefined;
+    this.#pool.unreserve();
+    // A listener without channels has nothing to fail at.
+    if (!this.#closed()) this.#health.succeeded();
   }
 
   /** Keeps one connection. Resolves when nobody listens any more, and rejects when the connection is lost. */
   async #listenUntilLost(): Promise<void> {
-    const client = await this.#connect();
+    const client = (await this.#pool.borrow(this.#timeoutMs, this.#closing.signal)) as NotifiedClient;
     const link = linkSignals(this.#closing.signal);
     const end = quietly();
     const hear = ({ channel, payload = '' }: Notification): void => {
@@ -249,39 +289,39 @@ class Listener implements PgListener {
         this.#current = undefined;
         link.abort();
       },
+      fail: end.reject,
     };
     try {
       await Promise.race([this.#keep(current, link.signal), end.promise]);
       await this.#giveBack(client);
       client.removeListener('error', end.reject);
     } catch (error) {
-      client.release(true);
+      this.#pool.destroy(client);
       throw error;
     } finally {
       this.#current = undefined;
       client.removeListener('notification', hear);
-      link[Symbol.dispose]();
+      // This also ends the pings.
+      link.abort();
     }
-  }
-
-  #connect(): Promise<NotifiedClient> {
-    return borrowConnection(this.pool.connect() as Promise<NotifiedClient>, this.#closing.signal);
   }
 
   /** Brings the listening in force and pings from then on; rejects when the connection fails or `signal` aborts. */
   async #keep(current: Current, signal: AbortSignal): Promise<void> {
-    if (!this.#tested) await this.#selfTest(current.client);
+    if (!this.#tested) await this.#selfTest(current.client, signal);
     this.#tested = true;
     signal.throwIfAborted();
     this.#current = current;
     const before = [...this.#subscriptions].filter(({ inForce }) => inForce);
     await this.#bringInForce(current);
+    signal.throwIfAborted();
     this.#delays.reset();
+    this.#health.succeeded();
     this.#announce('listening');
     for (const { missed } of before) outside(() => missed?.());
     for (;;) {
       await sleep(this.#runtime, this.#pingMs, { signal, keepAlive: false });
-      await this.#answer(current.client, 'select 1');
+      await this.#answer(current.client, 'select 1', this.#pingMs);
     }
   }
 
@@ -290,7 +330,7 @@ class Listener implements PgListener {
     for (const channel of this.#channels()) {
       if (this.#current !== current) return;
       if (current.channels.has(channel)) continue;
-      await current.client.query(`listen ${quoteIdentifier('postgres', channel)}`);
+      await this.#answer(current.client, `listen ${quoteIdentifier('postgres', channel)}`);
       current.channels.add(channel);
     }
     for (const subscription of this.#subscriptions) {
@@ -304,40 +344,58 @@ class Listener implements PgListener {
    * Sends a notification over another connection. Over the same one it would come through a transaction pooler
    * as well, where LISTEN does not.
    */
-  async #selfTest(client: NotifiedClient): Promise<void> {
+  async #selfTest(client: NotifiedClient, signal: AbortSignal): Promise<void> {
     const channel = `quorate_test_${randomId(this.#runtime)}`;
-    const limit = deadline(this.#runtime, this.#selfTestMs, { what: 'a notification to itself' });
     const arrived = quietly();
     const hear = (notification: Notification): void => {
       if (notification.channel === channel) arrived.resolve();
     };
     client.on('notification', hear);
     try {
-      await client.query(`listen ${channel}`);
-      await this.pool.query('select pg_notify($1, $2)', [channel, '']);
-      await abortable(arrived.promise, limit.signal).catch((error: unknown) => {
+      await this.#answer(client, `listen ${channel}`);
+      await this.#notify(channel, signal);
+      const limit = { timeoutMs: this.#selfTestMs, what: 'a notification to itself', signal };
+      await withDeadline(this.#runtime, limit, () => arrived.promise).catch(async (error: unknown) => {
+        signal.throwIfAborted();
+        // A connection that has gone silent is no sign of a pooler.
+        await this.#answer(client, 'select 1');
         throw new ListenUnavailableError(error);
       });
-      await client.query(`unlisten ${channel}`);
+      await this.#answer(client, `unlisten ${channel}`);
     } finally {
       client.removeListener('notification', hear);
-      limit[Symbol.dispose]();
     }
   }
 
-  /** Runs a statement that has to be answered within the time of a ping. */
-  async #answer(client: NotifiedClient, statement: string): Promise<void> {
-    const limit = deadline(this.#runtime, this.#pingMs, { what: 'a statement of a listening connection' });
+  async #notify(channel: string, signal: AbortSignal): Promise<void> {
+    const waitMs = Math.min(this.#selfTestMs, this.#timeoutMs);
+    const other = await this.#pool.borrow(waitMs, signal).catch((error: unknown) => {
+      this.#starvedTests = this.#pool.isFull() && !signal.aborted ? this.#starvedTests + 1 : 0;
+      throw error;
+    });
+    this.#starvedTests = 0;
+    // A lent connection that is lost emits an error, which would end the process.
+    const ignore = (): void => undefined;
+    other.on('error', ignore);
     try {
-      await abortable(client.query(statement), limit.signal);
-    } finally {
-      limit[Symbol.dispose]();
+      await abortable(this.#answer(other, `notify ${channel}`), signal);
+      other.removeListener('error', ignore);
+      other.release();
+    } catch (error) {
+      this.#pool.destroy(other);
+      throw error;
     }
+  }
+
+  /** Runs a statement that has to be answered in time. */
+  async #answer(client: PgPoolClient, statement: string, timeoutMs = this.#timeoutMs): Promise<void> {
+    const limit = { timeoutMs, what: 'a statement of a listening connection' };
+    await withDeadline(this.#runtime, limit, () => client.query(statement));
   }
 
   /** Returns a connection without the channels that it listened on. */
   async #giveBack(client: NotifiedClient): Promise<void> {
-    await this.#answer(client, 'unlisten *');
+    await this.#answer(client, 'unlisten *', CLOSE_GRACE_MS);
     client.release();
   }
 

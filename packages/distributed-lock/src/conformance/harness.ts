@@ -31,6 +31,11 @@ export interface LockConformanceWorld {
   restart?(): Promise<void>;
   /** The protected resource: accepts a write unless it has accepted one with a higher fence. Returns whether it did. */
   guarded?(key: string, fence: number): Promise<boolean>;
+  /**
+   * Saves what the server keeps of a key, and resolves with the function that puts it back, as the restore of a backup would.
+   * Used only with the option `backups`.
+   */
+  backup?(key: string): Promise<() => Promise<void>>;
 }
 
 /** Hooks that a world may be unable to offer. */
@@ -40,7 +45,7 @@ export type LockConformanceHook = 'crash' | 'restart' | 'guarded';
 export interface Check {
   readonly number: number;
   readonly name: string;
-  readonly needs?: LockConformanceHook;
+  readonly needs?: LockConformanceHook | 'backup';
   /** Whether it applies to a backend with these capabilities. */
   readonly applies?: (capabilities: LockCapabilities) => boolean;
   /**

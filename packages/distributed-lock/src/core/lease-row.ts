@@ -1,5 +1,5 @@
 import { QuorateError } from '@quorate/runtime';
-import type { LockMode } from '../contract.js';
+import type { ClaimRequest, LockMode } from '../contract.js';
 import { type HandOver, LockTable, type TableClaim } from './lock-table.js';
 
 /** A row of the table of leases, as it was read; `undefined` where there is none yet. */
@@ -12,7 +12,7 @@ export interface LeaseRow {
 /** A row together with the floor of fences and the server's time. */
 export interface LeaseRead {
   readonly row: LeaseRow | undefined;
-  /** No fence of a row that was removed is above this. */
+  /** New fences are above this. It covers rows that were removed, and those that a restore took back. */
   readonly floor: number;
   /** By the clock of the server. */
   readonly nowMs: number;
@@ -52,7 +52,7 @@ export function runOnLease<T>(
   channel: (owner: string) => string | undefined,
 ): LeaseRound<T> {
   const table = new LockTable();
-  const before = row?.fence ?? floor;
+  const before = Math.max(row?.fence ?? 0, floor);
   const { holders, queue, channels } = decode(key, row?.state ?? '');
   table.load(key, { holders, queue }, before);
   const results = operations.map((operation) => operation(table, nowMs));
@@ -76,6 +76,19 @@ export function runOnLease<T>(
   const fence = Math.max(table.fence, before + 1);
   const same = state === (row?.state ?? '');
   return { results, write: same ? undefined : { fence, state }, told, nextExpiryMs };
+}
+
+/** The state of a row that one claim has to itself: the text before and after `<end of the lease>,<fence>`. */
+export function soleHolderParts(request: ClaimRequest): readonly [start: string, end: string] {
+  const state = encode([{ ...request, expiresAtMs: 1, fence: 1, upgrading: false }], [], () => '');
+  const at = state.lastIndexOf('1,1');
+  return [state.slice(0, at), state.slice(at + '1,1'.length)];
+}
+
+/** The holder of a row that has no other claim. */
+export function soleHolderOf(key: string, state: string): TableClaim | undefined {
+  const { holders, queue } = decode(key, state);
+  return holders.length === 1 && queue.length === 0 ? holders[0] : undefined;
 }
 
 function encode(

@@ -11,11 +11,20 @@ import type {
   ReleaseResult,
   RenewResult,
 } from '@quorate/distributed-lock';
-import { LockClosedError } from '@quorate/distributed-lock';
-import { InvalidOptionError, QuorateError, type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
-import type { Etcd3, IKeyValue, IRangeRequest, ITxnRequest, ITxnResponse, Watcher } from 'etcd3';
+import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
+import {
+  abortable,
+  InvalidOptionError,
+  numberOption,
+  QuorateError,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import type { Etcd3, IKeyValue, IRangeRequest, ITxnRequest, ITxnResponse } from 'etcd3';
 import { holdersOf, predecessorOf, type QueuedClaim } from '../core/etcd-queue.js';
 import { KeepAlives } from './keep-alives.js';
+import { Requests } from './requests.js';
+import { deletionWatches, type WatchDeletions } from './streams.js';
 
 /** Capabilities of locks in etcd. */
 export const etcdCapabilities: LockCapabilities = Object.freeze({
@@ -40,6 +49,11 @@ export interface EtcdBackendOptions {
    * @defaultValue 'quorate/locks/'
    */
   readonly prefix?: string;
+  /**
+   * The time that one member has to answer, in milliseconds. Then the client replaces its connection to that member.
+   * @defaultValue a sixth of the longest lease, from 2_000 to 5_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -59,6 +73,9 @@ export interface EtcdBackendOptions {
  * A lock that is held for longer than a second is watched: if its etcd lease is revoked, or its key deleted, its
  * `signal` aborts as soon as etcd says so, not with the next renewal. A release before that does not notice if somebody
  * deleted the key but left the etcd lease: that looks like the release itself, repeated because an answer was lost.
+ *
+ * A request that a member is slow to answer is also sent to others, so a member that has frozen costs no lock. A restore from
+ * a snapshot takes revisions back, unless it bumps them: a client then refuses fences below a revision that it has seen.
  */
 export function etcdBackend(options: EtcdBackendOptions): LockBackend {
   return new EtcdBackend(options);
@@ -71,28 +88,36 @@ const NOT_FOUND = /lease not found/i;
 const WATCH_HELD_AFTER_MS = 1_000;
 /** After etcd has ended a watch, the claim asks again after this delay. */
 const WATCH_AGAIN_MS = 100;
+const ADVICE =
+  'if its connections have gone silent and stay so, let gRPC notice it: ' +
+  "grpcOptions: { 'grpc.keepalive_time_ms': 10_000, 'grpc.keepalive_timeout_ms': 5_000 }";
 
 class EtcdBackend implements LockBackend {
   readonly name = 'etcd';
   readonly capabilities = etcdCapabilities;
+  readonly silenceAdvice = ADVICE;
   readonly #client: EtcdBackendOptions['client'];
   readonly #prefix: string;
+  readonly #requests: Requests;
   readonly #keepAlives: KeepAlives;
+  readonly #watchDeletions: WatchDeletions;
   readonly #runtime: Runtime;
   /** Watches of waiting claims, by their own keys. */
-  readonly #watchers = new Map<string, { readonly on: string; readonly watcher: Promise<Watcher> }>();
-  /** Watches of held locks, by their own keys. */
-  readonly #guards = new Map<string, Guard>();
+  readonly #watchers = new Map<string, { readonly on: string; readonly stop: () => void }>();
+  /** Ends the watch of each held lock, by its own key. */
+  readonly #guards = new Map<string, () => void>();
   /**
    * The etcd lease of each claim that was requested and not released, by the claim's own key. All attempts to make a
    * claim use the same lease. So an attempt whose answer was lost is recognised, and no lease that may be in use has to
    * be revoked.
    */
-  readonly #leases = new Map<string, string>();
+  readonly #leases = new Map<string, { readonly id: string; readonly revisionBefore: number }>();
   readonly #background = new Set<Promise<unknown>>();
+  /** The highest revision that etcd has shown. */
+  #revision = 0;
   #closed = false;
 
-  constructor({ client, prefix = 'quorate/locks/', runtime = systemRuntime }: EtcdBackendOptions) {
+  constructor({ client, prefix = 'quorate/locks/', timeoutMs, runtime = systemRuntime }: EtcdBackendOptions) {
     if (typeof (client as Partial<Etcd3> | undefined)?.kv?.txn !== 'function')
       throw new InvalidOptionError('client', client, 'an Etcd3 of the package etcd3');
     if (typeof (prefix as unknown) !== 'string' || prefix === '')
@@ -100,17 +125,23 @@ class EtcdBackend implements LockBackend {
     this.#client = client;
     this.#prefix = prefix;
     this.#runtime = runtime;
-    this.#keepAlives = new KeepAlives(client.leaseClient);
+    if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1 });
+    this.#requests = new Requests(runtime, timeoutMs);
+    this.#keepAlives = new KeepAlives(client.leaseClient, this.#requests, runtime);
+    this.#watchDeletions = deletionWatches(client, this.#requests, runtime);
   }
 
   async claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
     this.#assertOpen();
     const { key, owner } = request;
+    this.#requests.fit(request.leaseMs);
     const { claims, own } = request.wait ? await this.#ask(request) : await this.#ifFree(request, call);
     const at = claims.findIndex((claim) => claim.owner === owner);
     const found = claims[at];
     // Not free; or its lease expired meanwhile, and asking again makes another.
     if (own === undefined || found === undefined) return { state: 'busy' };
+    this.#assertOpen();
+    this.#assertRisen(request, own);
     if (at < holdersOf(claims)) {
       this.#unwatch(this.#keyOf(request));
       this.#guard(request, watch, own.seen);
@@ -135,12 +166,14 @@ class EtcdBackend implements LockBackend {
     const key = this.#keyOf(claim);
     this.#unwatch(key);
     this.#unguard(key);
-    let lease = this.#leases.get(key);
+    let lease = this.#leases.get(key)?.id;
     this.#leases.delete(key);
     try {
-      const { responses } = await this.#txn({
-        success: [{ request_delete_range: { key: Buffer.from(key), prev_kv: true } }],
-      });
+      const { responses } = await this.#txn(
+        { success: [{ request_delete_range: { key: Buffer.from(key), prev_kv: true } }] },
+        // Of several copies of the request, only one finds the key.
+        (answer) => answer.responses[0]?.response_delete_range.prev_kvs.length === 1,
+      );
       const [before] = responses[0]?.response_delete_range.prev_kvs ?? [];
       if (before !== undefined) {
         lease = before.lease;
@@ -170,11 +203,12 @@ class EtcdBackend implements LockBackend {
     };
   }
 
-  async close(): Promise<void> {
+  async close(call?: BackendCall): Promise<void> {
     this.#closed = true;
     for (const key of [...this.#watchers.keys()]) this.#unwatch(key);
     for (const key of [...this.#guards.keys()]) this.#unguard(key);
-    while (this.#background.size > 0) await Promise.allSettled(this.#background);
+    // A lease that is not revoked ends by itself.
+    await abortable(Promise.all(this.#background), call?.signal).catch(() => undefined);
     this.#keepAlives.close();
   }
 
@@ -214,7 +248,7 @@ class EtcdBackend implements LockBackend {
     // A call that was given up must not take the lease from the one that followed.
     if (lease === undefined || signal.aborted) return;
     this.#leases.delete(key);
-    await this.#revoke(lease);
+    await this.#revoke(lease.id);
   }
 
   /** Makes a claim, unless the queue has grown since the revision `unlessAfter`. */
@@ -225,14 +259,14 @@ class EtcdBackend implements LockBackend {
     const queue = this.#queueOf(request.key);
     const seconds = Math.ceil(leaseMs / 1_000);
     const before = this.#leases.get(own);
-    let lease = before;
+    let lease = before?.id;
     if (lease === undefined || (await this.#keepAlives.keep(lease)) < seconds) {
-      ({ ID: lease } = await this.#client.leaseClient.leaseGrant({ TTL: seconds }));
+      lease = await this.#grant(seconds);
       if (this.#leases.get(own) !== before) {
         this.#later(this.#revoke(lease));
         throw new QuorateError('LOCK_BACKEND', `another call for ${own} was quicker`);
       }
-      this.#leases.set(own, lease);
+      this.#leases.set(own, { id: lease, revisionBefore: this.#revision });
     }
     const response = await this.#txn({
       compare: [
@@ -297,16 +331,17 @@ class EtcdBackend implements LockBackend {
       { target: 'Create', result: 'Equal', key, create_revision: created },
     ];
     if (granted >= seconds) {
-      // A single member confirmed the lease; consensus confirms the key.
-      return (await this.#txn({ compare, success: [], failure: [] })).succeeded;
+      // A single member confirmed the lease; consensus confirms the key. Without a read, the member would answer alone.
+      return (await this.#txn({ compare, success: [{ request_range: { key, count_only: true } }] }))
+        .succeeded;
     }
     // An etcd lease has a fixed length: a longer one has to replace it.
-    const { ID: longer } = await this.#client.leaseClient.leaseGrant({ TTL: seconds });
+    const longer = await this.#grant(seconds);
     const success = [{ request_put: { key, lease: longer, ignore_value: true } }];
     // If the answer is lost, either lease may be in use; the other one ends by itself.
     const moved = (await this.#txn({ compare, success })).succeeded;
     const own = this.#keyOf(claim);
-    if (moved && this.#leases.has(own)) this.#leases.set(own, longer);
+    if (moved && this.#leases.has(own)) this.#leases.set(own, { id: longer, revisionBefore: 0 });
     this.#later(this.#revoke(moved ? lease : longer));
     return moved;
   }
@@ -324,64 +359,41 @@ class EtcdBackend implements LockBackend {
     const on = before === undefined ? this.#queueName(key) : this.#keyOf({ key, owner: before.owner });
     if (this.#watchers.get(own)?.on === on) return;
     this.#unwatch(own);
-    const builder = this.#client
-      .watch()
-      .only('delete')
-      .startRevision(String(seen + 1));
-    const watcher = (before === undefined ? builder.prefix(on) : builder.key(on)).create();
-    this.#watchers.set(own, { on, watcher });
-    watcher.then(
-      (made) => {
-        made.on('delete', () => watch.changed());
-        made.on('error', () => {
-          // etcd ends a watch whose next revision was compacted while it was disconnected. Asking again makes another.
-          if (this.#watchers.get(own)?.watcher === watcher) this.#watchers.delete(own);
-          this.#runtime.setTimer(WATCH_AGAIN_MS, () => watch.changed());
-        });
+    const range = before === undefined ? this.#queueOf(key) : { key: Buffer.from(on) };
+    const stop = this.#watchDeletions(range, seen, {
+      deleted: () => watch.changed(),
+      ended: () => {
+        // Asking again makes another.
+        this.#watchers.delete(own);
+        this.#runtime.setTimer(WATCH_AGAIN_MS, () => watch.changed());
       },
-      () => {
-        if (this.#watchers.get(own)?.watcher === watcher) this.#watchers.delete(own);
-      },
-    );
+    });
+    this.#watchers.set(own, { on, stop });
   }
 
   #unwatch(own: string): void {
-    const watched = this.#watchers.get(own);
-    if (watched === undefined) return;
+    this.#watchers.get(own)?.stop();
     this.#watchers.delete(own);
-    this.#later(watched.watcher.then((watcher) => watcher.cancel()));
   }
 
   /** Notifies the holder when the key of its lock is gone. `seen` is the last revision at which the key was seen. */
   #guard(claim: ClaimId, watch: ClaimWatch, seen: number): void {
     const own = this.#keyOf(claim);
     if (this.#guards.has(own)) return;
-    const guard: Guard = { watcher: undefined, timer: undefined };
-    this.#guards.set(own, guard);
-    guard.timer = this.#runtime.setTimer(WATCH_HELD_AFTER_MS, () => {
-      guard.watcher = this.#client
-        .watch()
-        .only('delete')
-        .key(own)
-        // Starts after the revision at which the key was seen, so that nothing in between is missed.
-        .startRevision(String(seen + 1))
-        .create();
-      guard.watcher.then(
-        (watcher) => {
-          watcher.on('error', () => {
-            if (this.#guards.get(own) !== guard) return;
-            this.#guards.delete(own);
-            this.#later(this.#guardAgain(claim, watch));
-          });
-          watcher.on('delete', () => {
-            if (this.#guards.get(own) !== guard) return;
-            this.#unguard(own);
-            watch.lost(new QuorateError('LOCK_LOST', `etcd says that ${own} is gone`));
-          });
+    const timer = this.#runtime.setTimer(WATCH_HELD_AFTER_MS, () => {
+      const stop = this.#watchDeletions({ key: Buffer.from(own) }, seen, {
+        deleted: () => {
+          this.#unguard(own);
+          watch.lost(new QuorateError('LOCK_LOST', `etcd says that ${own} is gone`));
         },
-        () => undefined,
-      );
+        ended: () => {
+          this.#guards.delete(own);
+          this.#later(this.#guardAgain(claim, watch));
+        },
+      });
+      this.#guards.set(own, stop);
     });
+    this.#guards.set(own, () => timer.cancel());
   }
 
   /** Follows a watch that etcd has ended. Meanwhile, and if this fails, the next renewal notices a loss. */
@@ -393,18 +405,34 @@ class EtcdBackend implements LockBackend {
   }
 
   #unguard(own: string): void {
-    const guard = this.#guards.get(own);
-    if (guard === undefined) return;
+    this.#guards.get(own)?.();
     this.#guards.delete(own);
-    guard.timer?.cancel();
-    if (guard.watcher !== undefined) this.#later(guard.watcher.then((watcher) => watcher.cancel()));
+  }
+
+  /** Refuses a claim that was created at or below a revision which etcd had shown before. The core withdraws it. */
+  #assertRisen(claim: ClaimId, { lease, created }: Own): void {
+    const known = this.#leases.get(this.#keyOf(claim));
+    if (known?.id !== lease || Number(created) > known.revisionBefore) return;
+    throw new LockBackendError(
+      claim.key,
+      `etcd went back from revision ${String(known.revisionBefore)} to ${created}, so fences would repeat: it was restored ` +
+        'or replaced. Restore it with --bump-revision and --mark-compacted, or restart this process to accept lower fences',
+    );
+  }
+
+  async #grant(seconds: number): Promise<string> {
+    return (
+      await this.#requests.call((options) => this.#client.leaseClient.leaseGrant({ TTL: seconds }, options))
+    ).ID;
   }
 
   async #revoke(lease: string): Promise<void> {
-    await this.#client.leaseClient.leaseRevoke({ ID: lease }).catch((error: unknown) => {
-      // The lease ends by itself.
-      if (!NOT_FOUND.test(String(error))) throw error;
-    });
+    await this.#requests
+      .call((options) => this.#client.leaseClient.leaseRevoke({ ID: lease }, options))
+      .catch((error: unknown) => {
+        // The lease ends by itself.
+        if (!NOT_FOUND.test(String(error))) throw error;
+      });
   }
 
   #later(work: Promise<unknown>): void {
@@ -412,8 +440,10 @@ class EtcdBackend implements LockBackend {
     this.#background.add(settled);
   }
 
-  #txn(request: ITxnRequest): Promise<ITxnResponse> {
-    return this.#client.kv.txn(request);
+  async #txn(request: ITxnRequest, isFinal?: (answer: ITxnResponse) => boolean): Promise<ITxnResponse> {
+    const response = await this.#requests.call((options) => this.#client.kv.txn(request, options), isFinal);
+    this.#revision = Math.max(this.#revision, Number(response.header.revision));
+    return response;
   }
 
   #claimsOf(key: string, kvs: readonly IKeyValue[] | undefined): readonly QueuedClaim[] {
@@ -460,11 +490,6 @@ interface Own {
   readonly created: string;
   /** The revision at which it was seen. */
   readonly seen: number;
-}
-
-interface Guard {
-  timer: Timer | undefined;
-  watcher: Promise<Watcher> | undefined;
 }
 
 interface Look {

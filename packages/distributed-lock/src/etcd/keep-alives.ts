@@ -1,70 +1,110 @@
-import type { ILeaseKeepAliveRequest, ILeaseKeepAliveResponse, LeaseClient } from 'etcd3';
-import { QuorateError } from '@quorate/runtime';
+import type { ILeaseKeepAliveResponse, LeaseClient } from 'etcd3';
+import { QuorateError, type Runtime } from '@quorate/runtime';
+import type { Requests } from './requests.js';
+import { cancelStream } from './streams.js';
 
-type Stream = Awaited<ReturnType<LeaseClient['leaseKeepAlive']>>;
+type Client = Pick<LeaseClient, 'leaseKeepAlive'>;
 
 interface Waiting {
   readonly resolve: (ttlSeconds: number) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** Renews leases over one stream, which is opened again when it breaks. */
+/** Renews leases over one stream. A stream is tied to one member, so it is replaced when it breaks or is slow. */
 export class KeepAlives {
-  readonly #client: Pick<LeaseClient, 'leaseKeepAlive'>;
-  /** The waiting renewals of each lease, in the order in which they were sent. */
-  readonly #waiting = new Map<string, Waiting[]>();
-  #stream: Promise<Stream> | undefined;
+  readonly #client: Client;
+  readonly #requests: Requests;
+  readonly #runtime: Runtime;
+  /** The stream in use, and replaced ones whose answers may still come. */
+  readonly #streams = new Set<KeepAliveStream>();
+  #current: KeepAliveStream | undefined;
+  #isClosed = false;
 
-  constructor(client: Pick<LeaseClient, 'leaseKeepAlive'>) {
+  constructor(client: Client, requests: Requests, runtime: Runtime) {
     this.#client = client;
+    this.#requests = requests;
+    this.#runtime = runtime;
   }
 
   /** Renews a lease; resolves with its length in seconds, or zero when it is gone. */
-  async keep(lease: string): Promise<number> {
-    const stream = await this.#open();
-    return new Promise((resolve, reject) => {
-      const others = this.#waiting.get(lease);
-      if (others === undefined) this.#waiting.set(lease, [{ resolve, reject }]);
-      else others.push({ resolve, reject });
-      const request: ILeaseKeepAliveRequest = { ID: lease };
-      stream.write(request);
+  keep(lease: string): Promise<number> {
+    let used: KeepAliveStream | undefined;
+    return this.#requests.hedge(async () => {
+      if (this.#isClosed) throw closedError();
+      if (used !== undefined && used === this.#current) this.#retire(used);
+      used = this.#current ??= this.#open();
+      return used.keep(lease);
     });
   }
 
   close(): void {
-    const stream = this.#stream;
-    this.#fail(new QuorateError('LOCK_BACKEND', 'the stream of keep-alives was closed'));
-    stream?.then(
-      (open) => open.end(),
-      () => undefined,
-    );
+    this.#isClosed = true;
+    for (const stream of this.#streams) stream.end(closedError());
   }
 
-  #open(): Promise<Stream> {
-    if (this.#stream !== undefined) return this.#stream;
-    const opened = this.#client.leaseKeepAlive();
-    this.#stream = opened;
-    const broken = (error: unknown): void => {
-      if (this.#stream === opened) this.#fail(error);
+  #open(): KeepAliveStream {
+    const stream = new KeepAliveStream(this.#client, () => {
+      this.#streams.delete(stream);
+      if (this.#current === stream) this.#current = undefined;
+    });
+    this.#streams.add(stream);
+    return stream;
+  }
+
+  #retire(stream: KeepAliveStream): void {
+    this.#current = undefined;
+    const { timeoutMs } = this.#requests;
+    this.#runtime.setTimer(timeoutMs, () => {
+      stream.end(new Error(`etcd did not answer a keep-alive within ${String(timeoutMs)} ms`));
+    });
+  }
+}
+
+class KeepAliveStream {
+  readonly #stream: ReturnType<Client['leaseKeepAlive']>;
+  readonly #onEnd: () => void;
+  /** The waiting renewals of each lease, in the order in which they were sent. */
+  readonly #waiting = new Map<string, Waiting[]>();
+  #hasEnded = false;
+
+  constructor(client: Client, onEnd: () => void) {
+    this.#stream = client.leaseKeepAlive();
+    this.#onEnd = onEnd;
+    const end = (error: unknown): void => {
+      this.end(error);
     };
-    opened.then((stream) => {
+    this.#stream.then((stream) => {
       stream.on('data', ({ ID, TTL }: ILeaseKeepAliveResponse) => {
         const waiting = this.#waiting.get(ID);
         waiting?.shift()?.resolve(Number(TTL));
         if (waiting?.length === 0) this.#waiting.delete(ID);
       });
-      stream.on('error', broken);
-      stream.on('end', () =>
-        broken(new QuorateError('LOCK_BACKEND', 'etcd ended the stream of keep-alives')),
-      );
-    }, broken);
-    return opened;
+      stream.on('error', end);
+      stream.on('end', () => end(new QuorateError('LOCK_BACKEND', 'etcd ended the stream of keep-alives')));
+    }, end);
   }
 
-  #fail(error: unknown): void {
-    this.#stream = undefined;
-    const all = [...this.#waiting.values()].flat();
-    this.#waiting.clear();
-    for (const { reject } of all) reject(error);
+  keep(lease: string): Promise<number> {
+    return new Promise((resolve, reject) => {
+      this.#waiting.set(lease, [...(this.#waiting.get(lease) ?? []), { resolve, reject }]);
+      this.#stream
+        .then((stream) => {
+          if (!this.#hasEnded) stream.write({ ID: lease });
+        })
+        .catch(reject);
+    });
   }
+
+  end(error: unknown): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#onEnd();
+    cancelStream(this.#stream);
+    for (const { reject } of [...this.#waiting.values()].flat()) reject(error);
+    this.#waiting.clear();
+  }
+}
+
+function closedError(): QuorateError {
+  return new QuorateError('LOCK_BACKEND', 'the stream of keep-alives was closed');
 }

@@ -15,7 +15,6 @@ import { LockClosedError } from '@quorate/distributed-lock';
 import {
   abortable,
   backoff,
-  integerOption,
   InvalidOptionError,
   numberOption,
   randomId,
@@ -27,16 +26,15 @@ import {
 import {
   databaseOption,
   isRetryable,
-  pruneInBatches,
-  type PruneOptions,
   type ServerDialect,
   type SqlConnection,
   type SqlDatabase,
-  toSafeInteger,
 } from '@quorate/sql';
-import { type LeaseOperation, type LeaseRead, type LeaseRound, runOnLease } from '../core/lease-row.js';
-import { asSqlLockError, keyBytes } from './lock-sql.js';
-import { sql } from '../sql.gen.js';
+import { KnownRows } from '../core/known-rows.js';
+import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
+import { raiseFloor, warnOfSetback } from './fence-history.js';
+import { freeIfUnchanged, readRow, takeIfFree, writeRow } from './lease-statements.js';
+import { asSqlLockError } from './lock-sql.js';
 
 /**
  * Capabilities of lease rows: every kind of lock, in the order of arrival, and fences that always rise. Waiting
@@ -72,6 +70,12 @@ export interface HandOverListener {
 
 /** Options of lease rows. */
 export interface LeaseRowsOptions {
+  /**
+   * The deadline of each statement, in milliseconds. Past it the statement's connection is destroyed, and the pool's other silent
+   * connections are dropped.
+   * @defaultValue a third of the longest lease, from 1_000 to 10_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -89,19 +93,30 @@ export interface NotifiedLeaseRowsOptions extends LeaseRowsOptions {
 export function leaseRows(
   db: SqlDatabase,
   dialect: ServerDialect | undefined,
-  { runtime = systemRuntime, listener }: NotifiedLeaseRowsOptions = {},
+  { runtime = systemRuntime, listener, timeoutMs }: NotifiedLeaseRowsOptions = {},
 ): LockBackend {
   const given = databaseOption('db', db, ...(dialect === undefined ? [] : [dialect]));
   if (listener !== undefined && typeof (listener as Partial<HandOverListener> | null)?.listen !== 'function')
     throw new InvalidOptionError('listener', listener, 'a PgListener, such as that of pgListener(pool)');
   if (listener !== undefined && given.dialect !== 'postgres')
     throw new InvalidOptionError('listener', listener, 'left out: only PostgreSQL notifies');
-  return new LeaseRows(given, runtime, listener);
+  if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1, max: 2 ** 31 - 1 });
+  return new LeaseRows(given, runtime, listener, timeoutMs);
 }
+
+const MIN_TIMEOUT_MS = 1_000;
+const MAX_TIMEOUT_MS = 10_000;
+const ADVICE =
+  'the server is slow or silent, or the pool is used up. Each call needs a connection of its own: n transactions that take ' +
+  'locks at once need a pool of n + 1, or a second pool for the locks';
+
+/** An operation that takes one statement if nobody else wants the key. */
+type Shortcut = { readonly claim: ClaimRequest } | { readonly release: ClaimId };
 
 /** One operation under way. */
 interface Pending {
   readonly run: LeaseOperation<unknown>;
+  readonly shortcut: Shortcut | undefined;
   readonly signal: AbortSignal;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -123,11 +138,15 @@ interface Waiting {
 /**
  * Each operation reads the row and writes it on condition that nobody wrote it meanwhile. No transaction stays open
  * between two statements, so a stalled client blocks nobody. All times are those of the server's clock.
+ *
+ * Without contention a release takes one statement, and in PostgreSQL so does a claim.
  */
 class LeaseRows implements LockBackend {
   readonly name = 'lease-rows';
   readonly capabilities: LockCapabilities;
-  readonly #db: SqlDatabase;
+  readonly silenceAdvice = ADVICE;
+  readonly #db: SqlConnection;
+  readonly #known = new KnownRows();
   readonly #runtime: Runtime;
   readonly #listener: HandOverListener | undefined;
   readonly #channel: string;
@@ -135,9 +154,22 @@ class LeaseRows implements LockBackend {
   readonly #waiting = new Map<string, Waiting>();
   #listening: Promise<() => Promise<void>> | undefined;
   readonly #closing = new AbortController();
+  #longestLeaseMs: number | undefined;
 
-  constructor(db: SqlDatabase, runtime: Runtime, listener: HandOverListener | undefined) {
-    this.#db = db;
+  constructor(
+    db: SqlDatabase,
+    runtime: Runtime,
+    listener: HandOverListener | undefined,
+    timeoutMs: number | undefined,
+  ) {
+    // A caller that gives up does not end its statement: the core has to learn whether it took effect.
+    const { signal } = this.#closing;
+    const fitting = (): number =>
+      Math.min(Math.max((this.#longestLeaseMs ?? Infinity) / 3, MIN_TIMEOUT_MS), MAX_TIMEOUT_MS);
+    this.#db = {
+      dialect: db.dialect,
+      query: (text, values) => db.query(text, values, { signal, timeoutMs: timeoutMs ?? fitting() }),
+    };
     this.#runtime = runtime;
     this.#listener = listener;
     this.#channel = `quorate_lock_${randomId(runtime)}`;
@@ -145,7 +177,7 @@ class LeaseRows implements LockBackend {
   }
 
   claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
-    return this.#ask(request, call, watch, (table, nowMs) => table.claim(request, nowMs));
+    return this.#ask(request, call, watch, (table, nowMs) => table.claim(request, nowMs), { claim: request });
   }
 
   convert(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ConvertResult> {
@@ -153,12 +185,13 @@ class LeaseRows implements LockBackend {
   }
 
   renew(claim: ClaimId, leaseMs: number, { signal }: BackendCall): Promise<RenewResult> {
+    this.#longestLeaseMs = Math.max(this.#longestLeaseMs ?? 0, leaseMs);
     return this.#run(claim.key, signal, (table, nowMs) => table.renew(claim, leaseMs, nowMs));
   }
 
   release(claim: ClaimId, { signal }: BackendCall): Promise<ReleaseResult> {
     this.#forget(claim);
-    return this.#run(claim.key, signal, (table, nowMs) => table.release(claim, nowMs));
+    return this.#run(claim.key, signal, (table, nowMs) => table.release(claim, nowMs), { release: claim });
   }
 
   inspect(key: string, { signal }: BackendCall): Promise<LockStatus> {
@@ -178,8 +211,10 @@ class LeaseRows implements LockBackend {
     { signal }: BackendCall,
     watch: ClaimWatch,
     operation: LeaseOperation<T>,
+    shortcut?: Shortcut,
   ): Promise<T> {
-    const { key, owner } = request;
+    const { key, owner, leaseMs } = request;
+    this.#longestLeaseMs = Math.max(this.#longestLeaseMs ?? 0, leaseMs);
     // Listens before the claim is in the row, because a hand-over may follow at once.
     if (request.wait) {
       await this.#listen(signal);
@@ -187,7 +222,7 @@ class LeaseRows implements LockBackend {
       waiting.watches.set(owner, watch);
       this.#waiting.set(key, waiting);
     }
-    const result = await this.#run(key, signal, operation);
+    const result = await this.#run(key, signal, operation, shortcut);
     if (result.state !== 'waiting') this.#forget(request);
     return result;
   }
@@ -200,12 +235,12 @@ class LeaseRows implements LockBackend {
   }
 
   /** Runs an operation together with all others on the key that arrive while one is under way. */
-  #run<T>(key: string, signal: AbortSignal, run: LeaseOperation<T>): Promise<T> {
+  #run<T>(key: string, signal: AbortSignal, run: LeaseOperation<T>, shortcut?: Shortcut): Promise<T> {
     if (this.#closing.signal.aborted) return Promise.reject(new LockClosedError(key));
     const line = this.#lines.get(key) ?? { pending: [], running: false };
     this.#lines.set(key, line);
     const settled = new Promise<T>((resolve, reject) => {
-      line.pending.push({ run, signal, resolve: resolve as (result: unknown) => void, reject });
+      line.pending.push({ run, shortcut, signal, resolve: resolve as (result: unknown) => void, reject });
     });
     if (!line.running) void this.#drain(key, line);
     return settled;
@@ -236,7 +271,9 @@ class LeaseRows implements LockBackend {
   /** Reads, runs, writes; settles all operations unless the row had changed meanwhile. */
   async #round(key: string, taken: readonly Pending[]): Promise<'done' | 'unwritten'> {
     try {
-      const read = await readRow(this.#db, key);
+      const sentAtMs = this.#runtime.monotonic();
+      const read = await this.#readOrFinish(key, taken);
+      if (read === 'done' || read === 'unwritten') return read;
       const listens = this.#listener === undefined ? undefined : this.#channel;
       const waiting = this.#waiting.get(key);
       const round = runOnLease(
@@ -246,6 +283,7 @@ class LeaseRows implements LockBackend {
         (owner) => (waiting?.watches.has(owner) === true ? listens : undefined),
       );
       if (round.write !== undefined && !(await writeRow(this.#db, key, read, round))) return 'unwritten';
+      this.#known.note(key, { ...read, row: round.write ?? read.row }, sentAtMs);
       taken.forEach(({ resolve }, index) => {
         resolve(round.results[index]);
       });
@@ -256,6 +294,37 @@ class LeaseRows implements LockBackend {
       for (const { reject } of taken) reject(told);
     }
     return 'done';
+  }
+
+  /** Reads the row for a round. An operation that is alone tries its shortcut first, and is settled if that works. */
+  async #readOrFinish(key: string, taken: readonly Pending[]): Promise<LeaseRead | 'done' | 'unwritten'> {
+    const [{ shortcut, resolve } = { shortcut: undefined, resolve: undefined }] =
+      taken.length === 1 ? taken : [];
+    const sentAtMs = this.#runtime.monotonic();
+    const seen = this.#known.fenceOf(key);
+    if (shortcut !== undefined && 'release' in shortcut) {
+      const row = this.#known.heldAlone(key, shortcut.release.owner, sentAtMs);
+      if (row !== undefined && (await freeIfUnchanged(this.#db, key, row))) {
+        this.#known.note(key, { row: { fence: row.fence + 1, state: '' }, floor: 0, nowMs: 0 }, sentAtMs);
+        resolve('released');
+        return 'done';
+      }
+    }
+    const claim = shortcut !== undefined && 'claim' in shortcut ? shortcut.claim : undefined;
+    const { read, taken: row } =
+      claim !== undefined && this.#db.dialect === 'postgres'
+        ? await takeIfFree(this.#db, claim, seen)
+        : { read: await readRow(this.#db, key), taken: undefined };
+    if (claim !== undefined && row !== undefined) {
+      this.#known.note(key, { ...read, row }, sentAtMs);
+      resolve?.({ state: 'granted', fence: row.fence, validMs: claim.leaseMs });
+      return 'done';
+    }
+    const found = Math.max(read.row?.fence ?? 0, read.floor);
+    if (found >= seen) return read;
+    await raiseFloor(this.#db, seen);
+    warnOfSetback(found, seen);
+    return 'unwritten';
   }
 
   /** Makes the waiting claims of this process ask again when the first claim in the row has expired. */
@@ -342,95 +411,4 @@ async function untilNobodyWaits(
       () => undefined,
     );
   }
-}
-
-async function readRow(db: SqlConnection, key: string): Promise<LeaseRead> {
-  const { rows } = await db.query<Record<'fence' | 'state' | 'floor' | 'now_ms', unknown>>(
-    sql[`lease-read.${db.dialect}`],
-    [keyBytes(key)],
-  );
-  const [row] = rows;
-  if (row === undefined)
-    throw new InvalidOptionError(
-      'quorate_lock_floor',
-      undefined,
-      'a table with the row that the migration put into it',
-    );
-  const { fence, state, floor, now_ms: nowMs } = row;
-  return {
-    row: fence === null ? undefined : { fence: toSafeInteger(fence), state: String(state) },
-    floor: toSafeInteger(floor),
-    nowMs: numberOption('the time of the server', Number(nowMs), { min: 0 }),
-  };
-}
-
-async function writeRow(
-  db: SqlConnection,
-  key: string,
-  { row, floor }: LeaseRead,
-  { write, told }: LeaseRound<unknown>,
-): Promise<boolean> {
-  if (write === undefined) return true;
-  const { fence, state } = write;
-  const bytes = keyBytes(key);
-  const before = row?.fence ?? floor;
-  const postgres = db.dialect === 'postgres';
-  if (row === undefined) {
-    const values = postgres ? [bytes, before, fence, state] : [bytes, fence, state, before];
-    return (await db.query(sql[`lease-insert.${db.dialect}`], values)).rowCount > 0;
-  }
-  if (postgres && told.length > 0) {
-    const payloads = told.map(({ owner, grant }) => JSON.stringify([key, owner, grant.fence, grant.validMs]));
-    const channels = told.map(({ channel }) => channel);
-    const values = [bytes, before, fence, state, channels, payloads];
-    return (await db.query(sql['lease-tell.postgres'], values)).rowCount > 0;
-  }
-  const values = postgres ? [bytes, before, fence, state] : [fence, state, bytes, before];
-  return (await db.query(sql[`lease-write.${db.dialect}`], values)).rowCount > 0;
-}
-
-/**
- * Removes the rows of keys that have been free for `olderThanMs`, which must be at least a minute, and resolves with their
- * number. Each batch is a transaction. Fences keep rising: those of keys without a row are above all that were removed.
- */
-export async function pruneLeases(db: SqlDatabase, options: PruneOptions): Promise<number> {
-  databaseOption('db', db);
-  integerOption('olderThanMs', options.olderThanMs, { min: 60_000 });
-  return pruneInBatches(options, (olderThanMs, batchSize) => pruneBatch(db, olderThanMs, batchSize));
-}
-
-function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {
-  return db.transaction(async (tx) => {
-    // A new row is made under this lock too, so that none begins with a fence that was given out.
-    await tx.query('select fence from quorate_lock_floor where id = 1 for update');
-    const fences = await (tx.dialect === 'postgres'
-      ? tx.query<{ fence: unknown }>(sql['lease-prune.postgres'], [olderThanMs, limit])
-      : pruneMysql(tx, olderThanMs, limit));
-    const highest = Math.max(0, ...fences.rows.map(({ fence }) => toSafeInteger(fence)));
-    const parameter = tx.dialect === 'postgres' ? '$1' : '?';
-    await tx.query(`update quorate_lock_floor set fence = greatest(fence, ${parameter}) where id = 1`, [
-      highest,
-    ]);
-    return fences.rows.length;
-  });
-}
-
-async function pruneMysql(
-  tx: SqlConnection,
-  olderThanMs: number,
-  limit: number,
-): Promise<{ readonly rows: { readonly fence: unknown }[] }> {
-  const { rows } = await tx.query<{ key: Buffer; fence: unknown }>(
-    `${sql['lease-prune-find.mysql']} limit ${String(limit)}`,
-    [olderThanMs * 1000],
-  );
-  const removed: { fence: unknown }[] = [];
-  for (const { key, fence } of rows) {
-    const { rowCount } = await tx.query('delete from quorate_lock where `key` = ? and fence = ?', [
-      key,
-      fence,
-    ]);
-    if (rowCount > 0) removed.push({ fence });
-  }
-  return { rows: removed };
 }

@@ -24,6 +24,8 @@ export const namedLockCapabilities: LockCapabilities = Object.freeze({
 });
 
 const MARK = '@quorate_lock_session';
+/** `read_only` is a number, and a word from MariaDB 12 on. Readers of Aurora set only `innodb_read_only`. */
+const WRITABLE = `(cast(@@global.read_only as char) in ('0', 'OFF') and @@global.innodb_read_only = 0)`;
 /** The most that the server takes on Windows. */
 const MAX_WAIT_TIMEOUT_S = 2_147_483;
 
@@ -57,7 +59,11 @@ const session: SessionDialect = {
     const columns = operations.map(
       (operation, index) => `if(${mark}, ${call(operation)}, -1) as r${String(index)}`,
     );
-    const { rows } = await connection.query<Record<string, unknown>>(`select ${columns.join(', ')}`);
+    const { rows } = await connection.query<Record<string, unknown>>(
+      `select ${WRITABLE} as writable, ${columns.join(', ')}`,
+    );
+    // Asked with every statement: a fail-over makes the former primary read-only, and leaves its sessions open.
+    if (Number(rows[0]?.['writable']) !== 1) throw readOnlyError();
     return operations.map(({ kind, id }, index) => {
       const result = rows[0]?.[`r${String(index)}`];
       if (result === null && kind === 'lock') {
@@ -81,6 +87,14 @@ function call({ kind, id }: SessionOperation): string {
     default:
       return '1';
   }
+}
+
+function readOnlyError(): LockBackendError {
+  return new LockBackendError(
+    undefined,
+    'this server is read-only, as a replica or a former primary is, and its named locks exclude nobody on the primary: ' +
+      'connect to the primary',
+  );
 }
 
 function hex(token: string): string {
@@ -121,8 +135,8 @@ async function checkCluster(connection: SqlConnection): Promise<void> {
  * Locks belong to the whole server: their names are hashes of `scope` and the key. There is no fence: use lease rows
  * where a former holder must not write. `leaseMs` only decides how often the session is checked.
  *
- * It refuses a proxy that spreads the statements of a session over several connections of the server, with
- * `LockBackendError`.
+ * It refuses a read-only server, and a proxy that spreads the statements of a session over several connections of the
+ * server, with `LockBackendError`. Locks are lost at their next renewal when their server becomes read-only.
  */
 export function namedLockBackend(db: SqlDatabase, options: NamedLocksOptions = {}): LockBackend {
   const scope = identifierOption('scope', options.scope ?? 'quorate-lock');

@@ -26,7 +26,9 @@ import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';
 
-export { leaseRowsCapabilities, type LeaseRowsOptions, pruneLeases } from './lease-rows.js';
+export { leaseRowsCapabilities, type LeaseRowsOptions } from './lease-rows.js';
+export { raiseFences } from './fence-history.js';
+export { pruneLeases } from './lease-pruning.js';
 export { lockSchema } from './lock-sql.js';
 export type { RowFilter, TableName } from './row-lock.js';
 
@@ -55,6 +57,12 @@ export interface UpdateWithVersionOptions {
    * @defaultValue 2
    */
   readonly pessimisticAfter?: number;
+  /**
+   * While `change` runs on a hot row, the row is locked. The server ends that transaction when it has been idle for this many
+   * milliseconds, so that a process which vanishes does not keep the row. The update then rejects, and nothing is written.
+   * @defaultValue 60_000
+   */
+  readonly idleTimeoutMs?: number;
   /** Ends the waiting between attempts; the error is its reason. */
   readonly signal?: AbortSignal;
   /** @defaultValue systemRuntime */
@@ -101,6 +109,7 @@ export async function updateWithVersion<Row extends object = SqlRow>(
   const after = options.pessimisticAfter ?? 2;
   const pessimisticAfter =
     after === Number.POSITIVE_INFINITY ? after : integerOption('pessimisticAfter', after);
+  const idleTimeoutMs = integerOption('idleTimeoutMs', options.idleTimeoutMs ?? 60_000, { min: 1 });
   const target = targetOf(db, table, id, options);
   const pauses = backoff(runtime, backoffOptions(options.backoff, { minMs: 1, maxMs: 100 }));
   const heat = heatOf(db);
@@ -109,7 +118,10 @@ export async function updateWithVersion<Row extends object = SqlRow>(
     signal?.throwIfAborted();
     if (conflicts >= limit || (pessimisticAfter < Number.POSITIVE_INFINITY && heat.takeHot(target.name))) {
       if (conflicts >= limit) heat.heat(target.name);
-      const outcome = await db.transaction((tx) => attempt(tx, target, change, true), signal && { signal });
+      const outcome = await db.transaction((tx) => attempt(tx, target, change, true), {
+        idleTimeoutMs,
+        ...(signal && { signal }),
+      });
       return { ...settled(outcome), conflicts };
     }
     const outcome = await attempt(db, target, change, false).catch((error: unknown) => {

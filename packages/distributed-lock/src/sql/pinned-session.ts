@@ -6,9 +6,11 @@ import {
   deadline,
   type Deferred,
   deferred,
+  onAbort,
   type Runtime,
 } from '@quorate/runtime';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
+import { warnOfSetback } from './fence-history.js';
 
 /** One thing to do on the session. */
 export interface SessionOperation {
@@ -43,12 +45,9 @@ export interface SessionDialect {
     token: string,
     operations: readonly SessionOperation[],
   ): Promise<readonly (number | undefined)[]>;
+  /** Lifts the server's fences above `seen`, and resolves with `count` new ones. Only where there are fences. */
+  raiseFences?(connection: SqlConnection, seen: number, count: number): Promise<readonly number[]>;
 }
-
-/** The time that the server has to begin a session, and then to answer each statement. */
-const ANSWER_MS = 10_000;
-/** The longest wait for a second connection when a session begins. */
-const PROBE_MS = 5_000;
 
 /**
  * The one connection on which session locks are taken: opened when it is first needed, kept until it is lost or closed.
@@ -63,31 +62,36 @@ export class PinnedSession {
   readonly #db: SqlDatabase;
   readonly #dialect: SessionDialect;
   readonly #runtime: Runtime;
+  readonly #timeoutMs: number;
   readonly #token: string;
   readonly #onLost: (cause: unknown) => void;
   #open: OpenSession | undefined;
+  /** The highest fence that was granted here. */
+  #fence = 0;
   #closed = false;
 
   constructor(
     db: SqlDatabase,
     dialect: SessionDialect,
-    runtime: Runtime,
+    { runtime, timeoutMs }: { readonly runtime: Runtime; readonly timeoutMs: number },
     token: string,
     onLost: (cause: unknown) => void,
   ) {
     this.#db = db;
     this.#dialect = dialect;
     this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
     this.#token = token;
     this.#onLost = onLost;
   }
 
-  /** Returns the connection to the pool if no lock is held on it, and ends it otherwise. */
-  async close(isFree: boolean): Promise<void> {
+  /** Returns the connection to the pool if no lock is held on it, and ends it otherwise, or when `signal` aborts. */
+  async close(isFree: boolean, signal: AbortSignal | undefined): Promise<void> {
     this.#closed = true;
     const open = this.#open;
     this.#open = undefined;
     if (open === undefined) return;
+    const ignore = onAbort(signal, () => open.lost.abort(signal?.reason));
     try {
       if (!isFree) throw new LockClosedError();
       const connection = await this.#answer(open, open.connection.promise);
@@ -97,6 +101,7 @@ export class PinnedSession {
       open.lost.abort(error);
     }
     await open.over;
+    ignore();
   }
 
   async #perform(operations: readonly SessionOperation[]): Promise<readonly number[]> {
@@ -112,14 +117,41 @@ export class PinnedSession {
       // Any statement shows that the session lives. A ping is sent only where nothing else is.
       const locking = operations.filter(({ kind }) => kind !== 'ping');
       const sent = locking.length > 0 ? locking : operations.slice(0, 1);
-      const results = await this.#answer(open, this.#dialect.perform(connection, this.#token, sent));
+      let results = await this.#answer(open, this.#dialect.perform(connection, this.#token, sent));
       if (results.length !== sent.length || results.includes(undefined)) throw pooledError();
+      if (this.#hasFallen(sent, results))
+        results = await this.#answer(open, this.#withNewFences(connection, sent, results));
       return operations.map((operation) => results[locking.indexOf(operation)] ?? 1);
     } catch (error) {
       // A statement that failed may have taken its lock. Only the end of the session frees it for certain.
       this.#end(open, error);
       throw error;
     }
+  }
+
+  /** Notes the fences of a statement, unless one of them is not above those before: then the server has lost its history. */
+  #hasFallen(sent: readonly SessionOperation[], results: readonly (number | undefined)[]): boolean {
+    if (this.#dialect.raiseFences === undefined) return false;
+    let highest = this.#fence;
+    for (const [at, fence = 0] of results.entries()) {
+      if (!isGrant(sent[at], fence)) continue;
+      if (fence <= this.#fence) return true;
+      highest = Math.max(highest, fence);
+    }
+    this.#fence = highest;
+    return false;
+  }
+
+  /** Replaces the fences of the locks that a statement took. */
+  async #withNewFences(
+    connection: SqlConnection,
+    sent: readonly SessionOperation[],
+    results: readonly (number | undefined)[],
+  ): Promise<readonly (number | undefined)[]> {
+    const fences = (await this.#dialect.raiseFences?.(connection, this.#fence, sent.length)) ?? [];
+    warnOfSetback(results.find((result, at) => isGrant(sent[at], result)) ?? 0, this.#fence);
+    this.#fence = fences.at(-1) ?? this.#fence;
+    return results.map((result, at) => (isGrant(sent[at], result) ? fences[at] : result));
   }
 
   #begin(): OpenSession {
@@ -152,7 +184,7 @@ export class PinnedSession {
   }
 
   async #answer<T>(open: OpenSession, answer: Promise<T>): Promise<T> {
-    const limit = deadline(this.#runtime, ANSWER_MS, { signal: open.lost.signal, what: 'the session' });
+    const limit = deadline(this.#runtime, this.#timeoutMs, { signal: open.lost.signal, what: 'the session' });
     try {
       return await abortable(answer, limit.signal);
     } finally {
@@ -183,14 +215,17 @@ export class PinnedSession {
    * give the session another one.
    */
   async #reachedByOthers(connection: SqlConnection, signal: AbortSignal): Promise<boolean> {
-    const limit = deadline(this.#runtime, PROBE_MS, { signal, what: 'a second connection of the pool' });
+    const limit = deadline(this.#runtime, this.#timeoutMs / 2, {
+      signal,
+      what: 'a second connection of the pool',
+    });
     try {
       return await this.#db.transaction(
         async (tx) => {
           if ((await this.#dialect.readMark(tx)) === this.#token) return true;
           return (await this.#dialect.readMark(connection)) !== this.#token;
         },
-        { signal: limit.signal, retry: 0 },
+        { signal: limit.signal, retry: 0, idleTimeoutMs: Math.min(this.#timeoutMs, 2 ** 31 - 1) },
       );
     } catch (error) {
       const { code } = error as { readonly code?: unknown };
@@ -200,7 +235,7 @@ export class PinnedSession {
       await this.#dialect.readMark(connection);
       throw new LockBackendError(
         undefined,
-        'session locks keep a connection for themselves: hand over a pool of at least two, not a single connection',
+        'session locks keep a connection for themselves: hand over a pool of at least two, not a single connection, and one more for each listener. A second one was not free, or did not answer',
         { cause: error },
       );
     } finally {
@@ -220,6 +255,10 @@ interface OpenSession {
   readonly over: Promise<unknown>;
   /** The longest lease so far: the server ends the session when it is silent for that long. */
   idleMs: number;
+}
+
+function isGrant(operation: SessionOperation | undefined, result = 0): boolean {
+  return result > 0 && (operation?.kind === 'lock' || operation?.kind === 'lock-shared');
 }
 
 function pooledError(): LockBackendError {

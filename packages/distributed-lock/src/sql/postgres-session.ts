@@ -1,6 +1,7 @@
 import { type LockBackend, LockBackendError, type LockCapabilities } from '@quorate/distributed-lock';
 import { type SqlConnection, type SqlDatabase, type SqlResult, toSafeInteger } from '@quorate/sql';
 import { advisoryId } from '../core/advisory-id.js';
+import { raiseSequence } from './fence-history.js';
 import type { SessionDialect } from './pinned-session.js';
 import { SessionLocks, type SessionLocksOptions } from './session-locks.js';
 import { sql } from '../sql.gen.js';
@@ -83,6 +84,14 @@ const session: SessionDialect = {
       `select set_config(name, reset_val, false) from pg_settings where name = 'idle_session_timeout'`,
     );
     for (const kind of Object.keys(STATEMENTS)) await connection.query(`deallocate ${prepared(kind)}`);
+  },
+  async raiseFences(connection, seen, count) {
+    await raiseSequence(connection, seen);
+    const { rows } = await connection.query<Result>(
+      `select nextval('quorate_lock_fence') as result from generate_series(1, $1::int)`,
+      [count],
+    );
+    return rows.map(({ result }) => toSafeInteger(result));
   },
   perform(connection, token, operations) {
     const [only] = operations;

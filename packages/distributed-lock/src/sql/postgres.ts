@@ -3,6 +3,7 @@ import type { SqlDatabase } from '@quorate/sql';
 import { leaseRows, type NotifiedLeaseRowsOptions } from './lease-rows.js';
 
 export { fenceGuard } from './fence-guard.js';
+export { raiseFences } from './fence-history.js';
 export { fenced, type FencedOptions } from './fenced-table.js';
 export {
   type HandOverListener,
@@ -10,8 +11,8 @@ export {
   type LeaseRowsOptions,
   type NotifiedLeaseRowsOptions,
   notifiedLeaseRowsCapabilities,
-  pruneLeases,
 } from './lease-rows.js';
+export { pruneLeases } from './lease-pruning.js';
 export { lockSchema } from './lock-sql.js';
 export { sessionLockBackend, sessionLockCapabilities } from './postgres-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';
@@ -24,8 +25,8 @@ export { advisoryId } from '../core/advisory-id.js';
  * restarts. A lock is kept by renewing it, by the clock of the server, which must not be set back by more than the
  * length of a lease.
  *
- * It takes two statements to acquire and two to release, each with a commit for the second of them, and no connection
- * in between. It works through any pooler. With a `listener`, waiting claims are notified when they are granted.
+ * It takes one statement to acquire and one to release, one or two more under contention, and no connection in
+ * between. It works through any pooler. With a `listener`, waiting claims are notified when they are granted.
  */
 export function leaseRowBackend(db: SqlDatabase, options: NotifiedLeaseRowsOptions = {}): LockBackend {
   return leaseRows(db, 'postgres', options);

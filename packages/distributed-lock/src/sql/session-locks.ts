@@ -1,4 +1,5 @@
 import type {
+  BackendCall,
   ClaimId,
   ClaimRequest,
   ClaimResult,
@@ -9,13 +10,19 @@ import type {
   RenewResult,
 } from '@quorate/distributed-lock';
 import { LockClosedError } from '@quorate/distributed-lock';
-import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import { numberOption, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { databaseOption, type ServerDialect, type SqlDatabase } from '@quorate/sql';
 import { asSqlLockError } from './lock-sql.js';
 import { PinnedSession, type SessionDialect } from './pinned-session.js';
 
 /** Options of session locks. */
 export interface SessionLocksOptions {
+  /**
+   * The time that the server has to begin the session, and then to answer each statement, in milliseconds. Past it the session
+   * is ended, with all its locks, and the next claim begins another.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -67,11 +74,16 @@ export class SessionLocks implements LockBackend {
   constructor(db: SqlDatabase, kind: SessionLockKind, options: SessionLocksOptions) {
     const { runtime = systemRuntime } = options;
     const given = databaseOption('db', db, kind.dialect);
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
     this.name = kind.name;
     this.capabilities = kind.capabilities;
     this.#kind = kind;
-    this.#session = new PinnedSession(given, kind.session, runtime, randomId(runtime), (cause) =>
-      this.#lose(cause),
+    this.#session = new PinnedSession(
+      given,
+      kind.session,
+      { runtime, timeoutMs },
+      randomId(runtime),
+      (cause) => this.#lose(cause),
     );
   }
 
@@ -107,9 +119,13 @@ export class SessionLocks implements LockBackend {
         ));
   }
 
-  async close(): Promise<void> {
+  ping(): Promise<void> {
+    return this.#ping('', 0);
+  }
+
+  async close(call?: BackendCall): Promise<void> {
     this.#closed = true;
-    await this.#session.close(this.#takeAll().length === 0);
+    await this.#session.close(this.#takeAll().length === 0, call?.signal);
   }
 
   #begin(place: Place, { key, owner, mode, leaseMs }: ClaimRequest, watch: ClaimWatch): Promise<ClaimResult> {

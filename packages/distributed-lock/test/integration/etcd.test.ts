@@ -2,6 +2,7 @@ import { type ClaimRequest, createLocks, LockLostError, type Locks } from '@quor
 import { checkLockHistory, lockConformance, LockHistory } from '@quorate/distributed-lock/conformance';
 import { etcdBackend, type EtcdBackendOptions, etcdCapabilities } from '@quorate/distributed-lock/etcd';
 import { type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type Instance, isolated, service } from '@quorate/testing';
 import { Etcd3 } from 'etcd3';
 import { once } from 'node:events';
@@ -209,7 +210,9 @@ describe('a lost reply of etcd', () => {
         committed();
         return lost;
       };
-      const backend = etcdBackend({ client: clientWith(client, { kv: { txn } }), prefix });
+      // On a clock that stands still, the request is not sent a second time.
+      const runtime = createVirtualRuntime();
+      const backend = etcdBackend({ client: clientWith(client, { kv: { txn } }), prefix, runtime });
       const request: ClaimRequest = {
         ...{ key: 'k', owner: 'me', permits: 1, total: 1, leaseMs: 10_000, wait: true },
         mode: 'exclusive',

@@ -77,6 +77,7 @@ lockConformance({
         restart: killed(restarted.postgres),
       }),
     ),
+  backups: true,
   runner: sideBySide,
   leaseMs: LEASE_MS,
 });
@@ -93,6 +94,7 @@ lockConformance({
         restart: killed(restarted.mysql),
       }),
     ),
+  backups: true,
   runner: sideBySide,
   leaseMs: LEASE_MS,
 });

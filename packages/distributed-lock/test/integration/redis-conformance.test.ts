@@ -8,5 +8,6 @@ lockConformance({
   name: 'locks on Redis',
   capabilities: redisCapabilities,
   setup: async () => redisWorld(await service('redis')),
+  backups: true,
   runner: { describe, it },
 });

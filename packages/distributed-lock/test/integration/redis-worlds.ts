@@ -69,8 +69,23 @@ export function severalWorld<C extends RedisClient>(
 /** Clients of one server. */
 export function redisWorld(url: string, options: RedisBackendOptions = {}): LockConformanceWorld {
   const prefix = `test:${randomId(systemRuntime)}:`;
-  return clientsWorld(
+  const world = clientsWorld(
     () => new Redis(url),
     (client) => redisBackend(client, { prefix, ...options }),
   );
+  return { ...world, backup: (key) => backupOf(url, `${prefix}{${key}}`) };
+}
+
+/** Saves a key, and resolves with the function that restores it. */
+async function backupOf(url: string, name: string): Promise<() => Promise<void>> {
+  const send = <T>(call: (client: Redis) => Promise<T>): Promise<T> => {
+    const client = new Redis(url);
+    return call(client).finally(() => client.disconnect());
+  };
+  const dump = await send<Buffer | null>((client) => client.dumpBuffer(name));
+  return async () => {
+    await send<unknown>((client) =>
+      dump ? client.restore(name, 600_000, dump, 'REPLACE') : client.del(name),
+    );
+  };
 }

@@ -294,8 +294,8 @@ describe('named locks', () => {
     const db = answering(first.db, (text, rows) => {
       if (!text.includes('get_lock')) return rows;
       killed = true;
-      expect(rows).toEqual([{ r0: 1 }]);
-      return [{ r0: null }];
+      expect(rows).toEqual([{ writable: 1, r0: 1 }]);
+      return [{ writable: 1, r0: null }];
     });
     const locks = createLocks(mysql.namedLockBackend(db, { scope }));
     const others = createLocks(mysql.namedLockBackend(second.db, { scope }));

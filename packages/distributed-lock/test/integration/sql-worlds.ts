@@ -3,6 +3,7 @@ import type { LockConformanceRunner, LockConformanceWorld } from '@quorate/distr
 import { type fenceGuard, lockSchema } from '@quorate/distributed-lock/postgres';
 import { systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
+import { withPlaceholders } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createPool } from 'mysql2/promise';
@@ -124,6 +125,21 @@ export function sqlWorld(options: SqlWorldOptions): LockConformanceWorld {
           },
         }),
     ...(options.restart === undefined ? {} : { restart: async () => options.restart?.() }),
+    async backup(key) {
+      const { db } = (guard ??= options.connect() as SqlClient<never>);
+      const run = (text: string, ...values: unknown[]) =>
+        db.query(withPlaceholders(db.dialect, text), values);
+      const bytes = Buffer.from(key);
+      const [row] = (await run('select fence, state from quorate_lock where quorate_lock.key = ?', bytes))
+        .rows;
+      const [floor] = (await run('select fence from quorate_lock_floor')).rows;
+      return async () => {
+        await run('update quorate_lock_floor set fence = ?', floor?.['fence']);
+        await run('delete from quorate_lock where quorate_lock.key = ?', bytes);
+        if (row === undefined) return;
+        await run('insert into quorate_lock values (?, ?, ?, now())', bytes, row['fence'], row['state']);
+      };
+    },
     async teardown() {
       for (const client of clients.values()) await options.leave?.(client);
       await Promise.all(

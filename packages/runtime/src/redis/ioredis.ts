@@ -46,7 +46,7 @@ export interface Ioredis {
 
 const ADVICE =
   'if its connection has gone silent, only the client can replace it: give it a socketTimeout, such as ' +
-  'new Redis(url, { socketTimeout: 5_000 }) (ioredis 5.4 or iovalkey; for a Cluster, in redisOptions)';
+  'new Redis(url, { socketTimeout: 5_000 }) (ioredis from 5.5, or iovalkey; for a Cluster, in redisOptions)';
 
 /**
  * Our connections fail instead of reconnecting: ioredis would repeat unanswered commands, and version 6.0 could leave them open

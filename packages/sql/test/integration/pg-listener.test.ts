@@ -204,6 +204,24 @@ describe('a listener', () => {
     }
   });
 
+  test('leaves the pool a connection, or says how many it needs', async () => {
+    const small = new pg.Pool({ connectionString: database.url, max: 2 });
+    const [first, second] = [pgListener(small), pgListener(small)];
+    await first.listen('a', () => undefined);
+    await expect(second.listen('b', () => undefined)).rejects.toThrow(/^POOL_TOO_SMALL.*needs at least 3/);
+    await first.close();
+    await second.listen('b', () => undefined);
+    await second.close();
+
+    // Somebody else keeps the other connection for good.
+    const kept = await small.connect();
+    const third = pgListener(small, { ...QUICK, selfTestMs: 20, onError: () => undefined });
+    await expect(third.listen('c', () => undefined)).rejects.toThrow(/^POOL_TOO_SMALL.*needs at least 3/);
+    expect((await small.query('select 1 as one')).rows).toEqual([{ one: 1 }]);
+    kept.release();
+    await small.end();
+  });
+
   test.each([
     ['', {}, 'INVALID_IDENTIFIER'],
     ['x'.repeat(64), {}, 'INVALID_IDENTIFIER'],

@@ -1,0 +1,42 @@
+/** Keeps fences rising when the tables go back to an earlier state, as after a restore. */
+import { databaseOption, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+
+const NOW_US = {
+  postgres: '(extract(epoch from clock_timestamp()) * 1000000)::bigint',
+  mysql: "timestampdiff(microsecond, '1970-01-01', utc_timestamp(6))",
+};
+
+/**
+ * Lifts all later fences of lease rows and session locks to the server's time in microseconds, which is above every fence that
+ * was given out before. Run it once after you have restored the database, before services take locks. Fences then need 64 bits
+ * where you store them.
+ *
+ * A running service does the same by itself when it meets a fence below one that it has seen.
+ */
+export async function raiseFences(db: SqlDatabase): Promise<void> {
+  databaseOption('db', db);
+  await raiseFloor(db, 0);
+  if (db.dialect === 'postgres') await raiseSequence(db, 0);
+}
+
+/** Lifts the fences of lease rows above the clock and above `seen`. */
+export async function raiseFloor(db: SqlConnection, seen: number): Promise<void> {
+  await db.query(
+    `update quorate_lock_floor set fence = greatest(fence, ${NOW_US[db.dialect]}, ${String(seen)}) where id = 1`,
+  );
+}
+
+/** Lifts the fences of session locks above the clock and above `seen`. */
+export async function raiseSequence(db: SqlConnection, seen: number): Promise<void> {
+  const highest = `greatest(nextval('quorate_lock_fence'), ${NOW_US.postgres}, ${String(seen)})`;
+  await db.query(`select setval('quorate_lock_fence', ${highest})`);
+}
+
+/** Tells the operator that fences were lifted. */
+export function warnOfSetback(found: number, seen: number): void {
+  process.emitWarning(
+    `the tables of locks went back to an earlier state: a fence is at ${String(found)}, and was at ${String(seen)}. ` +
+      'Locks that were held may have been granted again; later fences continue from the time in microseconds',
+    { code: 'QUORATE_LOCK_SETBACK' },
+  );
+}

@@ -1,0 +1,85 @@
+import { createLocks } from '@quorate/distributed-lock';
+import { etcdBackend } from '@quorate/distributed-lock/etcd';
+import { randomId, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { cuttingRelay, isolated, service } from '@quorate/testing';
+import { Etcd3 } from 'etcd3';
+import { once } from 'node:events';
+import { it } from 'vitest';
+
+/** Locks on a clock that stands still never poll, renew or give up. */
+const still = () => ({ runtime: createVirtualRuntime(), leaseMs: 600_000, onError: () => undefined });
+
+it.concurrent('renewals leave a member that has frozen', async ({ expect }) => {
+  const url = await service('etcd');
+  const members = await Promise.all([1, 2].map(() => cuttingRelay(url)));
+  const client = new Etcd3({ hosts: members.map((member) => new URL(member.url).origin) });
+  const locks = createLocks(etcdBackend({ client, timeoutMs: 2_000 }), still());
+  const lease = await locks.acquire(randomId(systemRuntime));
+  await lease.extend();
+  // One of the two has the stream of keep-alives.
+  for (const member of members) {
+    member.freeze();
+    await expect.poll(() => lease.extend(), { timeout: 120_000 }).toBeGreaterThan(0);
+    member.thaw();
+  }
+  expect(await lease.release()).toBe('released');
+  await locks.close();
+  client.close();
+  await Promise.all(members.map((member) => member.close()));
+});
+
+it.concurrent('a lock is handed over without a poll after the token has ended', async ({ expect }) => {
+  await using server = await isolated('etcd');
+  const setup = new Etcd3({ hosts: server.url });
+  await setup.user('root').create('test');
+  await setup.role('root').create();
+  await setup.user('root').addRole('root');
+  await setup.auth.authEnable();
+  const client = new Etcd3({ hosts: server.url, auth: { username: 'root', password: 'test' } });
+  const locks = createLocks(etcdBackend({ client }), still());
+  const waitFor = async (key: string) => {
+    const held = await locks.acquire(key);
+    const next = locks.acquire(key);
+    await expect.poll(async () => (await locks.inspect(key)).waiting).toBe(1);
+    return async () => {
+      await held.release();
+      return (await next).release();
+    };
+  };
+  const before = await waitFor('before');
+  // This ends all tokens of the user.
+  await client.user('root').setPassword('test');
+  const after = await waitFor('after');
+  expect([await after(), await before()]).toEqual(['released', 'released']);
+  await locks.close();
+  for (const one of [setup, client]) one.close();
+});
+
+it.concurrent('an etcd that comes back with a lower revision repeats no fence', async ({ expect }) => {
+  await using empty = await isolated('etcd');
+  const [original, restored] = [new Etcd3({ hosts: await service('etcd') }), new Etcd3({ hosts: empty.url })];
+  // A client whose server is swapped under it.
+  let current = original;
+  const client = {
+    get kv() {
+      return current.kv;
+    },
+    get leaseClient() {
+      return current.leaseClient;
+    },
+    watch: () => current.watch(),
+  };
+  const key = randomId(systemRuntime);
+  const locks = createLocks(etcdBackend({ client }), still());
+  for (let round = 0; round < 5; round++) await locks.using(key, () => undefined);
+  const forgotten = await locks.acquire(key);
+  const lost = once(forgotten.signal, 'abort');
+  current = restored;
+  await expect(forgotten.extend()).rejects.toMatchObject({ code: 'LOCK_LOST' });
+  await lost;
+  await expect(locks.acquire(key)).rejects.toThrow(/etcd went back from revision \d+ to 2.*--bump-revision/);
+  await expect.poll(() => locks.inspect(key)).toEqual({ holders: [], waiting: 0 });
+  await locks.close();
+  for (const one of [original, restored]) one.close();
+});
