@@ -2,6 +2,7 @@ import js from '@eslint/js';
 import { defineConfig, globalIgnores } from 'eslint/config';
 import tseslint from 'typescript-eslint';
 import { floors } from './eslint/floors.js';
+import { usingInLoop } from './eslint/using-in-loop.js';
 
 const REASON =
   'Time and chance come from a Runtime (@quorate/runtime); only systemRuntime touches the real ones.';
@@ -86,11 +87,12 @@ export default defineConfig(
       tseslint.configs.strictTypeChecked,
       tseslint.configs.stylisticTypeChecked,
     ],
-    plugins: { quorate: { rules: { floors } } },
+    plugins: { quorate: { rules: { floors, 'using-in-loop': usingInLoop } } },
     languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     linterOptions: { reportUnusedDisableDirectives: 'error' },
     rules: {
       'quorate/floors': 'error',
+      'quorate/using-in-loop': 'error',
       '@typescript-eslint/no-floating-promises': 'error',
       '@typescript-eslint/no-misused-promises': 'error',
       '@typescript-eslint/consistent-type-imports': ['error', { fixStyle: 'inline-type-imports' }],

@@ -475,6 +475,49 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION outbox_fetch(wanted integer[], in_flight integer[], most integer, without_topics text[])
+ RETURNS SETOF outbox_message
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  present text := outbox_numbering();
+  -- The planner then skips the check of each message's key.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.*
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = w.partition
+      and m.priority = w.priority
+      and m.seq >= w.first_seq
+      and m.key_hash <> all (in_flight)
+      and m.topic <> all (without_topics)
+      and (nothing_blocked or not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      ))
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION outbox_move_start(wanted integer[], decided bigint, decided_under text)
  RETURNS void
  LANGUAGE plpgsql

@@ -21,6 +21,7 @@ export { pgDatabase } from '@quorate/sql/pg'; // quorate/floors
 async function later(): Promise<void> { await wait(1); }
 later(); // @typescript-eslint/no-floating-promises
 [1].forEach(async () => { await later(); }); // @typescript-eslint/no-misused-promises
+for (const open of [() => null]) try { using one = open(); } catch {} // quorate/using-in-loop
 export const all = [
   whole, nodeCrypto, randomUUID, bytes, clock, timers, defineTcc,
   Date.now(), // no-restricted-properties

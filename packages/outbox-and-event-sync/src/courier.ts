@@ -4,28 +4,34 @@ import {
   type Deadline,
   deadline,
   deferred,
+  type Health,
   onAbort,
-  type Place,
-  Places,
   sleep,
 } from '@quorate/runtime';
+import { FairShare, HealthTracker, type Slot, worstHealth } from '@quorate/runtime/internal';
 import { CallJudge, type InFlight, type PublishOutcome } from './core/delivery.js';
+import { isRetried, Lanes } from './core/lanes.js';
 import { LeaseLostError, RelayClosedError } from './errors.js';
 import { outboxEvents } from './events.js';
 import type { RelaySettings } from './relay-options.js';
-import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
+import type { Fetched, Judged, PageRequest, RelayStore, Settlement } from './relay-store.js';
 
 interface Call<T extends object> {
   readonly messages: readonly Fetched<T>[];
-  readonly place: Place;
+  readonly slot: Slot;
   readonly deadline: Deadline;
 }
+
+/** A topic whose calls have waited this long has had its share, and other topics are fetched past it. */
+export const BACKED_UP_MS = 250;
+/** Retries of a topic wait while this many times `concurrency` of its calls run, which leaves room for its other keys. */
+const CROWDED_FACTOR = 8;
 
 /**
  * Carries messages to the publisher and its verdicts to the database.
  *
- * Calls wait until one of the `concurrency` places is free; calls that hang give theirs up, see `Places`. Keys that failed
- * before wait in a line of their own and take at most half of the places, so that healthy ones always get on. Verdicts gather
+ * Calls wait until one of the `concurrency` slots is free; topics with handlers share those fairly, see `FairShare`. Keys that
+ * failed before wait in a line of their own and take at most half of the slots, so that healthy ones always get on. Verdicts gather
  * while the previous ones are being written, so that many small calls share one statement. A message stays in flight from
  * `accept` until its verdict is written.
  */
@@ -34,9 +40,10 @@ export class Courier<T extends object> {
   readonly #store: Pick<RelayStore<T>, 'settle'>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #onSettled: () => void;
-  readonly #places: Places;
-  #fresh: (readonly Fetched<T>[])[] = [];
-  #retried: (readonly Fetched<T>[])[] = [];
+  readonly #slots: FairShare;
+  readonly #waiting = new Lanes<Fetched<T>>();
+  readonly #writes: HealthTracker;
+  readonly #publishes: HealthTracker;
   readonly #active = new Set<Call<T>>();
   #verdicts: Judged<T>[] = [];
   #writing = false;
@@ -53,20 +60,49 @@ export class Courier<T extends object> {
     this.#store = store;
     this.#inFlight = inFlight;
     this.#onSettled = onSettled;
-    this.#places = new Places(settings.runtime, { limit: settings.concurrency }, () => {
+    this.#slots = new FairShare(settings.runtime, { limit: settings.concurrency }, () => {
       this.#pump();
     });
+    this.#writes = new HealthTracker(settings.runtime);
+    // One message that fails in a quiet outbox must not take the service out of its load balancer.
+    this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
   }
 
-  /** Whether to fetch more: places would stay empty, and the bound on messages leaves room for a page. */
+  /** Whether to fetch more: slots would stay empty, and the bound on messages leaves room for a page. */
   get hungry(): boolean {
     const { concurrency, batchSize, maxInFlight } = this.#settings;
-    return this.#fresh.length < concurrency && this.#inFlight.messages + batchSize <= maxInFlight;
+    return this.#freshWithout([]) < concurrency && this.#inFlight.messages + batchSize <= maxInFlight;
+  }
+
+  /**
+   * The page to fetch next, if any. It leaves out the topics that have had their share: those whose calls back up, and slow
+   * ones that hold more messages than there is room left. Beside those, a page takes at most half of the room, so that some
+   * always remains for one more topic.
+   */
+  nextPage(): Pick<PageRequest, 'limit' | 'withoutTopics'> | undefined {
+    const { concurrency, batchSize, maxInFlight, runtime, shape } = this.#settings;
+    const room = maxInFlight - this.#inFlight.messages;
+    const hadShare = ([topic, messages]: readonly [string, number]): boolean =>
+      (messages >= room && this.#slots.congested(topic)) ||
+      this.#waiting.filledSinceMs(topic, concurrency) <= runtime.monotonic() - BACKED_UP_MS;
+    const topics = shape.callOf === 'key' ? [...this.#inFlight.perTopic] : [];
+    const withoutTopics = topics.filter(hadShare).map(([topic]) => topic);
+    if (withoutTopics.length === 0) return this.hungry ? { limit: batchSize, withoutTopics } : undefined;
+    if (room <= 0 || this.#freshWithout(withoutTopics) >= concurrency) return undefined;
+    return { limit: Math.min(batchSize, Math.ceil(room / 2)), withoutTopics };
+  }
+
+  health(): Health {
+    return worstHealth(this.#writes.health(), this.#publishes.health());
   }
 
   /** Takes calls whose messages were admitted as in flight. */
   accept(calls: readonly (readonly Fetched<T>[])[]): void {
-    for (const call of calls) (isRetried(call) ? this.#retried : this.#fresh).push(call);
+    const { runtime, shape } = this.#settings;
+    const nowMs = runtime.monotonic();
+    // A publisher of batches is one destination, whatever the topics.
+    for (const call of calls)
+      this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
     this.#pump();
   }
 
@@ -74,13 +110,7 @@ export class Courier<T extends object> {
   drop(partitions: readonly number[]): void {
     const lost = new Set(partitions);
     const isLost = ({ partition }: Fetched<T>): boolean => lost.has(partition);
-    const keep = (call: readonly Fetched<T>[]): (readonly Fetched<T>[])[] => {
-      this.#inFlight.settle(call.filter(isLost));
-      const kept = call.filter((message) => !isLost(message));
-      return kept.length > 0 ? [kept] : [];
-    };
-    this.#fresh = this.#fresh.flatMap(keep);
-    this.#retried = this.#retried.flatMap(keep);
+    this.#inFlight.settle(this.#waiting.remove(isLost));
     for (const call of this.#active) {
       const gone = new Set(call.messages.filter(isLost).map(({ partition }) => partition));
       if (gone.size > 0) call.deadline.abort(new LeaseLostError([...gone]));
@@ -90,7 +120,7 @@ export class Courier<T extends object> {
 
   /** Lets the calls under way end, aborts them after `drainMs`, and writes down their verdicts. */
   async close(drainMs: number): Promise<void> {
-    for (const call of [...this.#fresh.splice(0), ...this.#retried.splice(0)]) this.#inFlight.settle(call);
+    this.#inFlight.settle(this.#waiting.remove(() => true));
     const drain = deadline(this.#settings.runtime, drainMs);
     this.#closing = drain.signal;
     onAbort(drain.signal, () => {
@@ -101,30 +131,43 @@ export class Courier<T extends object> {
     drain[Symbol.dispose]();
   }
 
+  #freshWithout(topics: readonly string[]): number {
+    const lanes = this.#waiting.names().filter((name) => !topics.includes(name));
+    return lanes.reduce((sum, name) => sum + this.#waiting.fresh(name), 0);
+  }
+
   #pump(): void {
-    while (this.#places.free > 0) {
-      const messages = (this.#mayRetry() ? this.#retried.shift() : undefined) ?? this.#fresh.shift();
-      if (messages === undefined) return;
-      void this.#carry(messages);
+    while (this.#slots.free > 0) {
+      const ready = this.#waiting
+        .names()
+        .filter((name) => this.#waiting.fresh(name) > 0 || this.#mayRetry(name));
+      const lane = this.#slots.next(ready);
+      const messages = lane === undefined ? undefined : this.#waiting.take(lane, this.#mayRetry(lane));
+      if (lane === undefined || messages === undefined) return;
+      void this.#carry(messages, this.#slots.take(lane));
     }
   }
 
-  #mayRetry(): boolean {
-    if (this.#retried.length === 0 || this.#places.crowded) return false;
+  #mayRetry(lane: string): boolean {
+    const { concurrency } = this.#settings;
+    if (!this.#waiting.hasRetries(lane) || this.#slots.running(lane) >= CROWDED_FACTOR * concurrency)
+      return false;
     let retrying = 0;
-    for (const { messages, place } of this.#active) if (isRetried(messages) && !place.slow) retrying++;
-    return retrying < this.#settings.concurrency / 2;
+    for (const { messages, slot } of this.#active) if (isRetried(messages) && !slot.slow) retrying++;
+    return retrying < concurrency / 2;
   }
 
-  async #carry(messages: readonly Fetched<T>[]): Promise<void> {
+  async #carry(messages: readonly Fetched<T>[], slot: Slot): Promise<void> {
     const { runtime, publish, publishTimeoutMs, policy } = this.#settings;
     const limit = deadline(runtime, publishTimeoutMs, { what: 'publish' });
-    const call: Call<T> = { messages, deadline: limit, place: this.#places.take() };
+    const call: Call<T> = { messages, deadline: limit, slot };
     this.#active.add(call);
     const judge = new CallJudge(messages, policy);
     const report = (fetched: Fetched<T> | undefined, outcome: PublishOutcome): void => {
       const verdict = fetched && judge.judge(fetched, outcome);
       if (fetched === undefined || verdict === undefined) return;
+      if (verdict.do === 'ack') this.#publishes.succeeded();
+      else if (verdict.do !== 'release') this.#publishes.failed(verdict.error);
       this.#verdicts.push({ fetched, verdict });
       void this.#write();
     };
@@ -146,7 +189,7 @@ export class Courier<T extends object> {
     for (const message of judge.unjudged()) report(message, rest);
     limit[Symbol.dispose]();
     this.#active.delete(call);
-    call.place.leave();
+    slot.leave();
     this.#checkIdle();
   }
 
@@ -167,8 +210,10 @@ export class Courier<T extends object> {
         const settlement = await this.#store.settle(judged);
         ({ refused } = settlement);
         delays.reset();
+        this.#writes.succeeded();
         this.#announce(judged, settlement.fenced, runtime.monotonic() - startedAt);
       } catch (error) {
+        this.#writes.failed(error);
         failures.error('settle', error);
         if (this.#closing?.aborted !== true) {
           this.#verdicts = [...judged, ...this.#verdicts];
@@ -215,12 +260,7 @@ export class Courier<T extends object> {
   }
 
   #checkIdle(): void {
-    const busy = this.#active.size + this.#fresh.length + this.#retried.length + this.#verdicts.length > 0;
+    const busy = this.#active.size + this.#verdicts.length > 0 || !this.#waiting.isEmpty;
     if (this.#closing !== undefined && !busy && !this.#writing) this.#idle.resolve();
   }
-}
-
-/** Whether the key of a call failed before. */
-function isRetried(call: readonly { readonly attempts: number }[]): boolean {
-  return (call[0]?.attempts ?? 0) > 0;
 }

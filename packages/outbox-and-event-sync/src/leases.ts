@@ -1,4 +1,5 @@
-import { abortable, type Runtime, sleep, type Timer, validUntilMs } from '@quorate/runtime';
+import type { Health, Runtime } from '@quorate/runtime';
+import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
 import { planLeases } from './core/assignment.js';
 import { outboxEvents } from './events.js';
 import type { Failures } from './failures.js';
@@ -17,8 +18,8 @@ export interface LeaseKeeperHooks {
 /**
  * Holds this relay's fair share of the partitions.
  *
- * This relay lets go of a lease before the database can give it to others, even if the renewals fail: see
- * `validUntilMs`.
+ * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
+ * renews all partitions, so one `Lease` stands for them all.
  */
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
@@ -27,11 +28,11 @@ export class LeaseKeeper<T extends object> {
   readonly #owner: string;
   readonly #leaseMs: number;
   readonly #hooks: LeaseKeeperHooks;
-  readonly #stop = new AbortController();
   readonly #held = new Map<number, string>();
   readonly #draining = new Set<number>();
-  #watchdog: Timer | undefined;
-  #loop: Promise<void> | undefined;
+  #lease: Lease | undefined;
+  #loop: Loop | undefined;
+  #isStopped = false;
 
   constructor(
     store: RelayStore<T>,
@@ -58,13 +59,27 @@ export class LeaseKeeper<T extends object> {
 
   /** The partitions to fetch from: those that are held and not about to be given up. */
   usable(): number[] {
+    if (this.#lease?.isHeld() !== true) return [];
     return [...this.#held.keys()].filter((partition) => !this.#draining.has(partition));
   }
 
   /** Takes the first leases, then keeps them in the background. */
-  async start(signal: AbortSignal | undefined): Promise<void> {
-    await abortable(this.#beat(), signal);
-    this.#loop = this.#run();
+  async start(signal: AbortSignal): Promise<void> {
+    await this.#beat({ signal, progress: () => undefined });
+    if (this.#isStopped) return;
+    this.#loop = startLoop({
+      ...renewalSchedule(this.#leaseMs),
+      runtime: this.#runtime,
+      what: 'a heartbeat of the relay',
+      turn: (turn) => this.#beat(turn).then(() => this.#leaseMs / 3),
+      report: (error) => {
+        this.#failures.error('heartbeat', error);
+      },
+    });
+  }
+
+  health(): Health | undefined {
+    return this.#loop?.health();
   }
 
   /** Gives up partitions that were draining and are not busy any more. */
@@ -79,39 +94,22 @@ export class LeaseKeeper<T extends object> {
 
   /** Ends the renewals and gives everything up. The caller has seen to it that nothing is in flight. */
   async stop(): Promise<void> {
-    this.#stop.abort();
-    await this.#loop;
-    this.#watchdog?.cancel();
+    this.#isStopped = true;
+    await this.#loop?.stop(Infinity);
+    this.#lease?.release();
     const partitions = [...this.#held.keys()];
     await this.#store.leave(this.#forget(partitions));
     if (partitions.length > 0) this.#announce('released', partitions);
   }
 
-  async #run(): Promise<void> {
-    const { signal } = this.#stop;
-    let delayMs = this.#leaseMs / 3;
-    for (;;) {
-      try {
-        await sleep(this.#runtime, delayMs, { signal, keepAlive: true });
-      } catch {
-        return;
-      }
-      try {
-        await this.#beat();
-        delayMs = this.#leaseMs / 3;
-      } catch (error) {
-        delayMs = this.#leaseMs / 20;
-        this.#failures.error('heartbeat', error);
-      }
-    }
-  }
-
-  async #beat(): Promise<void> {
+  async #beat({ signal, progress }: Pick<Turn, 'signal' | 'progress'>): Promise<void> {
     const sentAt = this.#runtime.monotonic();
-    const beat = await this.#store.heartbeat(this.#held);
+    const beat = await this.#store.heartbeat(this.#held, signal);
+    signal.throwIfAborted();
+    progress();
     const renewed = new Set(beat.held);
     this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));
-    this.#watch(sentAt);
+    this.#renewed(sentAt);
 
     const plan = planLeases({
       self: this.#owner,
@@ -123,19 +121,24 @@ export class LeaseKeeper<T extends object> {
     this.#draining.clear();
     for (const partition of plan.release) this.#draining.add(partition);
     await this.releaseDrained();
-    if (plan.acquire === 0 || this.#stop.signal.aborted) return;
-    const acquired = await this.#store.acquire(plan.acquire, this.#held);
-    if (acquired.size === 0) return;
+    if (plan.acquire === 0 || this.#isStopped) return;
+    const acquired = await this.#store.acquire(plan.acquire, this.#held, signal);
+    // Partitions that come after the lease has ended are taken again with the next heartbeat.
+    if (acquired.size === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
     for (const [partition, fence] of acquired) this.#held.set(partition, fence);
     this.#announce('acquired', [...acquired.keys()]);
     this.#hooks.acquired();
   }
 
   /** Everything is lost unless another renewal moves this on. */
-  #watch(sentAt: number): void {
-    this.#watchdog?.cancel();
-    const left = validUntilMs(sentAt, this.#leaseMs) - this.#runtime.monotonic();
-    this.#watchdog = this.#runtime.setTimer(left, () => {
+  #renewed(sentAtMs: number): void {
+    if (this.#lease?.signal.aborted === false) {
+      this.#lease.renewed(sentAtMs);
+      return;
+    }
+    const what = 'the lease of the relay';
+    this.#lease = new Lease({ runtime: this.#runtime, what, leaseMs: this.#leaseMs, sentAtMs });
+    this.#lease.signal.addEventListener('abort', () => {
       this.#lose([...this.#held.keys()]);
     });
   }

@@ -23,7 +23,6 @@ import {
   type RelayStoreOptions,
   type Settlement,
   sortVerdicts,
-  withinLease,
   writeFailures,
 } from './relay-store.js';
 import { sql } from './sql.gen.js';
@@ -79,7 +78,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       });
   }
 
-  heartbeat(leases: Leases): Promise<Heartbeat> {
+  heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
     return this.#transaction(async (tx) => {
       await runPlain(tx, 'replace into outbox_relay (owner, lease_until, process) values (?, {now} + ?, ?)', [
         this.#owner,
@@ -127,10 +126,10 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
           Number(left_ms) > 0 && !isOurs(owner) ? [textOf(owner)] : [],
         ),
       };
-    });
+    }, signal);
   }
 
-  acquire(count: number, held: Leases): Promise<Map<number, string>> {
+  acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
     return this.#transaction(async (tx) => {
       const { rows } = await runPlain<{ partition: number; fence: number | string }>(
         tx,
@@ -146,7 +145,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         [this.#owner, this.#options.leaseMs],
       );
       return new Map(rows.map(({ partition, fence }) => [partition, String(BigInt(fence) + 1n)]));
-    });
+    }, signal);
   }
 
   async release(leases: Leases): Promise<void> {
@@ -165,34 +164,34 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   /** Asks first where something waits: each of those places is then read in the order of its index. */
-  async fetch({ partitions, keysInFlight, limit }: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { db, runtime, leaseMs } = this.#options;
-    return withinLease(runtime, leaseMs, async () => {
-      const places = await runPlain<{ partition: number; priority: number }>(
+  async fetch(request: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
+    const { partitions, keysInFlight, limit, withoutTopics } = request;
+    const { db } = this.#options;
+    const places = await runPlain<{ partition: number; priority: number }>(
+      db,
+      sql['places.plain'].replace('{partitions}', listOf(partitions)),
+    );
+    const turn = new Map(partitions.map((partition, index) => [partition, index]));
+    const inTurn = [...places.rows].sort(
+      (a, b) => b.priority - a.priority || (turn.get(a.partition) ?? 0) - (turn.get(b.partition) ?? 0),
+    );
+    const page: Fetched<T>[] = [];
+    for (const { partition, priority } of inTurn) {
+      if (page.length === limit) break;
+      const { rows } = await runPlain<Columns>(
         db,
-        sql['places.plain'].replace('{partitions}', listOf(partitions)),
+        sql['fetch.plain']
+          .replace(
+            '{in_flight}',
+            keysInFlight.length === 0 ? '' : `and m.key_hash not in (${listOf(keysInFlight)})`,
+          )
+          .replace('{without_topics}', ' and m.topic <> ?'.repeat(withoutTopics.length))
+          .replace('{limit}', String(limit - page.length)),
+        [partition, priority, ...withoutTopics],
       );
-      const turn = new Map(partitions.map((partition, index) => [partition, index]));
-      const inTurn = [...places.rows].sort(
-        (a, b) => b.priority - a.priority || (turn.get(a.partition) ?? 0) - (turn.get(b.partition) ?? 0),
-      );
-      const page: Fetched<T>[] = [];
-      for (const { partition, priority } of inTurn) {
-        if (page.length === limit) break;
-        const { rows } = await runPlain<Columns>(
-          db,
-          sql['fetch.plain']
-            .replace(
-              '{in_flight}',
-              keysInFlight.length === 0 ? '' : `and m.key_hash not in (${listOf(keysInFlight)})`,
-            )
-            .replace('{limit}', String(limit - page.length)),
-          [partition, priority],
-        );
-        page.push(...rows.map((row) => fetchedMessage<T>(columnsOf(row), leases)));
-      }
-      return page;
-    });
+      page.push(...rows.map((row) => fetchedMessage<T>(columnsOf(row), leases)));
+    }
+    return page;
   }
 
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
@@ -304,13 +303,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   #query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    const { db, runtime, leaseMs } = this.#options;
-    return withinLease(runtime, leaseMs, () => runPlain<Row>(db, text, values));
+    return runPlain<Row>(this.#options.db, text, values);
   }
 
-  #transaction<R>(work: (tx: SqlTransaction<Dialect>) => Promise<R>): Promise<R> {
-    const { db, runtime, leaseMs } = this.#options;
-    return withinLease(runtime, leaseMs, (signal) => db.transaction(work, { signal }));
+  #transaction<R>(work: (tx: SqlTransaction<Dialect>) => Promise<R>, signal?: AbortSignal): Promise<R> {
+    return this.#options.db.transaction(work, signal && { signal });
   }
 }
 

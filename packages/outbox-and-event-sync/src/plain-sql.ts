@@ -1,15 +1,7 @@
 import type { Dialect, SqlConnection, SqlResult, SqlTransaction } from '@quorate/sql';
+import { DIALECTS, NOW_MS, textOf, withPlaceholders } from '@quorate/sql/internal';
 
-/** Every dialect, for the checks of options. */
-export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
-
-/** Milliseconds since the Unix epoch by the clock of the database. */
-const NOW: Readonly<Record<Dialect, string>> = {
-  postgres: `(date_part('epoch', statement_timestamp()) * 1000)::bigint`,
-  // From UTC, so that no session's time zone matters.
-  mysql: `(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)`,
-  sqlite: `cast(unixepoch('subsec') * 1000 as integer)`,
-};
+export { DIALECTS, textOf };
 
 /** A time that never comes, exact as a number of JavaScript. */
 export const NEVER = Number.MAX_SAFE_INTEGER;
@@ -25,10 +17,10 @@ export function runPlain<Row>(
   values?: readonly unknown[],
 ): Promise<SqlResult<Row>> {
   const { dialect } = connection;
-  let count = 0;
-  const own = dialect === 'postgres' ? text.replaceAll('?', () => `$${++count}`) : text;
   return connection.query<Row>(
-    own.replaceAll('{now}', NOW[dialect]).replaceAll('{lock}', dialect === 'sqlite' ? '' : 'for update'),
+    withPlaceholders(dialect, text)
+      .replaceAll('{now}', NOW_MS[dialect])
+      .replaceAll('{lock}', dialect === 'sqlite' ? '' : 'for update'),
     values,
   );
 }
@@ -36,11 +28,6 @@ export function runPlain<Row>(
 /** Whole numbers as the text of an `in (...)`: a parameter holds one value. */
 export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');
-}
-
-/** Text from a binary column of MySQL, which drivers return as bytes. */
-export function textOf(value: string | Uint8Array): string {
-  return typeof value === 'string' ? value : Buffer.from(value).toString();
 }
 
 /** Locks the partitions that `owner` still holds under these fences, and returns them. */

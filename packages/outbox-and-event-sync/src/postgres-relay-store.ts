@@ -17,7 +17,6 @@ import {
   type RelayStoreOptions,
   type Settlement,
   sortVerdicts,
-  withinLease,
   writeFailures,
 } from './relay-store.js';
 import { QueueStart } from './queue-start.js';
@@ -40,7 +39,8 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async check(): Promise<void> {
     const { rows } = await this.#query<{ found: boolean }>(
-      `select to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null as found`,
+      `select to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null
+         and to_regprocedure('outbox_fetch(integer[], integer[], integer, text[])') is not null as found`,
     );
     if (rows[0]?.found !== true)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
@@ -54,26 +54,29 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     if (ended.length > 0) await this.#query(sql['bury-relays'], [ended]);
   }
 
-  async heartbeat(leases: Leases): Promise<Heartbeat> {
-    const { rows } = await this.#query<{ view: string }>(sql.heartbeat, [
-      this.#owner,
-      this.#options.leaseMs,
-      [...leases.keys()],
-      [...leases.values()],
-      processIdentity() ?? null,
-      this.#options.listener !== undefined,
-    ]);
+  async heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
+    const { rows } = await this.#query<{ view: string }>(
+      sql.heartbeat,
+      [
+        this.#owner,
+        this.#options.leaseMs,
+        [...leases.keys()],
+        [...leases.values()],
+        processIdentity() ?? null,
+        this.#options.listener !== undefined,
+      ],
+      signal,
+    );
     void this.#start.checkIfDue();
     return JSON.parse(rows[0]?.view ?? '') as Heartbeat;
   }
 
-  async acquire(count: number, held: Leases): Promise<Map<number, string>> {
-    const { rows } = await this.#query<{ partition: number; fence: string }>(sql.acquire, [
-      this.#owner,
-      this.#options.leaseMs,
-      count,
-      [...held.keys()],
-    ]);
+  async acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
+    const { rows } = await this.#query<{ partition: number; fence: string }>(
+      sql.acquire,
+      [this.#owner, this.#options.leaseMs, count, [...held.keys()]],
+      signal,
+    );
     if (rows.length > 0) this.#start = this.#newStart();
     return new Map(rows.map(({ partition, fence }) => [partition, fence]));
   }
@@ -87,8 +90,14 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     await this.#query('delete from outbox_relay where owner = $1', [this.#owner]);
   }
 
-  async fetch({ partitions, keysInFlight, limit }: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { rows } = await this.#query<MessageColumns>(sql.fetch, [partitions, arrayOf(keysInFlight), limit]);
+  async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
+    const { partitions, keysInFlight, limit, withoutTopics } = page;
+    const { rows } = await this.#query<MessageColumns>(sql.fetch, [
+      partitions,
+      arrayOf(keysInFlight),
+      limit,
+      withoutTopics,
+    ]);
     this.#start.looked(partitions);
     if (rows.length === 0) await this.#start.moveIfDue('idle');
     return rows.map((row) => fetchedMessage<T>(row, leases));
@@ -153,9 +162,8 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return new QueueStart((text, values) => this.#query(text, values), this.#options.runtime);
   }
 
-  #query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    const { db, runtime, leaseMs } = this.#options;
-    return withinLease(runtime, leaseMs, () => db.query<Row>(text, values));
+  #query<Row>(text: string, values?: readonly unknown[], signal?: AbortSignal): Promise<SqlResult<Row>> {
+    return this.#options.db.query<Row>(text, values, { signal });
   }
 
   #places(messages: readonly Fetched<T>[]): unknown[] {

@@ -5,9 +5,9 @@ import {
   InvalidOptionError,
   optionNames,
   type Runtime,
-  sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
 import {
   connectionOption,
   databaseOption,
@@ -21,7 +21,6 @@ import { SEQUENCE_HEADER } from './key-gaps.js';
 import { hashKey, type MessageRow, timeOption, uuid7 } from './message.js';
 import { DIALECTS, listOf, runPlain, textOf } from './plain-sql.js';
 import type { RelaySettings } from './relay-options.js';
-import { withinLease } from './relay-store.js';
 
 /** A message that a relay has published and kept. */
 export interface PublishedMessage {
@@ -108,32 +107,29 @@ export async function replayPublished(
   }
 }
 
-/** Deletes kept messages when their time is over, in short transactions, until `signal` aborts. Never rejects. */
-export async function prunePublished<T extends object>(
-  settings: RelaySettings<T>,
-  signal: AbortSignal,
-): Promise<void> {
-  const { db, runtime, leaseMs, keepPublishedMs, failures } = settings;
-  const pruneSome = async (): Promise<number> => {
-    const { rows } = await runPlain<Pick<Columns, 'seq'>>(
-      db,
-      `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
-      [keepPublishedMs],
-    );
-    const numbers = listOf(rows.map(({ seq }) => Number(seq)));
-    if (rows.length > 0)
-      await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
-    return rows.length;
-  };
-  while (!signal.aborted) {
-    let pauseMs = PRUNE.everyMs;
-    try {
-      if ((await withinLease(runtime, leaseMs, pruneSome)) === PRUNE.rows) pauseMs = 0;
-    } catch (error) {
+/** Starts to delete kept messages when their time is over, in short transactions. */
+export function startPruning<T extends object>(settings: RelaySettings<T>): Loop {
+  const { db, runtime, timeoutMs, keepPublishedMs, failures } = settings;
+  return startLoop({
+    runtime,
+    what: 'deleting old published messages',
+    turnTimeoutMs: 4 * timeoutMs,
+    backoff: { minMs: PRUNE.everyMs, jitter: 'none' },
+    report(error) {
       failures.report(error, 'the relay could not delete old published messages, and tries again');
-    }
-    await sleep(runtime, pauseMs, { signal }).catch(() => undefined);
-  }
+    },
+    async turn() {
+      const { rows } = await runPlain<Pick<Columns, 'seq'>>(
+        db,
+        `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
+        [keepPublishedMs],
+      );
+      const numbers = listOf(rows.map(({ seq }) => Number(seq)));
+      if (rows.length > 0)
+        await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
+      return rows.length === PRUNE.rows ? 0 : PRUNE.everyMs;
+    },
+  });
 }
 
 async function readPage(

@@ -52,6 +52,12 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly leaseMs?: number;
   /**
+   * The deadline of each statement, in milliseconds. Past it the relay reports a failure, drops the connection and tries
+   * again on another. A renewal of the leases gets no more than a third of `leaseMs`, or a second.
+   * @defaultValue `leaseMs`, and at least 1_000
+   */
+  readonly timeoutMs?: number;
+  /**
    * The most messages that are fetched at a time and handed over in one call.
    * @defaultValue 500
    */
@@ -62,8 +68,9 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly maxInFlight?: number;
   /**
-   * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second gives its place to
-   * another, so that handlers that hang hold nobody up; up to 16 times as many may be slow.
+   * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second frees its slot; up to
+   * 16 times as many may be slow, for each topic that has a handler. A free slot goes to the topic with the fewest calls,
+   * so that handlers that hang hold no other topic up.
    * @defaultValue 16
    */
   readonly concurrency?: number;
@@ -123,6 +130,7 @@ export interface RelaySettings<T extends object> {
   readonly failures: Failures;
   readonly owner: string;
   readonly leaseMs: number;
+  readonly timeoutMs: number;
   readonly batchSize: number;
   readonly maxInFlight: number;
   readonly concurrency: number;
@@ -145,6 +153,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     runtime: true,
     owner: true,
     leaseMs: true,
+    timeoutMs: true,
     batchSize: true,
     maxInFlight: true,
     concurrency: true,
@@ -171,6 +180,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   const growth = backoffOptions(options.backoff, { minMs: 100, maxMs: 300_000 });
   backoffDelayMs(runtime, 1, growth);
   const { maxAttempts = 25 } = options;
+  const leaseMs = numberOption('leaseMs', options.leaseMs ?? 10_000, { min: 100, max: 3_600_000 });
   return {
     db,
     publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish)),
@@ -189,7 +199,11 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     runtime,
     failures: new Failures(name, errorReporter(runtime, options)),
     owner: name,
-    leaseMs: numberOption('leaseMs', options.leaseMs ?? 10_000, { min: 100, max: 3_600_000 }),
+    leaseMs,
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? Math.max(leaseMs, 1_000), {
+      min: 1,
+      max: 3_600_000,
+    }),
     batchSize,
     maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? Math.max(2_000, batchSize), {
       min: batchSize,

@@ -1,4 +1,4 @@
-import { abortable, deadline, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 import { isDataError } from '@quorate/sql';
 import type { Deliverable, Verdict } from './core/delivery.js';
 import type { Message, Topics } from './message.js';
@@ -43,6 +43,8 @@ export interface PageRequest {
   readonly keysInFlight: readonly number[];
   /** The most messages. */
   readonly limit: number;
+  /** Topics that the page leaves out. */
+  readonly withoutTopics: readonly string[];
 }
 
 /**
@@ -58,9 +60,9 @@ export interface RelayStore<T extends object = Topics> {
   /** Frees the partitions of relays on this machine whose processes have ended, so that nobody waits for their leases. */
   buryRelays(): Promise<void>;
   /** Renews the leases, and returns those that are still held. */
-  heartbeat(leases: Leases): Promise<Heartbeat>;
+  heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat>;
   /** Takes up to `count` free partitions beside those that are held. */
-  acquire(count: number, held: Leases): Promise<Map<number, string>>;
+  acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>>;
   release(leases: Leases): Promise<void>;
   /** Gives up everything, so that other relays need not wait for the leases to end. */
   leave(leases: Leases): Promise<void>;
@@ -179,21 +181,4 @@ export function fetchedMessage<T extends object>(row: MessageColumns, leases: Le
       seq,
     } as Message<T>,
   };
-}
-
-/**
- * Ends the wait for a statement after `limitMs`. A connection that died silently may keep one for hours; the leases that it
- * concerns last no longer than this.
- */
-export async function withinLease<R>(
-  runtime: Runtime,
-  limitMs: number,
-  run: (signal: AbortSignal) => Promise<R>,
-): Promise<R> {
-  const limit = deadline(runtime, limitMs, { what: 'a statement of the relay' });
-  try {
-    return await abortable(run(limit.signal), limit.signal);
-  } finally {
-    limit[Symbol.dispose]();
-  }
 }

@@ -74,6 +74,11 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-6.sqlite'],
         },
       },
+      {
+        id: 7,
+        name: 'pages without some topics',
+        sql: { postgres: [sql['outbox-7.postgres']], mysql: [], sqlite: [] },
+      },
     ],
   };
 }

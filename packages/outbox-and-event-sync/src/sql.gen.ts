@@ -80,21 +80,21 @@ blocked as (
   returning partition
 )
 select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled`,
-  'fetch.plain': `-- Parameters: partition, priority.
+  'fetch.plain': `-- Parameters: partition, priority, then the topics to leave out.
 select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.payload, m.headers, m.attempts,
   m.created_at
 from outbox_message as m
-where m.\`partition\` = ? and m.priority = ? {in_flight}
+where m.\`partition\` = ? and m.priority = ? {in_flight} {without_topics}
   and not exists (
     select 1 from outbox_key_block as b
     where b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\` and b.until > {now}
   )
 order by m.seq
 limit {limit}`,
-  'fetch': `-- Parameters: partitions in the order of their turn, hashes of the keys in flight, most rows.
+  'fetch': `-- Parameters: partitions in the order of their turn, hashes of the keys in flight, most rows, topics to leave out.
 select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
   m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt"
-from outbox_fetch($1::integer[], $2::text::integer[], $3::integer) as m`,
+from outbox_fetch($1::integer[], $2::text::integer[], $3::integer, $4::text[]) as m`,
   'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.\`key\`, m.payload, m.headers,
@@ -1179,6 +1179,48 @@ create table outbox_published (
   published_at integer not null
 );
 create index outbox_published_age on outbox_published (published_at)`,
+  'outbox-7.postgres': `-- Reads a page without the topics that have had their share. Relays of older releases call the form with three parameters.
+create function outbox_fetch(wanted integer[], in_flight integer[], most integer, without_topics text[])
+returns setof outbox_message
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+declare
+  present text := outbox_numbering();
+  -- The planner then skips the check of each message's key.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.*
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select *
+    from outbox_message as m
+    where m.partition = w.partition
+      and m.priority = w.priority
+      and m.seq >= w.first_seq
+      and m.key_hash <> all (in_flight)
+      and m.topic <> all (without_topics)
+      and (nothing_blocked or not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+      ))
+    order by m.seq
+    limit most
+  ) as m
+  limit most;
+end
+$$`,
   'places.plain': `-- Returns the partitions and priorities that have messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p

@@ -54,7 +54,9 @@ export class FairShare<Group = string> {
 
   /** The number of calls of `group` that may begin now. */
   freeFor(group: Group): number {
-    return Math.min(this.free, this.#limit * (1 + SLOW_FACTOR) - this.running(group));
+    // Slots of calls that hang come free only once a second, so their groups leave a few to the others.
+    const reserved = this.#limit >= 4 && this.congested(group) ? Math.ceil(this.#limit / SLOW_FACTOR) : 0;
+    return Math.max(0, Math.min(this.free - reserved, this.#limit * (1 + SLOW_FACTOR) - this.running(group)));
   }
 
   /** The number of calls of `group` that run, slow ones included. */

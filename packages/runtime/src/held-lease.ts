@@ -85,7 +85,7 @@ export function renewalSchedule(
   return {
     firstDelayMs: leaseMs / 3,
     turnTimeoutMs: Math.max(leaseMs / 3, 1_000),
-    backoff: { minMs: leaseMs / 40, maxMs: leaseMs / 10 },
+    backoff: { minMs: leaseMs / 20, factor: 1, jitter: 'none' },
   };
 }
 

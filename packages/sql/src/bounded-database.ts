@@ -1,5 +1,6 @@
-import { linkSignals } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from './contract.js';
+import { Deadlines, linkSignals, type Runtime, systemRuntime } from '@quorate/runtime';
+import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
+import { StatementLimit } from './statement-limit.js';
 
 /** The limits that a long-running part puts on everything that it asks of a database. */
 export interface DatabaseLimits {
@@ -12,6 +13,8 @@ export interface DatabaseLimits {
   readonly idleTimeoutMs: number;
   /** Abandons everything in flight, as a `close()` does when its time is up. */
   readonly signal?: AbortSignal | undefined;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime | undefined;
 }
 
 /**
@@ -22,7 +25,8 @@ export function boundedDatabase<D extends Dialect>(
   db: SqlDatabase<D>,
   limits: DatabaseLimits,
 ): SqlDatabase<D> {
-  const { statementTimeoutMs, idleTimeoutMs } = limits;
+  const { statementTimeoutMs, idleTimeoutMs, runtime = systemRuntime } = limits;
+  const watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence: () => undefined };
   const withSignal = async <T>(
     own: AbortSignal | undefined,
     call: (options: { readonly signal?: AbortSignal }) => Promise<T>,
@@ -34,10 +38,13 @@ export function boundedDatabase<D extends Dialect>(
   };
   return {
     dialect: db.dialect,
-    query: (text, values, options) =>
-      withSignal(options?.signal, (signal) =>
-        db.query(text, values, { timeoutMs: options?.timeoutMs ?? statementTimeoutMs, ...signal }),
-      ),
+    query: <Row>(text: string, values?: readonly unknown[], options: StatementOptions = {}) =>
+      withSignal(options.signal, async ({ signal }): Promise<SqlResult<Row>> => {
+        const { timeoutMs = statementTimeoutMs } = options;
+        // A user's wrapper may drop the options. Ours takes at most `timeoutMs` for a connection and as much for the answer.
+        using backstop = new StatementLimit(watchdog, signal, 2 * timeoutMs);
+        return await backstop.wait(db.query<Row>(text, values, { signal, timeoutMs }));
+      }),
     transaction: (work, options) =>
       withSignal(options?.signal, (signal) =>
         db.transaction(work, { statementTimeoutMs, idleTimeoutMs, ...options, ...signal }),

@@ -40,7 +40,13 @@ export class StatementLimit implements Disposable {
 
   /** Settles as `answer` does, or rejects when the signal aborts. */
   wait<T>(answer: Promise<T>, what?: string): Promise<T> {
-    return abortable(this.time(answer, what), this.signal);
+    const { signal } = this;
+    if (signal === undefined) return answer;
+    return abortable(this.time(answer, what), signal).catch((error: unknown) => {
+      // The race hides the caller from the stack of the driver's error.
+      if (error instanceof Error && error !== signal.reason) Error.captureStackTrace(error);
+      throw error;
+    });
   }
 
   /** Aborts the signal unless `answer` settles in time. For waits that end with the signal by themselves. */

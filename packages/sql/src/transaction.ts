@@ -139,13 +139,15 @@ class Transaction implements TransactionBody {
   /** Runs a statement within the limit. It counts as in flight until the server answers, also if the wait ends earlier. */
   own<T>(statement: () => Promise<T>): Promise<T> {
     this.limit.signal?.throwIfAborted();
-    const answer = statement();
-    const answered = (): void => {
-      this.#inFlight--;
+    const run = async (): Promise<T> => {
+      this.#inFlight++;
+      try {
+        return await statement();
+      } finally {
+        this.#inFlight--;
+      }
     };
-    this.#inFlight++;
-    answer.then(answered, answered);
-    return this.limit.wait(answer);
+    return this.limit.wait(run());
   }
 
   async commit(): Promise<void> {

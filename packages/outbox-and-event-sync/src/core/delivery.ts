@@ -117,6 +117,7 @@ export class InFlight<M extends Deliverable> {
   readonly #maxPerKey: number;
   readonly #perKey = new Map<number, number>();
   readonly #perPartition = new Map<number, number>();
+  readonly #perTopic = new Map<string, number>();
   #messages = 0;
 
   constructor(shape: CallShape) {
@@ -127,6 +128,11 @@ export class InFlight<M extends Deliverable> {
   /** The number of messages in flight. */
   get messages(): number {
     return this.#messages;
+  }
+
+  /** The number of messages in flight, by topic. */
+  get perTopic(): ReadonlyMap<string, number> {
+    return this.#perTopic;
   }
 
   /** Whether any message of the partition is in flight. */
@@ -183,10 +189,11 @@ export class InFlight<M extends Deliverable> {
     this.#messages += by;
     add(this.#perKey, message.keyHash, by);
     add(this.#perPartition, message.partition, by);
+    add(this.#perTopic, message.topic, by);
   }
 }
 
-function add(counts: Map<number, number>, key: number, by: number): void {
+function add<Key>(counts: Map<Key, number>, key: Key, by: number): void {
   const count = (counts.get(key) ?? 0) + by;
   if (count === 0) counts.delete(key);
   else counts.set(key, count);

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
@@ -223,9 +224,9 @@ describe('life cycle', () => {
 
   it('wakes up for a hint instead of waiting for the next look', async () => {
     const arrived = new Collector<Message>();
-    const one = relay({ pollMs: 3_600_000, publish: { t: (message) => arrived.add(message) } });
+    const one = relay({ runtime: createVirtualRuntime(), publish: { t: (message) => arrived.add(message) } });
     await one.start();
-    // With growing delays the relay is soon asleep for good; every hint has to end the sleep of its time.
+    // Its clock stands still, so it never polls.
     for (let n = 1; n <= 3; n++) {
       await publish({ topic: 't', payload: n });
       one.wake();
@@ -237,9 +238,13 @@ describe('life cycle', () => {
     const arrived = new Collector<Message>();
     const listener = pgListener(fixture.database.pool);
     cleanup(() => listener.close());
-    const one = relay({ pollMs: 3_600_000, publish: { t: (message) => arrived.add(message) }, listener });
+    const one = relay({
+      runtime: createVirtualRuntime(),
+      publish: { t: (message) => arrived.add(message) },
+      listener,
+    });
     await one.start();
-    // The relay is soon asleep for good, and nobody calls `wake`.
+    // Its clock stands still, so it never polls, and nobody calls `wake`.
     for (let n = 1; n <= 3; n++) {
       await publish({ topic: 't', payload: n });
       await arrived.count(n);

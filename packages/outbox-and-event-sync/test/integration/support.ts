@@ -93,7 +93,8 @@ export const QUICK_HEARTBEATS: { readonly leaseMs: number; readonly runtime: Run
   runtime: {
     ...systemRuntime,
     setTimer(delayMs, run, options) {
-      const isHeartbeat = delayMs === LONG_LEASE_MS / 3 || delayMs === LONG_LEASE_MS / 20;
+      // The loop subtracts the time that has passed since it chose the delay.
+      const isHeartbeat = Math.abs(delayMs - LONG_LEASE_MS / 3) < 10_000 || delayMs === LONG_LEASE_MS / 20;
       return systemRuntime.setTimer(isHeartbeat ? 100 : delayMs, run, options);
     },
   },

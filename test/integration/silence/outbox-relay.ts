@@ -1,0 +1,33 @@
+import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { migrate } from '@quorate/sql';
+import type { Row } from '../../silence/row.js';
+
+export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
+  parts: ['Relay'],
+  backend: server,
+  server,
+  // On MySQL a heartbeat is a transaction, which has locked all partitions by this statement.
+  takeover: server === 'mysql' ? { after: /update outbox_partition set lease_until/ } : {},
+  async start({ db, directDb, copy, leaseMs, timeoutMs, tell }) {
+    await migrate(directDb(), outboxSchema);
+    const seen = new Set<unknown>();
+    const relay = createRelay({
+      db: db(),
+      leaseMs,
+      timeoutMs,
+      onError: tell,
+      publish: { job: ({ payload }) => void seen.add(payload) },
+    });
+    await relay.start();
+    let count = 0;
+    return {
+      health: () => relay.health(),
+      close: (options) => relay.close(options),
+      async work() {
+        const payload = `${copy}-${++count}`;
+        await directDb().transaction((tx) => createOutbox().publish(tx, { topic: 'job', payload }));
+        return () => seen.has(payload);
+      },
+    };
+  },
+}));
