@@ -1,0 +1,94 @@
+// Guards the public surface; see "Change the public surface" in CONTRIBUTING.md.
+//
+//   npm run surface [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
+//   npm run surface -- --check [PACKAGE ...]    writes nothing; a stale report fails, too
+//   npm run surface -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { readCommands } from './commands.ts';
+import { incompatibleChanges } from './compare.ts';
+import { readExports } from './extract.ts';
+import { sorted, type Surface } from './model.ts';
+import { type Package, publishedPackages } from './packages.ts';
+import { printReport } from './report.ts';
+
+/** api/exceptions.json */
+interface Exceptions {
+  /** Types that only we make, although programs hand them back to us. They may gain required members. */
+  readonly sealed: readonly string[];
+  /** By release: changes that were reviewed, each group with the reason why it stays. */
+  readonly accepted: Readonly<Record<string, readonly { reason: string; changes: readonly string[] }[]>>;
+}
+
+const ADVICE = `
+Keep the old name or form as a @deprecated alias, and make new members optional. If the type is one that only Quorate
+makes, or the change cannot stop a program, say so in api/exceptions.json.`;
+
+const root = join(import.meta.dirname, '../..');
+const api = join(root, 'api');
+const { values, positionals: names } = parseArgs({
+  allowPositionals: true,
+  options: { check: { type: 'boolean' }, release: { type: 'string' }, from: { type: 'string' } },
+});
+
+const problems = await (values.release === undefined ? guard() : record(values.release, resolve(values.from ?? root)));
+for (const problem of problems) console.error(problem);
+process.exitCode = problems.length > 0 ? 1 : 0;
+
+async function guard(): Promise<string[]> {
+  const all = publishedPackages(root);
+  const unknown = names.filter((name) => !all.some((one) => one.name === name));
+  if (unknown.length > 0) return [`no such package: ${unknown.join(', ')}; choose from ${all.map((one) => one.name).join(', ')}`];
+  const chosen = all.filter(({ name }) => names.length === 0 || names.includes(name));
+  const surface = await readSurface(root, chosen);
+  const found = [...chosen.flatMap(({ name }) => updateReport(name, surface)), ...compareWithReleases(surface)];
+  const count = Object.values(surface.entries).flatMap((exports) => Object.keys(exports)).length;
+  if (found.length === 0) console.log(`Surface: ${count} exports, compatible with every release`);
+  return found;
+}
+
+async function readSurface(checkout: string, packages: readonly Package[]): Promise<Surface> {
+  const commands: Surface['commands'] = {};
+  for (const one of packages) commands[one.name] = await readCommands(one);
+  const entries = Object.fromEntries(packages.flatMap((one) => Object.entries(one.entries)));
+  return { ...readExports(checkout, entries), commands };
+}
+
+function updateReport(name: string, surface: Surface): string[] {
+  const file = join(api, `${name}.api.txt`);
+  const report = printReport(name, surface);
+  if (existsSync(file) && readFileSync(file, 'utf8') === report) return [];
+  if (values.check) return [`api/${basename(file)} is stale: run \`npm run surface -- ${name}\` and review the diff`];
+  writeFileSync(file, report);
+  console.log(`wrote api/${basename(file)}`);
+  return [];
+}
+
+function compareWithReleases(surface: Surface): string[] {
+  const { sealed, accepted } = JSON.parse(readFileSync(join(api, 'exceptions.json'), 'utf8')) as Exceptions;
+  const packages = names.length > 0 ? names : undefined;
+  const [breaks, unused]: [string[], string[]] = [[], []];
+  for (const file of readdirSync(join(api, 'releases'))) {
+    const name = basename(file, '.json');
+    const release = JSON.parse(readFileSync(join(api, 'releases', file), 'utf8')) as Surface;
+    const changes = incompatibleChanges(release, surface, { sealed, packages });
+    const reviewed = accepted[name]?.flatMap((group) => group.changes) ?? [];
+    for (const change of changes) if (!reviewed.includes(change)) breaks.push(`breaks ${name}: ${change}`);
+    for (const change of packages ? [] : reviewed)
+      if (!changes.includes(change)) unused.push(`api/exceptions.json accepts a change since ${name} that is none: ${change}`);
+  }
+  return [...unused, ...breaks, ...(breaks.length > 0 ? [ADVICE] : [])];
+}
+
+async function record(name: string, checkout: string): Promise<string[]> {
+  const file = join(api, 'releases', `${name}.json`);
+  if (existsSync(file)) return [`api/releases/${name}.json exists, and a release never changes`];
+  const surface = await readSurface(checkout, publishedPackages(checkout));
+  const parts = (['entries', 'types', 'commands'] as const).map((part) => {
+    const lines = sorted<unknown>(surface[part]).map(([key, value]) => `${JSON.stringify(key)}:${JSON.stringify(value)}`);
+    return `"${part}":{\n${lines.join(',\n')}\n}`;
+  });
+  writeFileSync(file, `{${parts.join(',\n')}}\n`);
+  return [];
+}
