@@ -128,6 +128,17 @@ export default defineConfig(
     rules: { 'max-lines': ['error', 500] },
   },
   {
+    // Tests need no type annotations, so the rules that only follow from missing ones are off.
+    files: ['**/test/**/*.ts'],
+    rules: Object.fromEntries(
+      ['argument', 'assignment', 'call', 'member-access', 'return'].map((use) => [`@typescript-eslint/no-unsafe-${use}`, 'off']),
+    ),
+  },
+  {
+    files: ['**/deprecated*.ts'],
+    rules: { '@typescript-eslint/no-deprecated': 'off' },
+  },
+  {
     // The options of Nest are classes in its types, and everybody passes objects.
     files: ['packages/nestjs/**', 'examples/existing-service/**'],
     rules: { '@typescript-eslint/no-unsafe-class-instance-assignment': 'off' },

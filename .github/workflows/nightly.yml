@@ -23,3 +23,15 @@ jobs:
         env:
           SEED: ${{ github.run_number }}000001
           SEEDS: 10x
+
+  planted-faults:
+    name: The simulations find every planted fault
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+          cache: npm
+      - run: npm run planted-faults

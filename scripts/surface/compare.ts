@@ -62,12 +62,18 @@ export function incompatibleChanges(
       changes.add(finding);
       continue;
     }
-    // The cut ends generic types that grow with each use, such as a builder's.
-    const key = [finding.flow, finding.before.ref, finding.now.ref, printType(finding.before), printType(finding.now)].join().slice(0, 300);
-    if (!compared.has(key)) findings.push(...comparison.named(finding.before, finding.now, finding.flow));
+    const [before, now] = [withoutOpenArguments(finding.before), withoutOpenArguments(finding.now)];
+    const key = JSON.stringify([finding.flow, before, now]);
+    if (!compared.has(key)) findings.push(...comparison.named(before, now, finding.flow));
     compared.add(key);
   }
   return [...changes].sort();
+}
+
+/** Leaves out arguments that are generic themselves: a builder's type grows with each call, without end. */
+function withoutOpenArguments(type: Reference): Reference {
+  const isOpen = (arg: Type): boolean => JSON.stringify(arg).includes('"parameter":');
+  return type.args ? { ...type, args: type.args.map((arg) => (isOpen(arg) ? { parameter: 'T' } : arg)) } : type;
 }
 
 function compareCommands(before: Commands, now: Commands): string[] {

@@ -131,6 +131,8 @@ class TypeReader {
   #type(type: ts.Type): Type {
     const alias = type.aliasSymbol;
     if (alias && !isForeign(alias)) return { ref: this.#define(alias), ...this.#args(type.aliasTypeArguments) };
+    const [argument] = type.aliasTypeArguments ?? [];
+    if (alias?.name === 'Readonly' && argument) return this.#type(argument);
     if (this.#open.has(type)) return 'unknown';
     this.#open.add(type);
     const body = this.#body(type);
@@ -160,12 +162,17 @@ class TypeReader {
   #computed(type: ts.Type, node: ts.Node | undefined): Type {
     const alias = type.aliasSymbol;
     if (alias && isForeign(alias)) return { foreign: alias.name, ...this.#args(type.aliasTypeArguments) };
+    if (node && ts.isMappedTypeNode(node) && node.type && node.typeParameter.constraint && !node.nameType) {
+      const parts = [node.typeParameter.constraint, node.type].map((one) => this.#checker.getTypeFromTypeNode(one));
+      return { foreign: node.questionToken ? 'MappedOptional' : 'Mapped', ...this.#args(parts) };
+    }
     return { computed: node ? sourceText(node) : this.#checker.typeToString(type) };
   }
 
   /** Whether this is a mapped type whose keys are not known yet. */
   #isComputed(type: ts.Type): boolean {
     if (!(objectFlagsOf(type) & ObjectFlags.Mapped)) return false;
+    if (type.aliasTypeArguments?.[0]?.isTypeParameter()) return true;
     return type.getProperties().length + this.#checker.getIndexInfosOfType(type).length === 0;
   }
 

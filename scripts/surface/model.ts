@@ -25,7 +25,7 @@ export interface Parameter {
   readonly parameter: string;
 }
 
-/** A conditional or mapped type that still depends on a type parameter, as its source text. */
+/** A conditional type that still depends on a type parameter, as its source text. Any change needs a review. */
 export interface Computed {
   readonly computed: string;
 }

@@ -48,6 +48,8 @@ export interface LockConformanceOptions {
    * @defaultValue 60_000 and ten leases
    */
   readonly timeoutMs?: number;
+  /** @deprecated Use `timeoutMs`. */
+  readonly limitMs?: number;
   /**
    * Milliseconds after which a claim that was sent has reached the server.
    * @defaultValue 100
@@ -71,7 +73,8 @@ export function lockConformance(options: LockConformanceOptions): void {
   const leaseMs = numberOption('leaseMs', options.leaseMs ?? Math.max(min, Math.min(max, 400)), { min, max });
   const manner: Manner = {
     leaseMs,
-    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 60_000 + 10 * leaseMs, { min: 1 }),
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? options.limitMs ?? 60_000 + 10 * leaseMs, { min: 1 }),
     settleMs: numberOption('settleMs', options.settleMs ?? 100),
   };
   for (const hook of Object.keys(impossible)) {

@@ -42,3 +42,4 @@ export { createLocks, type LockHandle, type Locks, type PermitOptions, type Read
 export type { AcquireOptions, LocksOptions } from './options.js';
 export type { ReentrantLocks } from './reentrant.js';
 export type { Work } from './using.js';
+export type { ClaimCall } from './deprecated.js';

@@ -13,6 +13,7 @@ import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
 import { ClaimNews } from './claim-news.js';
 import type { BackendCall, LockBackend, LockCapabilities, LockMode, LockStatus } from './contract.js';
+import { withoutBlocking } from './deprecated.js';
 import { createElection, type Election, type ElectionOptions } from './election.js';
 import { LockClosedError, LockTimeoutError, LockUnsupportedError } from './errors.js';
 import { HeldLease, type Lease, type ReadWriteLease } from './lease.js';
@@ -126,8 +127,9 @@ class LocksOverBackend implements Locks {
   readonly #owners: string;
   #claims = 0;
 
-  constructor(backend: LockBackend, options: LocksOptions) {
-    const settings = settingsOf(backend, options);
+  constructor(given: LockBackend, options: LocksOptions) {
+    const settings = settingsOf(given, options);
+    const backend = withoutBlocking(given);
     const { client, runtime } = settings;
     this.#shared = {
       backend,

@@ -208,7 +208,7 @@ function checkBackend(backend: LockBackend): void {
   if (typeof capabilities !== 'object')
     throw new InvalidOptionError('backend.capabilities', capabilities, 'an object');
   choiceOption('capabilities.fencing', capabilities.fencing, ['durable', 'volatile', 'none']);
-  choiceOption('capabilities.waiting', capabilities.waiting, ['push', 'poll', 'retry']);
+  choiceOption('capabilities.waiting', capabilities.waiting, ['push', 'poll', 'retry', 'blocking']);
   choiceOption('capabilities.releasedOnCrash', capabilities.releasedOnCrash, ['session', 'time']);
   choiceOption('capabilities.safety', capabilities.safety, [
     'consensus',

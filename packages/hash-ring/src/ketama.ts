@@ -66,7 +66,7 @@ export class Ketama extends TokenPlacement implements RangedPlacement {
   readonly #points: Points;
 
   /** Use {@link createKetama} or {@link decodeKetama}. @internal */
-  constructor(state: PlacementState, client: KetamaClient) {
+  constructor(state: PlacementState, client: KetamaClient = 'libketama') {
     super(state);
     this.client = client;
     if (state.nodes.length > MAX_NODES) {

@@ -52,3 +52,4 @@ export {
   type PersistedHlcClock,
   type PersistedHlcOptions,
 } from './persisted-hlc.js';
+export * from './deprecated.js';

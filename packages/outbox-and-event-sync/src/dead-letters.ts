@@ -27,7 +27,7 @@ export interface ListDeadOptions {
   /** @defaultValue all topics */
   readonly topic?: string;
   /** Begins after this message, the last of the page before. */
-  readonly after?: Pick<DeadMessage, 'partition' | 'seq' | 'id'>;
+  readonly after?: Pick<DeadMessage, 'partition' | 'seq'> & { readonly id?: string };
   /** @defaultValue 100 */
   readonly limit?: number;
 }
@@ -57,8 +57,9 @@ export async function listDead(
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);
-  const seq = after === undefined ? 0 : integerOption('after.seq', after.seq);
-  const id = after === undefined ? '' : identifierOption('after.id', after.id);
+  // Without an id, the page begins after every message of that number.
+  const seq = after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
+  const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const { rows } =
     dialect === 'postgres'

@@ -111,6 +111,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    * long as some relay listens. Without it the relay polls. PostgreSQL only.
    */
   readonly listener?: NotificationListener;
+  /** @deprecated Use `listener`, or call `relay.wake()`. */
+  readonly hints?: (wake: () => void) => Promise<() => Promise<void>>;
 }
 
 /** Options with every default in place. */
@@ -156,6 +158,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     backoff: true,
     keepPublishedMs: true,
     listener: true,
+    hints: true,
     onError: true,
     logger: true,
   });
@@ -201,8 +204,17 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     }),
     publishTimeoutMs: numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 }),
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
-    listener: options.listener,
+    listener: listenerOption(options),
   };
+}
+
+function listenerOption(options: Pick<RelayOptions, 'listener' | 'hints'>): NotificationListener | undefined {
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
+  const { listener, hints } = options;
+  if (hints === undefined) return listener;
+  if (typeof hints !== 'function' || listener !== undefined)
+    throw new InvalidOptionError('hints', hints, 'a function, and left out beside `listener`');
+  return { listen: (_channel, wake) => hints(wake) };
 }
 
 function handlersOption<T extends object>(handlers: Handlers<T>): Handlers<T> {

@@ -18,3 +18,4 @@ export type {
 } from './messages.js';
 export type { RaftOptions } from './options.js';
 export { createRaft, raftClasses, type PeerProgress, type RaftCore, type RaftStatus } from './raft.js';
+export type * from './deprecated.js';

@@ -31,7 +31,7 @@ export class HandOver<M, S extends CoreStatus> {
       limit.signal.throwIfAborted();
       core.transferLeadership(to);
       this.host.wake();
-      if (core.status().transferee !== to) {
+      if (reportsHandOvers(core) && core.status().transferee !== to) {
         throw refusal('unreachable', core.id, `${JSON.stringify(to)} was not heard of lately`);
       }
       const leader = await this.#end(limit.signal);
@@ -54,6 +54,7 @@ export class HandOver<M, S extends CoreStatus> {
    */
   async toAnybody(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { core, runtime } = this.host;
+    if (!reportsHandOvers(core)) return;
     core.transferLeadership();
     if (core.status().transferee === undefined) return;
     this.host.wake();
@@ -72,10 +73,16 @@ export class HandOver<M, S extends CoreStatus> {
         const next = await abortable(statuses.next(), signal);
         if (next.done === true) throw refusal('closed');
         const { leader, transferee } = next.value;
-        if (leader !== undefined && transferee === undefined) return leader;
+        const isOver = reportsHandOvers(this.host.core) ? transferee === undefined : leader !== this.host.core.id;
+        if (leader !== undefined && isOver) return leader;
       }
     } finally {
       void statuses.return?.();
     }
   }
+}
+
+/** Whether the core has `transferee` in its status. One without it hands over only to a node that is named. */
+function reportsHandOvers(core: { status(): object }): boolean {
+  return 'transferee' in core.status();
 }

@@ -37,7 +37,6 @@ export {
   type DatabaseOptions,
   type RunStatement,
   type StatementResult,
-  sqlConnection,
   type SqlDriver,
 } from './database.js';
 export {
@@ -64,3 +63,4 @@ export {
   type SessionSource,
   tracedToCaller,
 } from './session.js';
+export { sqlConnection } from './deprecated.js';

@@ -113,6 +113,11 @@ export function mysqlTransaction(
   return adoptTransaction(connection, { dialect: 'mysql', run: (_, text, values) => run(text, values) });
 }
 
+/** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
+export function mysqlConnection(client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>): SqlTransaction {
+  return sqlConnection('mysql', runOn(withPromises(client)));
+}
+
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {
   const given = 'promise' in client ? client.promise() : client;
   if (typeof (given as Partial<MysqlQueryable>).execute !== 'function') {

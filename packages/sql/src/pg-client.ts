@@ -24,7 +24,7 @@ export interface PgPoolClient extends Omit<PgClient, 'end'> {
 export interface PgPool extends PgQueryable {
   readonly totalCount: number;
   connect(): Promise<PgPoolClient>;
-  on(event: 'error', listen: (error: Error) => void): unknown;
+  on?(event: 'error', listen: (error: Error) => void): unknown;
 }
 
 const watched = new WeakSet<PgPool>();
@@ -36,7 +36,7 @@ const watched = new WeakSet<PgPool>();
 export function watchPool(pool: PgPool): void {
   if (watched.has(pool)) return;
   watched.add(pool);
-  pool.on('error', (error) => {
+  pool.on?.('error', (error) => {
     pgEvents.connectionLost.publish({ error });
   });
 }

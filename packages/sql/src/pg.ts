@@ -54,6 +54,12 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
   });
 }
 
+/** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
+export function pgConnection(client: PgQueryable): SqlTransaction {
+  checkClient(client);
+  return sqlConnection('postgres', runOn(client));
+}
+
 function notBegun(client: unknown): InvalidOptionError {
   return new InvalidOptionError(
     'client',

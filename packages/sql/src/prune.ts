@@ -11,6 +11,8 @@ export interface PruneOptions {
   readonly batchSize?: number;
   /** Stops between two batches. */
   readonly signal?: AbortSignal;
+  /** @deprecated The most rows that one call deletes. Use `batchSize` to keep statements short, and `signal` to stop. */
+  readonly limit?: number;
 }
 
 /** A hundred years, which timestamps of every database can hold. */
@@ -26,11 +28,13 @@ export async function pruneInBatches(
 ): Promise<number> {
   const olderThanMs = numberOption('olderThanMs', options.olderThanMs, { max: MAX_AGE_MS });
   const batchSize = integerOption('batchSize', options.batchSize ?? 1_000, { min: 1, max: 100_000 });
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
+  const limit = integerOption('limit', options.limit ?? Number.MAX_SAFE_INTEGER, { min: 1 });
   let pruned = 0;
   for (;;) {
     options.signal?.throwIfAborted();
-    const deleted = await deleteBatch(olderThanMs, batchSize);
+    const deleted = await deleteBatch(olderThanMs, Math.min(batchSize, limit - pruned));
     pruned += deleted;
-    if (deleted < batchSize) return pruned;
+    if (deleted < batchSize || pruned >= limit) return pruned;
   }
 }

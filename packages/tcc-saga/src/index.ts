@@ -87,3 +87,4 @@ export type {
 export type { DiagramFormat } from './diagram.js';
 export { describeInstance, drawInstance } from './timeline.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';
+export * from './deprecated.js';

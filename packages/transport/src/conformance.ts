@@ -47,6 +47,8 @@ export interface ConformanceOptions {
    * @defaultValue 4_000
    */
   readonly timeoutMs?: number;
+  /** @deprecated Use `timeoutMs`. */
+  readonly limitMs?: number;
   /**
    * How long the medium may hold a message back, in milliseconds. A check waits this long where it must see that
    * nothing happens.
@@ -72,7 +74,8 @@ const checks: readonly Check[] = [...messageChecks, ...requestChecks, ...session
 export function conformance(options: ConformanceOptions): void {
   const { name, runner, impossible = {} } = options;
   const limits: WaitLimits = {
-    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 4_000, { min: 1 }),
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? options.limitMs ?? 4_000, { min: 1 }),
     settleMs: numberOption('settleMs', options.settleMs ?? 50),
   };
   for (const hook of Object.keys(impossible)) {

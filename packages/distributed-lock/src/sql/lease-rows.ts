@@ -37,6 +37,7 @@ import {
 import { type LeaseOperation, type LeaseRead, type LeaseRound, runOnLease } from '../core/lease-row.js';
 import { asSqlLockError, keyBytes } from './lock-sql.js';
 import { sql } from '../sql.gen.js';
+import type { PruneLeasesOptions } from './deprecated.js';
 
 /**
  * Capabilities of lease rows: every kind of lock, in the order of arrival, and fences that always rise. Waiting
@@ -393,10 +394,12 @@ async function writeRow(
  * Removes the rows of keys that have been free for `olderThanMs`, which must be at least a minute, and resolves with their
  * number. Each batch is a transaction. Fences keep rising: those of keys without a row are above all that were removed.
  */
-export async function pruneLeases(db: SqlDatabase, options: PruneOptions): Promise<number> {
+// eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases pass it
+export async function pruneLeases(db: SqlDatabase, options: PruneOptions | PruneLeasesOptions): Promise<number> {
   databaseOption('db', db);
-  integerOption('olderThanMs', options.olderThanMs, { min: 60_000 });
-  return pruneInBatches(options, (olderThanMs, batchSize) => pruneBatch(db, olderThanMs, batchSize));
+  const [name, age] = 'idleMs' in options ? ['idleMs', options.idleMs] : ['olderThanMs', options.olderThanMs];
+  const olderThanMs = integerOption(name, age, { min: 60_000 });
+  return pruneInBatches({ ...options, olderThanMs }, (_, batchSize) => pruneBatch(db, olderThanMs, batchSize));
 }
 
 function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {

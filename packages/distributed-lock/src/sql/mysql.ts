@@ -5,6 +5,7 @@ import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 export { fenceGuard } from './fence-guard.js';
 export { leaseRowsCapabilities, type LeaseRowsOptions, pruneLeases } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export { namedLockBackend, namedLockCapabilities, type NamedLocksOptions } from './mysql-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';
 export type { SessionLocksOptions } from './session-locks.js';

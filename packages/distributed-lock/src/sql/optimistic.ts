@@ -28,6 +28,7 @@ import { lockRows, placeholder, type RowFilter, tableName, type TableName, where
 
 export { leaseRowsCapabilities, type LeaseRowsOptions, pruneLeases } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export type { RowFilter, TableName } from './row-lock.js';
 
 /** Options of {@link updateWithVersion}. */

@@ -13,6 +13,7 @@ export {
   pruneLeases,
 } from './lease-rows.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export { sessionLockBackend, sessionLockCapabilities } from './postgres-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';
 export { transactionLock, type TransactionLockOptions } from './transaction-lock.js';

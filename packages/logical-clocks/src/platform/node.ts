@@ -1,0 +1,1 @@
+export { fileBoundStore } from '@quorate/logical-clocks/file';
