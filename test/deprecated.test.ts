@@ -39,7 +39,9 @@ it('fileBoundStore is still in the root entry', () => {
 });
 
 it('@quorate/replicated-log/lock says where it went', async () => {
-  await expect(import('@quorate/replicated-log/lock')).rejects.toThrow('@quorate/distributed-lock/replicated-log');
+  await expect(import('@quorate/replicated-log/lock')).rejects.toThrow(
+    '@quorate/distributed-lock/replicated-log',
+  );
 });
 
 it('DefinitionMismatchError takes a list of branches', () => {
@@ -60,9 +62,15 @@ it.each([
 });
 
 it('the conformance kits read limitMs as timeoutMs', () => {
-  const kit = { name: 'kit', runner: { describe() {}, it() {} }, setup: () => Promise.reject(new Error('unused')) };
+  const kit = {
+    name: 'kit',
+    runner: { describe() {}, it() {} },
+    setup: () => Promise.reject(new Error('unused')),
+  };
   expect(() => conformance({ ...kit, limitMs: -7 })).toThrow(/timeoutMs.*-7/);
-  expect(() => lockConformance({ ...kit, capabilities: memoryCapabilities, limitMs: -7 })).toThrow(/timeoutMs.*-7/);
+  expect(() => lockConformance({ ...kit, capabilities: memoryCapabilities, limitMs: -7 })).toThrow(
+    /timeoutMs.*-7/,
+  );
 });
 
 it('a blocking lock backend is told not to wait, and is asked again until the lock is free', async () => {
@@ -112,7 +120,10 @@ it('a consensus core without `transferee` in its status hands over to a named no
             const core = createRaft({ id, membership: { voters, learners: [] }, recovered, seed });
             const [status, transfer] = [core.status.bind(core), core.transferLeadership.bind(core)];
             return Object.assign(core, {
-              status: () => Object.fromEntries(Object.entries(status()).filter(([name]) => name !== 'transferee')) as ReturnType<typeof status>,
+              status: () =>
+                Object.fromEntries(
+                  Object.entries(status()).filter(([name]) => name !== 'transferee'),
+                ) as ReturnType<typeof status>,
               transferLeadership(to?: string) {
                 named.push(to);
                 transfer(to);

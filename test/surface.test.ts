@@ -13,7 +13,8 @@ const takes = (type: string) => `export interface T ${type} export declare funct
 const gives = (type: string) => `export interface T ${type} export declare function f(): Promise<T>;`;
 const both = (type: string) => `${gives(type)} export declare function g(given: T): void;`;
 const fn = (signature: string) => `export declare function f${signature};`;
-const event = (type: string) => `interface Channel<E> { on(hear: (event: E) => void): void } export declare const c: Channel<${type}>;`;
+const event = (type: string) =>
+  `interface Channel<E> { on(hear: (event: E) => void): void } export declare const c: Channel<${type}>;`;
 
 /** The source before, the source after, and a part of the one finding if the change is incompatible. */
 const CASES: Record<string, [string, string, string?]> = {
@@ -22,41 +23,82 @@ const CASES: Record<string, [string, string, string?]> = {
   'an option that accepts more': [takes('{ a: string }'), takes('{ a?: string | number }')],
   'a new method of a result': [gives('{ a(): void }'), gives('{ a(): void; b(): void }')],
   'a new literal in a result': [gives('{ a: "x" | "y" }'), gives('{ a: "x" | "y" | "z" }')],
-  'a new variant of a result': [fn('(): { k: "a" } | { k: "b" }'), fn('(): { k: "a" } | { k: "b" } | { k: "c" }')],
+  'a new variant of a result': [
+    fn('(): { k: "a" } | { k: "b" }'),
+    fn('(): { k: "a" } | { k: "b" } | { k: "c" }'),
+  ],
   'a new field of an event': [event('{ a: 1 }'), event('{ a: 1; b: 2 }')],
   'a new optional parameter': [fn('(a: 1): void'), fn('(a: 1, b?: 2): void')],
   'a new overload': [fn('(a: 1): 1'), fn('(a: 2): 2') + fn('(a: 1): 1')],
   'a new argument of a callback': [takes('{ a(x: 1): void }'), takes('{ a(x: 1, y: 2): void }')],
-  'a renamed type with an alias': [gives('{ a: 1 }'), `interface U { a: 1 } export type T = U; ${fn('(): Promise<U>')}`],
+  'a renamed type with an alias': [
+    gives('{ a: 1 }'),
+    `interface U { a: 1 } export type T = U; ${fn('(): Promise<U>')}`,
+  ],
   'a new method of a class with private members': [
     `export class C { #a = 1 } ${fn('(c: C): void')}`,
     `export class C { #a = 1; b() {} } ${fn('(c: C): void')}`,
   ],
 
   'a removed export': ['export const a = 1, b = 2;', 'export const a = 1;', ' b: is gone'],
-  'a class exported as a type only': ['export class C {}', 'class C {} export type { C };', 'is no longer a value'],
+  'a class exported as a type only': [
+    'export class C {}',
+    'class C {} export type { C };',
+    'is no longer a value',
+  ],
   'a removed option': [takes('{ a?: 1; b?: 2 }'), takes('{ a?: 1 }'), 'T.b: is gone'],
   'a new required option': [takes('{ a: 1 }'), takes('{ a: 1; b: 2 }'), 'T.b: is new and required'],
   'an option that becomes required': [takes('{ a?: 1 }'), takes('{ a: 1 }'), 'T.a: is now required'],
   'an option that accepts less': [takes('{ a: 1 | 2 }'), takes('{ a: 1 }'), 'T.a: no longer allows 2'],
-  'a new method of a contract': [both('{ a(): void }'), both('{ a(): void; b(): void }'), 'T.b: is new and required'],
-  "a new field in a callback's result": [takes('{ a(): { x: 1 } }'), takes('{ a(): { x: 1; y: 2 } }'), 'T.a().y: is new'],
+  'a new method of a contract': [
+    both('{ a(): void }'),
+    both('{ a(): void; b(): void }'),
+    'T.b: is new and required',
+  ],
+  "a new field in a callback's result": [
+    takes('{ a(): { x: 1 } }'),
+    takes('{ a(): { x: 1; y: 2 } }'),
+    'T.a().y: is new',
+  ],
   'a result that may be missing': [gives('{ a: Date }'), gives('{ a?: Date }'), 'T.a: may now be undefined'],
   'a result of another type': [fn('(): string'), fn('(): number'), 'may now be number'],
-  'a result that may be a promise': [fn('(): Date'), fn('(): Date | Promise<Date>'), 'may now be Promise<Date>'],
+  'a result that may be a promise': [
+    fn('(): Date'),
+    fn('(): Date | Promise<Date>'),
+    'may now be Promise<Date>',
+  ],
   'a renamed literal': [gives('{ a: "x" | "y" }'), gives('{ a: "x" | "z" }'), 'no longer allows "y"'],
   'a removed field of an event': [event('{ a: 1; b: 2 }'), event('{ a: 1 }'), '.b: is gone'],
   'a new required parameter': [fn('(a: 1): void'), fn('(a: 1, b: 2): void'), 'f(b): is new and required'],
   'a removed overload': [fn('(a: 1): void') + fn('(a: 2): void'), fn('(a: 1): void'), 'no longer allows 2'],
-  'a new type parameter': ['export type T<A> = A[];', 'export type T<A, B> = A[];', 'takes other type arguments'],
-  'a tighter constraint': [fn('<A>(a: A): void'), fn('<A extends string>(a: A): void'), 'f<A>: no longer allows'],
-  'another base class': ['export class C extends Error {}', 'export class C { constructor(message?: string, options?: ErrorOptions) {} }', 'no longer extends Error'],
-  'a change deep in a recursive type': [gives('{ next: T; in: Map<string, { a: 1 }[]> }'), gives('{ next: T; in: Map<string, {}[]> }'), 'T.in.a: is gone'],
+  'a new type parameter': [
+    'export type T<A> = A[];',
+    'export type T<A, B> = A[];',
+    'takes other type arguments',
+  ],
+  'a tighter constraint': [
+    fn('<A>(a: A): void'),
+    fn('<A extends string>(a: A): void'),
+    'f<A>: no longer allows',
+  ],
+  'another base class': [
+    'export class C extends Error {}',
+    'export class C { constructor(message?: string, options?: ErrorOptions) {} }',
+    'no longer extends Error',
+  ],
+  'a change deep in a recursive type': [
+    gives('{ next: T; in: Map<string, { a: 1 }[]> }'),
+    gives('{ next: T; in: Map<string, {}[]> }'),
+    'T.in.a: is gone',
+  ],
 };
 
 const root = mkdtempSync(join(tmpdir(), 'surface-'));
 afterAll(() => rmSync(root, { recursive: true }));
-writeFileSync(join(root, 'tsconfig.base.json'), JSON.stringify({ compilerOptions: { strict: true, target: 'ES2022', lib: ['ES2022'], types: [] } }));
+writeFileSync(
+  join(root, 'tsconfig.base.json'),
+  JSON.stringify({ compilerOptions: { strict: true, target: 'ES2022', lib: ['ES2022'], types: [] } }),
+);
 const names = Object.keys(CASES);
 const packageOf = (name: string) => `case-${names.indexOf(name)}`;
 
@@ -85,10 +127,19 @@ it('a command keeps its flags, and needs no new one', () => {
   const surface = (commands: Record<string, string[]>): Surface => ({
     entries: {},
     types: {},
-    commands: { tool: Object.fromEntries(Object.entries(commands).map(([name, lines]) => [name, flagsIn(lines.join('\n'))])) },
+    commands: {
+      tool: Object.fromEntries(
+        Object.entries(commands).map(([name, lines]) => [name, flagsIn(lines.join('\n'))]),
+      ),
+    },
   });
-  const old = surface({ 'tool run': ['  --url URL   where', '  --all   all', '  --dry   nothing'], 'tool stop': [] });
-  const now = surface({ 'tool run': ['  --url URL   where (required)', '  --all N   all', '  --new   fine'] });
+  const old = surface({
+    'tool run': ['  --url URL   where', '  --all   all', '  --dry   nothing'],
+    'tool stop': [],
+  });
+  const now = surface({
+    'tool run': ['  --url URL   where (required)', '  --all N   all', '  --new   fine'],
+  });
   expect(incompatibleChanges(old, now)).toEqual([
     'tool run --all: needs a value now',
     'tool run --dry: is gone',

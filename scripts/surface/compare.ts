@@ -9,7 +9,20 @@
 // Exported values flow out, and each parameter turns the flow around. A sealed type is one that only we make, so it
 // flows out even where the program hands it back. The compiler's assignability cannot do this job: it accepts a removed
 // option, refuses a new error code, and tells any two copies of a class with private members apart.
-import { type Commands, type Definition, type Foreign, type Generic, labelOf, type Member, packageOf, type Reference, type Shape, type Signature, type Surface, type Type } from './model.ts';
+import {
+  type Commands,
+  type Definition,
+  type Foreign,
+  type Generic,
+  labelOf,
+  type Member,
+  packageOf,
+  type Reference,
+  type Shape,
+  type Signature,
+  type Surface,
+  type Type,
+} from './model.ts';
 import { printType } from './report.ts';
 
 type Flow = 'in' | 'out' | 'named';
@@ -52,8 +65,12 @@ export function incompatibleChanges(
   const isChosen = ([key]: [string, unknown]): boolean => packages?.includes(packageOf(key)) ?? true;
   const comparison = new Comparison(release, current, new Set(sealed));
   const findings = [
-    ...Object.entries(release.entries).filter(isChosen).flatMap(([entry]) => comparison.entry(entry)),
-    ...Object.entries(release.commands).filter(isChosen).flatMap(([name, commands]) => compareCommands(commands, current.commands[name] ?? {})),
+    ...Object.entries(release.entries)
+      .filter(isChosen)
+      .flatMap(([entry]) => comparison.entry(entry)),
+    ...Object.entries(release.commands)
+      .filter(isChosen)
+      .flatMap(([name, commands]) => compareCommands(commands, current.commands[name] ?? {})),
   ];
   const changes = new Set<string>();
   const compared = new Set<string>();
@@ -73,7 +90,9 @@ export function incompatibleChanges(
 /** Leaves out arguments that are generic themselves: a builder's type grows with each call, without end. */
 function withoutOpenArguments(type: Reference): Reference {
   const isOpen = (arg: Type): boolean => JSON.stringify(arg).includes('"parameter":');
-  return type.args ? { ...type, args: type.args.map((arg) => (isOpen(arg) ? { parameter: 'T' } : arg)) } : type;
+  return type.args
+    ? { ...type, args: type.args.map((arg) => (isOpen(arg) ? { parameter: 'T' } : arg)) }
+    : type;
 }
 
 function compareCommands(before: Commands, now: Commands): string[] {
@@ -83,7 +102,8 @@ function compareCommands(before: Commands, now: Commands): string[] {
     const changes: string[] = [];
     for (const [name, { value }] of Object.entries(flags)) {
       if (!current[name]) changes.push(`${command} ${name}: is gone`);
-      else if (!value !== !current[name].value) changes.push(`${command} ${name}: ${value ? 'takes no value' : 'needs a value'} now`);
+      else if (!value !== !current[name].value)
+        changes.push(`${command} ${name}: ${value ? 'takes no value' : 'needs a value'} now`);
     }
     for (const [name, { required }] of Object.entries(current))
       if (required && !flags[name]?.required) changes.push(`${command} ${name}: is now required`);
@@ -132,11 +152,13 @@ class Comparison {
   /** Compares two types as unions: each old part needs its counterpart, and what flows out needs no new handling. */
   #types(before: Type, now: Type, place: Place): Finding[] {
     const { path, flow } = place;
-    if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref)) return [{ before, now, flow }];
+    if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref))
+      return [{ before, now, flow }];
     const [olds, news] = [partsOf(before, this.#before), partsOf(now, this.#now)];
     const isOpen = (parts: Type[]): boolean => parts.includes('unknown') || parts.includes('any');
     if (news.includes('any') || (news.includes(GENERIC) && !olds.includes(GENERIC))) return [];
-    if (flow === 'in' ? isOpen(news) || news.includes('void') : isOpen(olds) || olds.includes('void')) return [];
+    if (flow === 'in' ? isOpen(news) || news.includes('void') : isOpen(olds) || olds.includes('void'))
+      return [];
 
     const findings: Finding[] = [];
     const candidates = news.filter(isComposite);
@@ -155,7 +177,8 @@ class Comparison {
     for (const part of news) {
       const isExpected = isComposite(part)
         ? hadVariants || !unmatched.has(part)
-        : baseOf(part) !== part && olds.some((old) => typeof old === 'string' && baseOf(old) === baseOf(part));
+        : baseOf(part) !== part &&
+          olds.some((old) => typeof old === 'string' && baseOf(old) === baseOf(part));
       if (!isExpected && !covers(olds, part)) findings.push(`${path}: may now be ${printType(part)}`);
     }
     return findings;
@@ -163,7 +186,8 @@ class Comparison {
 
   #composites(before: Composite, now: Composite, place: Place): Finding[] {
     if (isReference(before) || isReference(now)) {
-      if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref)) return [{ before, now, flow: place.flow }];
+      if (isReference(before) && isReference(now) && labelOf(before.ref) === labelOf(now.ref))
+        return [{ before, now, flow: place.flow }];
       const pair = `${place.flow} ${printType(before)} ${printType(now)}`;
       if (place.within.includes(pair) || place.within.length > 4) return [];
       const within = [...place.within, pair];
@@ -192,12 +216,15 @@ class Comparison {
     }
     for (const [name, { optional, abstract }] of Object.entries(now.members)) {
       const isNew = !Object.hasOwn(before.members, name) && !name.startsWith('[key:');
-      if (isNew && !optional && (flow === 'in' || abstract)) findings.push(`${path}.${name}: is new and required`);
+      if (isNew && !optional && (flow === 'in' || abstract))
+        findings.push(`${path}.${name}: is new and required`);
     }
-    for (const base of before.bases ?? []) if (!now.bases?.includes(base)) findings.push(`${path}: no longer extends ${base}`);
+    for (const base of before.bases ?? [])
+      if (!now.bases?.includes(base)) findings.push(`${path}: no longer extends ${base}`);
     for (const kind of ['calls', 'constructs'] as const) {
       for (const old of before[kind] ?? []) {
-        if (now[kind]) findings.push(...closest(now[kind], (one) => this.#signatures(old, one, place)).findings);
+        if (now[kind])
+          findings.push(...closest(now[kind], (one) => this.#signatures(old, one, place)).findings);
         else findings.push(`${path}: can no longer be called`);
       }
     }
@@ -228,8 +255,10 @@ class Comparison {
   }
 
   #generics(before: readonly Generic[] = [], now: readonly Generic[] = [], place: Place): Finding[] {
-    const required = (all: readonly Generic[]): number => all.filter((one) => one.default === undefined).length;
-    if (now.length < before.length || required(now) > required(before)) return [`${place.path}: takes other type arguments`];
+    const required = (all: readonly Generic[]): number =>
+      all.filter((one) => one.default === undefined).length;
+    if (now.length < before.length || required(now) > required(before))
+      return [`${place.path}: takes other type arguments`];
     return before.flatMap(({ name, constraint = 'unknown' }, at) =>
       this.#types(constraint, now[at]?.constraint ?? 'unknown', { ...place, path: `${place.path}<${name}>` }),
     );
@@ -237,9 +266,21 @@ class Comparison {
 }
 
 /** The candidate with the fewest incompatible changes. A changed tag means another variant, and counts most. */
-function closest<T>(candidates: readonly T[], compare: (candidate: T) => Finding[]): { candidate: T; findings: Finding[] } {
+function closest<T>(
+  candidates: readonly T[],
+  compare: (candidate: T) => Finding[],
+): { candidate: T; findings: Finding[] } {
   const cost = (findings: Finding[]): number =>
-    findings.reduce((sum, one) => sum + (typeof one !== 'string' ? 0 : /: (no longer allows "|is no longer|can no longer)/.test(one) ? 100 : 1), 0);
+    findings.reduce(
+      (sum, one) =>
+        sum +
+        (typeof one !== 'string'
+          ? 0
+          : /: (no longer allows "|is no longer|can no longer)/.test(one)
+            ? 100
+            : 1),
+      0,
+    );
   return candidates
     .map((candidate) => ({ candidate, findings: compare(candidate) }))
     .reduce((best, next) => (cost(next.findings) < cost(best.findings) ? next : best));
@@ -258,7 +299,8 @@ function isShape(type: Type): type is Shape {
 }
 
 function isSameFamily(before: Foreign, now: Foreign, flow: Flow): boolean {
-  if (before.foreign === now.foreign) return before.foreign !== 'Tuple' || before.args?.length === now.args?.length;
+  if (before.foreign === now.foreign)
+    return before.foreign !== 'Tuple' || before.args?.length === now.args?.length;
   const widens = WIDER[before.foreign]?.includes(now.foreign) ?? false;
   const narrows = WIDER[now.foreign]?.includes(before.foreign) ?? false;
   return flow === 'in' ? widens : flow === 'out' ? narrows : widens || narrows;
@@ -284,7 +326,9 @@ function partsOf(type: Type, surface: Surface): Type[] {
   if ('union' in type) return type.union.flatMap((part) => partsOf(part, surface));
   if (!isReference(type)) return [type];
   const body = surface.types[type.ref]?.type ?? 'unknown';
-  return !isComposite(body) || 'union' in body || 'ref' in body ? partsOf(expand(type, surface), surface) : [type];
+  return !isComposite(body) || 'union' in body || 'ref' in body
+    ? partsOf(expand(type, surface), surface)
+    : [type];
 }
 
 /** The body of a named type, with its arguments in place of its parameters. */

@@ -20,7 +20,9 @@ export function readExports(
     const file = program.getSourceFile(path);
     const module = file && checker.getSymbolAtLocation(file);
     if (!module) throw new Error(`${path} is not a module`);
-    read[entry] = Object.fromEntries(checker.getExportsOfModule(module).map((one) => [one.name, reader.export(one)]));
+    read[entry] = Object.fromEntries(
+      checker.getExportsOfModule(module).map((one) => [one.name, reader.export(one)]),
+    );
   }
   return { entries: read, types: reader.types };
 }
@@ -35,7 +37,12 @@ function createProgram(root: string, files: readonly string[]): ts.Program {
   const parse = host.getSourceFile.bind(host);
   // The comments of libraries are a third of the time.
   host.getSourceFile = (path, how) =>
-    parse(path, typeof how === 'object' && isLibrary(path) ? { ...how, jsDocParsingMode: ts.JSDocParsingMode.ParseNone } : how);
+    parse(
+      path,
+      typeof how === 'object' && isLibrary(path)
+        ? { ...how, jsDocParsingMode: ts.JSDocParsingMode.ParseNone }
+        : how,
+    );
   return ts.createProgram(files, options, host);
 }
 
@@ -49,7 +56,8 @@ function isForeign(symbol: ts.Symbol): boolean {
 
 /** Whether every declaration has the tag: one deprecated overload does not deprecate a function. */
 function hasTag(declarations: readonly ts.Node[] | undefined, tag: string): boolean {
-  const tagged = (node: ts.Node): boolean => ts.getJSDocTags(node).some(({ tagName }) => tagName.text === tag);
+  const tagged = (node: ts.Node): boolean =>
+    ts.getJSDocTags(node).some(({ tagName }) => tagName.text === tag);
   return declarations !== undefined && declarations.length > 0 && declarations.every(tagged);
 }
 
@@ -63,7 +71,9 @@ function objectFlagsOf(type: ts.Type): number {
 
 /** Whether this is the type of a class, and not of its instances. */
 function isClassItself(type: ts.Type): boolean {
-  return Boolean(objectFlagsOf(type) & ObjectFlags.Anonymous && (type.getSymbol()?.flags ?? 0) & SymbolFlags.Class);
+  return Boolean(
+    objectFlagsOf(type) & ObjectFlags.Anonymous && (type.getSymbol()?.flags ?? 0) & SymbolFlags.Class,
+  );
 }
 
 function sourceText(node: ts.Node): string {
@@ -122,7 +132,11 @@ class TypeReader {
     const isOwnBody = (declared.aliasSymbol ?? declared.symbol) === symbol;
     this.types[key] = {
       ...this.#generics(parameters.map((one) => this.#checker.getTypeAtLocation(one))),
-      type: !isOwnBody ? this.#type(declared) : declared.aliasSymbol ? this.#body(declared) : this.#shape(declared),
+      type: !isOwnBody
+        ? this.#type(declared)
+        : declared.aliasSymbol
+          ? this.#body(declared)
+          : this.#shape(declared),
     };
     this.#open = outer;
     return key;
@@ -130,7 +144,8 @@ class TypeReader {
 
   #type(type: ts.Type): Type {
     const alias = type.aliasSymbol;
-    if (alias && !isForeign(alias)) return { ref: this.#define(alias), ...this.#args(type.aliasTypeArguments) };
+    if (alias && !isForeign(alias))
+      return { ref: this.#define(alias), ...this.#args(type.aliasTypeArguments) };
     const [argument] = type.aliasTypeArguments ?? [];
     if (alias?.name === 'Readonly' && argument) return this.#type(argument);
     if (this.#open.has(type)) return 'unknown';
@@ -143,19 +158,22 @@ class TypeReader {
   #body(type: ts.Type): Type {
     if (type.flags & TypeFlags.Boolean) return 'boolean';
     if (type.isUnion()) return this.#union(type);
-    if (type.flags & TypeFlags.TypeParameter) return { parameter: (type as { isThisType?: boolean }).isThisType ? 'this' : type.symbol.name };
+    if (type.flags & TypeFlags.TypeParameter)
+      return { parameter: (type as { isThisType?: boolean }).isThisType ? 'this' : type.symbol.name };
     if (type.flags & TypeFlags.Object) return this.#object(type as ts.ObjectType);
     if (type.isIntersection()) {
       const isPlain = type.types.every((one) => one.flags & TypeFlags.Object && !this.#isComputed(one));
       return isPlain ? this.#shape(type) : { foreign: '&', ...this.#args(type.types) };
     }
     if (type.flags & TypeFlags.Substitution) return this.#type((type as ts.SubstitutionType).baseType);
-    if (type.flags & TypeFlags.Index) return { foreign: 'keyof', ...this.#args([(type as ts.IndexType).type]) };
+    if (type.flags & TypeFlags.Index)
+      return { foreign: 'keyof', ...this.#args([(type as ts.IndexType).type]) };
     if (type.flags & TypeFlags.IndexedAccess) {
       const { objectType, indexType } = type as ts.IndexedAccessType;
       return { foreign: 'Lookup', ...this.#args([objectType, indexType]) };
     }
-    if (type.flags & TypeFlags.Conditional) return this.#computed(type, (type as ts.ConditionalType).root.node);
+    if (type.flags & TypeFlags.Conditional)
+      return this.#computed(type, (type as ts.ConditionalType).root.node);
     return type.flags & TypeFlags.UniqueESSymbol ? 'symbol' : this.#checker.typeToString(type);
   }
 
@@ -163,7 +181,9 @@ class TypeReader {
     const alias = type.aliasSymbol;
     if (alias && isForeign(alias)) return { foreign: alias.name, ...this.#args(type.aliasTypeArguments) };
     if (node && ts.isMappedTypeNode(node) && node.type && node.typeParameter.constraint && !node.nameType) {
-      const parts = [node.typeParameter.constraint, node.type].map((one) => this.#checker.getTypeFromTypeNode(one));
+      const parts = [node.typeParameter.constraint, node.type].map((one) =>
+        this.#checker.getTypeFromTypeNode(one),
+      );
       return { foreign: node.questionToken ? 'MappedOptional' : 'Mapped', ...this.#args(parts) };
     }
     return { computed: node ? sourceText(node) : this.#checker.typeToString(type) };
@@ -205,7 +225,9 @@ class TypeReader {
     const count = reference?.target.typeParameters?.length ?? 0;
     const args = this.#args(reference && this.#checker.getTypeArguments(reference).slice(0, count));
     if (this.#checker.isTupleType(type)) return { foreign: 'Tuple', ...args };
-    return isForeign(type.symbol) ? { foreign: type.symbol.name, ...args } : { ref: this.#define(type.symbol), ...args };
+    return isForeign(type.symbol)
+      ? { foreign: type.symbol.name, ...args }
+      : { ref: this.#define(type.symbol), ...args };
   }
 
   #shape(type: ts.Type): Shape {
@@ -216,12 +238,16 @@ class TypeReader {
       const modifiers = modifiersOf(property.declarations?.[0]);
       const isPrivate = /^(__)?#/.test(name) || (modifiers & ModifierFlags.Private) !== 0;
       nominal ||= isPrivate;
-      const isInherited = isForeign(property) && !name.startsWith('[') && !(objectFlagsOf(type) & ObjectFlags.Mapped);
-      if (isPrivate || isInherited || name === 'prototype' || hasTag(property.declarations, 'internal')) continue;
+      const isInherited =
+        isForeign(property) && !name.startsWith('[') && !(objectFlagsOf(type) & ObjectFlags.Mapped);
+      if (isPrivate || isInherited || name === 'prototype' || hasTag(property.declarations, 'internal'))
+        continue;
       const own = this.#checker.getTypeOfSymbol(property);
       const isGetter = (property.flags & SymbolFlags.Accessor) === SymbolFlags.GetAccessor.valueOf();
       members[name] = {
-        ...(property.flags & SymbolFlags.Optional ? { type: this.#present(own), optional: true } : { type: this.#type(own) }),
+        ...(property.flags & SymbolFlags.Optional
+          ? { type: this.#present(own), optional: true }
+          : { type: this.#type(own) }),
         ...(modifiers & ModifierFlags.Readonly || isGetter ? { readonly: true } : {}),
         ...(modifiers & ModifierFlags.Abstract ? { abstract: true } : {}),
         ...(modifiers & ModifierFlags.Protected ? { protected: true } : {}),
@@ -229,7 +255,10 @@ class TypeReader {
       };
     }
     for (const { keyType, type: value, isReadonly } of this.#checker.getIndexInfosOfType(type)) {
-      members[`[key: ${this.#checker.typeToString(keyType)}]`] = { type: this.#type(value), ...(isReadonly && { readonly: true }) };
+      members[`[key: ${this.#checker.typeToString(keyType)}]`] = {
+        type: this.#type(value),
+        ...(isReadonly && { readonly: true }),
+      };
     }
     const calls = this.#signatures(type.getCallSignatures());
     const constructs = this.#signatures(type.getConstructSignatures());
@@ -245,7 +274,8 @@ class TypeReader {
 
   #signatures(signatures: readonly ts.Signature[]): Signature[] {
     const isPublic = ({ declaration }: ts.Signature): boolean =>
-      !(modifiersOf(declaration) & ModifierFlags.Private) && !hasTag(declaration && [declaration], 'internal');
+      !(modifiersOf(declaration) & ModifierFlags.Private) &&
+      !hasTag(declaration && [declaration], 'internal');
     return signatures.filter(isPublic).map((signature) => ({
       ...this.#generics(signature.typeParameters ?? []),
       parameters: signature.parameters.map((parameter) => {
@@ -253,7 +283,8 @@ class TypeReader {
         const name = parameter.name.replace(/^__\d+$/, 'options');
         const type = this.#checker.getTypeOfSymbol(parameter);
         if (declaration?.dotDotDotToken) return { name, type: this.#type(type), rest: true };
-        if (declaration && this.#checker.isOptionalParameter(declaration)) return { name, type: this.#present(type), optional: true };
+        if (declaration && this.#checker.isOptionalParameter(declaration))
+          return { name, type: this.#present(type), optional: true };
         return { name, type: this.#type(type) };
       }),
       returns: this.#type(signature.getReturnType()),
@@ -280,5 +311,7 @@ class TypeReader {
 
 function basesOf(type: ts.Type): string[] {
   const base = type.isClass() ? type.getBaseTypes()?.[0] : undefined;
-  return base?.getSymbol() ? [base.symbol.name, ...basesOf((base as Partial<ts.TypeReference>).target ?? base)] : [];
+  return base?.getSymbol()
+    ? [base.symbol.name, ...basesOf((base as Partial<ts.TypeReference>).target ?? base)]
+    : [];
 }

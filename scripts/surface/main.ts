@@ -32,17 +32,23 @@ const { values, positionals: names } = parseArgs({
   options: { check: { type: 'boolean' }, release: { type: 'string' }, from: { type: 'string' } },
 });
 
-const problems = await (values.release === undefined ? guard() : record(values.release, resolve(values.from ?? root)));
+const problems = await (values.release === undefined
+  ? guard()
+  : record(values.release, resolve(values.from ?? root)));
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length > 0 ? 1 : 0;
 
 async function guard(): Promise<string[]> {
   const all = publishedPackages(root);
   const unknown = names.filter((name) => !all.some((one) => one.name === name));
-  if (unknown.length > 0) return [`no such package: ${unknown.join(', ')}; choose from ${all.map((one) => one.name).join(', ')}`];
+  if (unknown.length > 0)
+    return [`no such package: ${unknown.join(', ')}; choose from ${all.map((one) => one.name).join(', ')}`];
   const chosen = all.filter(({ name }) => names.length === 0 || names.includes(name));
   const surface = await readSurface(root, chosen);
-  const found = [...chosen.flatMap(({ name }) => updateReport(name, surface)), ...compareWithReleases(surface)];
+  const found = [
+    ...chosen.flatMap(({ name }) => updateReport(name, surface)),
+    ...compareWithReleases(surface),
+  ];
   const count = Object.values(surface.entries).flatMap((exports) => Object.keys(exports)).length;
   if (found.length === 0) console.log(`Surface: ${count} exports, compatible with every release`);
   return found;
@@ -59,7 +65,8 @@ function updateReport(name: string, surface: Surface): string[] {
   const file = join(api, `${name}.api.txt`);
   const report = printReport(name, surface);
   if (existsSync(file) && readFileSync(file, 'utf8') === report) return [];
-  if (values.check) return [`api/${basename(file)} is stale: run \`npm run surface -- ${name}\` and review the diff`];
+  if (values.check)
+    return [`api/${basename(file)} is stale: run \`npm run surface -- ${name}\` and review the diff`];
   writeFileSync(file, report);
   console.log(`wrote api/${basename(file)}`);
   return [];
@@ -76,7 +83,8 @@ function compareWithReleases(surface: Surface): string[] {
     const reviewed = accepted[name]?.flatMap((group) => group.changes) ?? [];
     for (const change of changes) if (!reviewed.includes(change)) breaks.push(`breaks ${name}: ${change}`);
     for (const change of packages ? [] : reviewed)
-      if (!changes.includes(change)) unused.push(`api/exceptions.json accepts a change since ${name} that is none: ${change}`);
+      if (!changes.includes(change))
+        unused.push(`api/exceptions.json accepts a change since ${name} that is none: ${change}`);
   }
   return [...unused, ...breaks, ...(breaks.length > 0 ? [ADVICE] : [])];
 }
@@ -86,7 +94,9 @@ async function record(name: string, checkout: string): Promise<string[]> {
   if (existsSync(file)) return [`api/releases/${name}.json exists, and a release never changes`];
   const surface = await readSurface(checkout, publishedPackages(checkout));
   const parts = (['entries', 'types', 'commands'] as const).map((part) => {
-    const lines = sorted<unknown>(surface[part]).map(([key, value]) => `${JSON.stringify(key)}:${JSON.stringify(value)}`);
+    const lines = sorted<unknown>(surface[part]).map(
+      ([key, value]) => `${JSON.stringify(key)}:${JSON.stringify(value)}`,
+    );
     return `"${part}":{\n${lines.join(',\n')}\n}`;
   });
   writeFileSync(file, `{${parts.join(',\n')}}\n`);

@@ -1,5 +1,17 @@
 // Prints a package's surface for review: one member a line, everything sorted, so that a diff shows just the change.
-import { type Definition, type Export, type Generic, labelOf, type Member, packageOf, type Shape, type Signature, sorted, type Surface, type Type } from './model.ts';
+import {
+  type Definition,
+  type Export,
+  type Generic,
+  labelOf,
+  type Member,
+  packageOf,
+  type Shape,
+  type Signature,
+  sorted,
+  type Surface,
+  type Type,
+} from './model.ts';
 
 /** The report of one package. */
 export function printReport(name: string, surface: Surface): string {
@@ -24,12 +36,13 @@ export function printReport(name: string, surface: Surface): string {
     for (const [flag, { value, required }] of sorted(flags))
       lines.push([flag, value, required && '(required)'].filter(Boolean).join(' '));
   }
-  return `${lines.join("\n").replace(/ +$/gm, "")}\n`;
+  return `${lines.join('\n').replace(/ +$/gm, '')}\n`;
 
   function printExport(exported: string, { value, type }: Export): string[] {
     const texts = value === undefined ? [] : printValue(exported, value);
     if (type === undefined) return texts;
-    if (packageOf(type) !== name || printed.has(type)) return [...texts, `export type ${exported} = ${labelOf(type)}`];
+    if (packageOf(type) !== name || printed.has(type))
+      return [...texts, `export type ${exported} = ${labelOf(type)}`];
     printed.add(type);
     return [...texts, `export ${printDefinition(exported, surface.types[type])}`];
   }
@@ -37,7 +50,8 @@ export function printReport(name: string, surface: Surface): string {
 
 /** The keys of the named types that the entries use, directly or through others. */
 function reachable(entries: unknown, { types }: Surface): Set<string> {
-  const keysIn = (data: unknown): string[] => JSON.stringify(data).match(/(?<="(?:ref|type)":")[\w-]*#[^"]+/g) ?? [];
+  const keysIn = (data: unknown): string[] =>
+    JSON.stringify(data).match(/(?<="(?:ref|type)":")[\w-]*#[^"]+/g) ?? [];
   const keys = new Set(keysIn(entries));
   for (const key of keys) for (const next of keysIn(types[key] ?? {})) keys.add(next);
   return keys;
@@ -66,7 +80,9 @@ export function printType(type: Type, indent?: string): string {
   if ('union' in type) {
     const parts = type.union.map((part) => (callsOf(part) ? `(${printType(part)})` : printType(part)));
     const line = parts.join(' | ');
-    return indent === undefined || line.length <= 80 ? line : parts.map((part) => `\n${indent}  | ${part}`).join('');
+    return indent === undefined || line.length <= 80
+      ? line
+      : parts.map((part) => `\n${indent}  | ${part}`).join('');
   }
   const args = type.args?.map((one) => printType(one)) ?? [];
   const name = 'ref' in type ? nameOf(type.ref) : type.foreign;
@@ -97,15 +113,24 @@ function printShape(shape: Shape, indent: string | undefined): string {
 }
 
 function printMember(name: string, member: Member, indent: string | undefined): string[] {
-  const modifiers = (['deprecated', 'protected', 'abstract', 'readonly'] as const).filter((one) => member[one]);
+  const modifiers = (['deprecated', 'protected', 'abstract', 'readonly'] as const).filter(
+    (one) => member[one],
+  );
   const head = [...modifiers, name].join(' ') + (member.optional ? '?' : '');
   const calls = callsOf(member.type);
-  return calls?.map((call) => head + printSignature(call, ': ')) ?? [`${head}: ${printType(member.type, indent)}`];
+  return (
+    calls?.map((call) => head + printSignature(call, ': ')) ?? [`${head}: ${printType(member.type, indent)}`]
+  );
 }
 
-function printSignature({ generics, parameters, returns }: Signature, arrow: string, indent?: string): string {
+function printSignature(
+  { generics, parameters, returns }: Signature,
+  arrow: string,
+  indent?: string,
+): string {
   const list = parameters.map(
-    ({ name, type, optional, rest }) => `${rest ? '...' : ''}${name}${optional ? '?' : ''}: ${printType(type)}`,
+    ({ name, type, optional, rest }) =>
+      `${rest ? '...' : ''}${name}${optional ? '?' : ''}: ${printType(type)}`,
   );
   return `${printGenerics(generics)}(${list.join(', ')})${arrow}${printType(returns, indent)}`;
 }

@@ -1,11 +1,29 @@
 // Programs as the first release had them written, on real databases.
 import { lockMigrations, lockSchema, pruneLeases } from '@quorate/distributed-lock/postgres';
 import { sqlLogMigrations, sqlLogSchema } from '@quorate/durable-log/sql';
-import { createInbox, createOutbox, createRelay, inboxMigrations, inboxSchema, listDead, outboxMigrations, outboxMigrationsWith, outboxSchema } from '@quorate/outbox-and-event-sync';
+import {
+  createInbox,
+  createOutbox,
+  createRelay,
+  inboxMigrations,
+  inboxSchema,
+  listDead,
+  outboxMigrations,
+  outboxMigrationsWith,
+  outboxSchema,
+} from '@quorate/outbox-and-event-sync';
 import { migrate, sqlConnection } from '@quorate/sql';
 import { mysqlConnection, mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgConnection, pgDatabase } from '@quorate/sql/pg';
-import { barrierMigrations, barrierSchema, createCoordinator, defineTcc, pruneBarrier, tccSagaMigrations, tccSagaSchema } from '@quorate/tcc-saga';
+import {
+  barrierMigrations,
+  barrierSchema,
+  createCoordinator,
+  defineTcc,
+  pruneBarrier,
+  tccSagaMigrations,
+  tccSagaSchema,
+} from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
@@ -33,7 +51,8 @@ await migrate(mysqlDatabase(mariaPool), { name: inboxSchema.name, migrations: in
 
 const outbox = createOutbox();
 const message = (key: string) => ({ topic: 'order.placed', key, payload: {} });
-const waiting = async () => (await db.query<{ key: string }>('select key from outbox_message')).rows.map(({ key }) => key);
+const waiting = async () =>
+  (await db.query<{ key: string }>('select key from outbox_message')).rows.map(({ key }) => key);
 const NO_TRANSACTION = { code: 'INVALID_OPTION', option: 'tx' };
 beforeEach(() => db.query('delete from outbox_message'));
 
@@ -45,7 +64,11 @@ it('the lists of migrations make the tables of today', async () => {
 
 it.each([
   ['pgConnection', pgConnection],
-  ['sqlConnection', (client: pg.Pool | pg.PoolClient) => sqlConnection('postgres', (text, values = []) => client.query(text, [...values]))],
+  [
+    'sqlConnection',
+    (client: pg.Pool | pg.PoolClient) =>
+      sqlConnection('postgres', (text, values = []) => client.query(text, [...values])),
+  ],
 ])("%s publishes within the caller's transaction, and nowhere else", async (_, connect) => {
   const client = await pool.connect();
   onTestFinished(() => client.release());
@@ -68,7 +91,8 @@ it("mysqlConnection marks a message within the caller's transaction, and nowhere
   const client = await mariaPool.getConnection();
   onTestFinished(() => client.release());
   let runs = 0;
-  const handle = (connection: ReturnType<typeof mysqlConnection>) => inbox.once(connection, 'message', () => ++runs);
+  const handle = (connection: ReturnType<typeof mysqlConnection>) =>
+    inbox.once(connection, 'message', () => ++runs);
   await expect(handle(mysqlConnection(client))).rejects.toMatchObject(NO_TRANSACTION);
   await expect(handle(mysqlConnection(mariaPool))).rejects.toMatchObject(NO_TRANSACTION);
   for (const end of ['rollback', 'commit', 'commit']) {
@@ -80,7 +104,11 @@ it("mysqlConnection marks a message within the caller's transaction, and nowhere
 });
 
 it('a pool without `on` is a pool', async () => {
-  const plain = pgDatabase({ totalCount: 0, query: (text, values) => pool.query(text, values), connect: () => pool.connect() });
+  const plain = pgDatabase({
+    totalCount: 0,
+    query: (text, values) => pool.query(text, values),
+    connect: () => pool.connect(),
+  });
   expect((await plain.transaction((tx) => tx.query('select 1 as one'))).rows).toEqual([{ one: 1 }]);
 });
 
@@ -125,7 +153,11 @@ it('pruneBarrier and a coordinator delete no more than `limit`', async () => {
   expect(await pruneBarrier(db, { olderThanMs: 1_000, limit: 2 })).toBe(2);
 
   const nothing = () => undefined;
-  const definition = defineTcc({ name: 'order', deadlineMs: 600_000, branches: { stock: { try: nothing, confirm: nothing, cancel: nothing } } });
+  const definition = defineTcc({
+    name: 'order',
+    deadlineMs: 600_000,
+    branches: { stock: { try: nothing, confirm: nothing, cancel: nothing } },
+  });
   await using coordinator = createCoordinator({ db, definitions: [definition] });
   coordinator.start();
   for (const id of ['a', 'b', 'c']) {

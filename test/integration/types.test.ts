@@ -15,8 +15,12 @@ function typeTests(): string[] {
       .map(({ name }) => join(root, group, name, 'test')),
   );
   return folders
-    .flatMap((folder) => readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((file) => join(folder, file)))
-    .filter((file) => file.endsWith('.test.ts') && /expectTypeOf|@ts-expect-error/.test(readFileSync(file, 'utf8')));
+    .flatMap((folder) =>
+      readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((file) => join(folder, file)),
+    )
+    .filter(
+      (file) => file.endsWith('.test.ts') && /expectTypeOf|@ts-expect-error/.test(readFileSync(file, 'utf8')),
+    );
 }
 
 it('the expectations about types hold, and wrong ones are noticed', () => {
@@ -24,15 +28,26 @@ it('the expectations about types hold, and wrong ones are noticed', () => {
   const folder = mkdtempSync(join(root, 'node_modules/.cache/types-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const [wrongType, noError] = [join(folder, 'wrong-type.mts'), join(folder, 'no-error.mts')];
-  writeFileSync(wrongType, `import { expectTypeOf } from 'vitest';\nexpectTypeOf(1).toEqualTypeOf<string>();`);
+  writeFileSync(
+    wrongType,
+    `import { expectTypeOf } from 'vitest';\nexpectTypeOf(1).toEqualTypeOf<string>();`,
+  );
   writeFileSync(noError, `// @ts-expect-error\nexport const fine = 1;`);
   const files = [...typeTests(), wrongType, noError];
   expect(files.length).toBeGreaterThan(4);
-  const config = { extends: join(root, 'tsconfig.json'), compilerOptions: { incremental: false, tsBuildInfoFile: null }, include: [], files };
+  const config = {
+    extends: join(root, 'tsconfig.json'),
+    compilerOptions: { incremental: false, tsBuildInfoFile: null },
+    include: [],
+    files,
+  };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(config));
 
   const compiler = join(root, 'node_modules/typescript7/bin/tsc');
-  const { stdout } = spawnSync(process.execPath, [compiler, '-p', folder, '--pretty', 'false'], { cwd: root, encoding: 'utf8' });
+  const { stdout } = spawnSync(process.execPath, [compiler, '-p', folder, '--pretty', 'false'], {
+    cwd: root,
+    encoding: 'utf8',
+  });
 
   const failures = (file: string): string[] => {
     const errors = stdout.split('\n').filter((line) => line.startsWith(`${relative(root, file)}(`));

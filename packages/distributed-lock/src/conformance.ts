@@ -74,7 +74,9 @@ export function lockConformance(options: LockConformanceOptions): void {
   const manner: Manner = {
     leaseMs,
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
-    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? options.limitMs ?? 60_000 + 10 * leaseMs, { min: 1 }),
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? options.limitMs ?? 60_000 + 10 * leaseMs, {
+      min: 1,
+    }),
     settleMs: numberOption('settleMs', options.settleMs ?? 100),
   };
   for (const hook of Object.keys(impossible)) {

@@ -58,7 +58,8 @@ export async function listDead(
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);
   // Without an id, the page begins after every message of that number.
-  const seq = after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
+  const seq =
+    after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
   const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const { rows } =

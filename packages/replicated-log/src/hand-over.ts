@@ -73,7 +73,9 @@ export class HandOver<M, S extends CoreStatus> {
         const next = await abortable(statuses.next(), signal);
         if (next.done === true) throw refusal('closed');
         const { leader, transferee } = next.value;
-        const isOver = reportsHandOvers(this.host.core) ? transferee === undefined : leader !== this.host.core.id;
+        const isOver = reportsHandOvers(this.host.core)
+          ? transferee === undefined
+          : leader !== this.host.core.id;
         if (leader !== undefined && isOver) return leader;
       }
     } finally {

@@ -29,8 +29,13 @@ export function sqlConnection<D extends Dialect>(dialect: D, run: RunStatement):
     dialect,
     query: (...statement) => afterCheck(() => connection.query(...statement)),
     savepoint(work) {
-      const adapter = { dialect: dialect as 'postgres', run: (_: unknown, ...statement: Parameters<RunStatement>) => run(...statement) };
-      return afterCheck(() => (adoptTransaction(run, adapter) as SqlTransaction<Dialect> as SqlTransaction<D>).savepoint(work));
+      const adapter = {
+        dialect: dialect as 'postgres',
+        run: (_: unknown, ...statement: Parameters<RunStatement>) => run(...statement),
+      };
+      return afterCheck(() =>
+        (adoptTransaction(run, adapter) as SqlTransaction<Dialect> as SqlTransaction<D>).savepoint(work),
+      );
     },
   };
   return Object.assign(made, { [USED_AS_TRANSACTION]: () => (isCheckDue = true) });
@@ -45,7 +50,8 @@ async function checkInTransaction(connection: SqlConnection<Dialect>): Promise<v
     await connection.query('savepoint quorate_check');
     await connection.query('release savepoint quorate_check');
   } catch (error) {
-    const isOutside = sqlStateOf(error) === NO_ACTIVE_TRANSACTION || mysqlErrorNumber(error) === NO_SUCH_SAVEPOINT;
+    const isOutside =
+      sqlStateOf(error) === NO_ACTIVE_TRANSACTION || mysqlErrorNumber(error) === NO_SUCH_SAVEPOINT;
     throw isOutside ? refusal() : error;
   }
 }

@@ -114,7 +114,9 @@ export function mysqlTransaction(
 }
 
 /** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
-export function mysqlConnection(client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>): SqlTransaction {
+export function mysqlConnection(
+  client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
+): SqlTransaction {
   return sqlConnection('mysql', runOn(withPromises(client)));
 }
 

@@ -395,11 +395,16 @@ async function writeRow(
  * number. Each batch is a transaction. Fences keep rising: those of keys without a row are above all that were removed.
  */
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases pass it
-export async function pruneLeases(db: SqlDatabase, options: PruneOptions | PruneLeasesOptions): Promise<number> {
+export async function pruneLeases(
+  db: SqlDatabase,
+  options: PruneOptions | PruneLeasesOptions,
+): Promise<number> {
   databaseOption('db', db);
   const [name, age] = 'idleMs' in options ? ['idleMs', options.idleMs] : ['olderThanMs', options.olderThanMs];
   const olderThanMs = integerOption(name, age, { min: 60_000 });
-  return pruneInBatches({ ...options, olderThanMs }, (_, batchSize) => pruneBatch(db, olderThanMs, batchSize));
+  return pruneInBatches({ ...options, olderThanMs }, (_, batchSize) =>
+    pruneBatch(db, olderThanMs, batchSize),
+  );
 }
 
 function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {
