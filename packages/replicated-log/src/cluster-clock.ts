@@ -1,4 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
+import { errorCode, type Runtime } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { Membership } from './contract.js';
@@ -33,6 +33,8 @@ const PAUSE_MS = 1_000;
  *   the clock jumped ──▶ asks the voters ──▶ a majority agrees ──▶ is used
  *                                      └──▶ otherwise the latest time that a majority has reached is used
  * ```
+ *
+ * A node of the first release does not tell its time, and takes that of any command. It counts as agreeing.
  */
 export class ClusterClock {
   readonly #host: ClusterClockHost;
@@ -43,6 +45,9 @@ export class ClusterClock {
   #askAgainAtMs = 0;
   /** The voters were asked while there was a leader, and no majority answered. */
   #isUnanswered = false;
+  /** Peers that ran the first release when they last answered. */
+  readonly #firstRelease = new Set<NodeId>();
+  #correctAgainAtMs = 0;
 
   constructor(host: ClusterClockHost) {
     this.#host = host;
@@ -115,12 +120,46 @@ export class ClusterClock {
     return Number.isFinite(reachedMs);
   }
 
+  /**
+   * Whether the command `clock` may be proposed: a majority tells its time, and no member is known to run the first
+   * release, which stops at that command.
+   */
+  async mayCorrect(): Promise<boolean> {
+    const { id: self, runtime } = this.#host;
+    if (runtime.monotonic() < this.#correctAgainAtMs) return false;
+    const { voters, outgoing = [], learners } = this.#host.membership();
+    const others = [...new Set([...voters, ...outgoing, ...learners])].filter((id) => id !== self);
+    await Promise.allSettled(others.map((id) => this.#clockOf(id)));
+    if (!others.some((id) => this.#firstRelease.has(id))) return this.ask();
+    this.#correctAgainAtMs = runtime.monotonic() + PAUSE_MS;
+    return false;
+  }
+
   async #clockOf(id: NodeId): Promise<number> {
+    try {
+      const timeMs = new ByteReader(await this.#request(id, 'clock')).varint();
+      this.#firstRelease.delete(id);
+      return timeMs;
+    } catch (error) {
+      if (errorCode(error) !== 'NO_HANDLER' || !(await this.#runsFirstRelease(id))) throw error;
+      this.#firstRelease.add(id);
+      return this.#host.runtime.now();
+    }
+  }
+
+  /**
+   * Tells a node without a clock handler from a transport whose node is not running: every running node refuses an empty
+   * piece of a snapshot. The clock is asked again, because the node may have started meanwhile.
+   */
+  async #runsFirstRelease(id: NodeId): Promise<boolean> {
+    const refusal = (topic: string): Promise<string | undefined> =>
+      this.#request(id, topic).then(() => undefined, errorCode);
+    return (await refusal('snapshot')) === 'HANDLER_ERROR' && (await refusal('clock')) === 'NO_HANDLER';
+  }
+
+  #request(id: NodeId, topic: string): Promise<Uint8Array> {
     const { transport, channel } = this.#host;
-    const answer = await transport.request(id, `${channel}.clock`, new Uint8Array(), {
-      timeoutMs: ANSWER_MS,
-    });
-    return new ByteReader(answer).varint();
+    return transport.request(id, `${channel}.${topic}`, new Uint8Array(), { timeoutMs: ANSWER_MS });
   }
 }
 

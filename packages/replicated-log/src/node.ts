@@ -352,7 +352,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#ticking = true;
     try {
       // This node's clock may be the wrong one.
-      if (!isAhead || (await this.#clock.ask())) {
+      if (!isAhead || (await this.#clock.mayCorrect())) {
         await this.#proposeCommand({ kind: isAhead ? 'clock' : 'tick' }, {});
       }
     } catch {

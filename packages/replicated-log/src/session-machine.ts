@@ -30,7 +30,7 @@ const MAX_SESSIONS = 100_000;
 /** The most commands of a session whose results the client has not acknowledged. */
 export const SESSION_WINDOW = 1_024;
 const SWEEP_EVERY_MS = 10_000;
-/** Version 1 has no `aheadMs`. */
+/** Version 1 has no `aheadMs`. It is written while that is zero, so that nodes of the first release can read it. */
 const VERSION = 2;
 const MAX_HEADER_BYTES = 1_073_741_824;
 
@@ -206,8 +206,10 @@ export class SessionMachine<R, Q, A> {
 
   #encode(): Uint8Array {
     const { timeMs, aheadMs } = this.#time;
-    const writer = new ByteWriter().u8(VERSION).varint(timeMs).varint(aheadMs).varint(this.#sweepAtMs);
-    writer.varint(this.#sessions.size);
+    const writer = new ByteWriter();
+    if (aheadMs === 0) writer.u8(1).varint(timeMs);
+    else writer.u8(VERSION).varint(timeMs).varint(aheadMs);
+    writer.varint(this.#sweepAtMs).varint(this.#sessions.size);
     for (const [id, { ttlMs, expiresAtMs, acknowledged, results }] of this.#sessions) {
       writer.varint(id).varint(ttlMs).varint(expiresAtMs).varint(acknowledged).varint(results.size);
       for (const [sequence, result] of results) writer.varint(sequence).bytes(this.#results().encode(result));

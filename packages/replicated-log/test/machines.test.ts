@@ -186,6 +186,23 @@ describe('commands of a session', () => {
     expect(machine.query(undefined)).toBe(1);
   });
 
+  it('are written in version 1 until a command that only newer nodes know has corrected the time', async () => {
+    const headerOf = async (machine: { snapshot(): AsyncIterable<Uint8Array> }) => {
+      const chunks: Uint8Array[] = [];
+      for await (const chunk of machine.snapshot()) chunks.push(chunk);
+      const all = Buffer.concat(chunks);
+      return all.subarray(4, 4 + all.readUInt32BE()).toString('hex');
+    };
+    const machine = new SessionMachine(new Counter());
+    machine.apply([open]);
+    expect(await headerOf(machine)).toBe('01e807f855010164cc080000');
+    machine.apply([entry(2, { kind: 'clock', timeMs: 995 })]);
+    expect(await headerOf(machine)).toBe('02e80705f855010164cc080000');
+    const restored = new SessionMachine(new Counter());
+    await restored.restore(machine.snapshot());
+    expect(restored.clockMs).toBe(995);
+  });
+
   it('are remembered by a snapshot', async () => {
     const machine = new SessionMachine(new Counter());
     machine.apply([open, command(2, 1), command(3, 2)]);
