@@ -28,10 +28,10 @@ export async function listPrepared(db: SqlDatabase): Promise<readonly PreparedTr
 interface PostgresRow {
   readonly gid: string;
   readonly database: string;
-  readonly here: boolean;
-  readonly age: number;
+  readonly here: unknown;
+  readonly age: unknown;
   readonly tables: string;
-  readonly sessions: number;
+  readonly sessions: unknown;
   readonly longest: number;
 }
 
@@ -39,12 +39,12 @@ async function listPostgres(db: SqlDatabase): Promise<readonly PreparedTransacti
   const { rows } = await db.query<PostgresRow>(sql['prepared-postgres']);
   return rows.map(({ gid, database, here, age, tables, sessions, longest }) => ({
     name: gid,
-    here,
-    ageS: age,
+    here: Number(here) === 1,
+    ageS: Number(age),
     state:
       `PostgreSQL, database ${database}, prepared ${String(age)} s ago` +
       (tables === '' ? '' : `, locks rows of ${tables}`) +
-      (sessions === 0
+      (Number(sessions) === 0
         ? ', blocks nobody'
         : `, blocks ${String(sessions)} sessions, for up to ${String(longest)} s`),
   }));

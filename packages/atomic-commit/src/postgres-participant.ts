@@ -115,9 +115,9 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
 
   async #refuseStandby(): Promise<void> {
     const { rows } = await this.db.query<{ readonly standby: unknown }>(
-      'select pg_is_in_recovery() as standby',
+      'select pg_is_in_recovery()::int as standby',
     );
-    if (rows[0]?.standby === true)
+    if (Number(rows[0]?.standby) === 1)
       throw new ParticipantSetupError(
         'PARTICIPANT_READ_ONLY',
         this.name,
@@ -149,10 +149,10 @@ class PostgresBranch implements Branch<SqlTransaction> {
     // A failed transaction answers no more queries, and PREPARE reports that.
     if (this.#work.failure !== undefined || this.#work.changed) return true;
     // A SELECT may have called a function that writes.
-    const { rows } = await this.session.connection.query<{ readonly changed: boolean }>(
-      'select pg_current_xact_id_if_assigned() is not null as changed',
+    const { rows } = await this.session.connection.query<{ readonly changed: unknown }>(
+      'select (pg_current_xact_id_if_assigned() is not null)::int as changed',
     );
-    return rows[0]?.changed === true;
+    return Number(rows[0]?.changed) === 1;
   }
 
   async prepare(): Promise<string | undefined> {

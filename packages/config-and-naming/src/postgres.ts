@@ -191,8 +191,8 @@ interface ChangeRow {
   readonly changed_at: unknown;
   readonly key: string;
   readonly value: string | null;
-  readonly expired: boolean;
-  readonly has_expired: boolean;
+  readonly expired: unknown;
+  readonly has_expired: unknown;
 }
 
 async function read(
@@ -204,7 +204,7 @@ async function read(
     db.query<ChangeRow>(sql['changes.postgres'], [after, prefix]),
   );
   const [state] = rows;
-  if (state?.has_expired === true) {
+  if (Number(state?.has_expired) === 1) {
     await expire(db);
     return read(db, prefix, after);
   }
@@ -223,7 +223,7 @@ function changesOf(rows: readonly ChangeRow[]): WatchEvent[] {
     const revision = toSafeInteger(changed_at);
     const change = changes.get(revision) ?? { entries: [], removed: [] };
     changes.set(revision, change);
-    if (value === null) change.removed.push({ key, expired });
+    if (value === null) change.removed.push({ key, expired: Number(expired) === 1 });
     else change.entries.push({ key, value, revision });
   }
   return [...changes].map(([revision, change]) => ({ type: 'change', revision, ...change }));

@@ -1,8 +1,8 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
   'changes.postgres': `-- The changes after a revision below a prefix, with the state of the whole store; one row with nulls if nothing.
-select state.revision, state.history_after, change.revision as changed_at, change.key, change.value, change.expired,
-  exists (select 1 from config_entry where expires_at <= clock_timestamp()) as has_expired
+select state.revision, state.history_after, change.revision as changed_at, change.key, change.value, change.expired::int,
+  exists (select 1 from config_entry where expires_at <= clock_timestamp())::int as has_expired
 from config_revision as state
 left join config_change as change
   on $1::bigint >= state.history_after and change.revision > $1::bigint and starts_with(change.key, $2::text)

@@ -318,10 +318,10 @@ async function tryLock(connection: SqlConnection, key: Buffer): Promise<boolean>
   const { dialect } = connection;
   const text =
     dialect === 'postgres'
-      ? 'select pg_try_advisory_lock($1, $2) as locked'
+      ? 'select pg_try_advisory_lock($1, $2)::int as locked'
       : `select get_lock(${MYSQL_LOCK_NAME}, 0) as locked`;
   const { rows } = await connection.query<{ locked: unknown }>(text, lockValues(dialect, key));
-  return rows[0]?.locked === true || Number(rows[0]?.locked) === 1;
+  return Number(rows[0]?.locked) === 1;
 }
 
 /**

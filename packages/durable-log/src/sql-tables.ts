@@ -59,7 +59,7 @@ export class LogTables {
   async load(
     on: SqlConnection,
   ): Promise<{ shape: LogShape; state: Uint8Array; snapshot: StoredRow | undefined }> {
-    const columns = 'state, anchor_index, anchor_term, snapshot_id';
+    const columns = `${this.#bytes('state')}, anchor_index, anchor_term, snapshot_id`;
     const [head] = await this.#run(on, `select ${columns} from quorate_log where log_name = ?`, [this.name]);
     const shape = new LogShape();
     shape.reset({ index: toSafeInteger(head?.['anchor_index']), term: toSafeInteger(head?.['anchor_term']) });
@@ -87,7 +87,7 @@ export class LogTables {
 
   async #snapshot(on: SqlConnection, id: unknown): Promise<StoredRow | undefined> {
     if (id === null || id === undefined) return undefined;
-    const columns = 'entry_index, term, membership, size_bytes';
+    const columns = `entry_index, term, ${this.#bytes('membership')}, size_bytes`;
     const where = 'where log_name = ? and snapshot_id = ?';
     const [row] = await this.#run(on, `select ${columns} from quorate_log_snapshot ${where}`, [
       this.name,
@@ -155,7 +155,7 @@ export class LogTables {
   }
 
   async read(on: SqlConnection, from: Index, to: Index, rows: number): Promise<Entry[]> {
-    const columns = 'entry_index, term, kind, proposal, data';
+    const columns = `entry_index, term, kind, proposal, ${this.#bytes('data')}`;
     const where = 'where log_name = ? and entry_index >= ? and entry_index < ?';
     const order = `order by entry_index limit ${String(rows)}`;
     const found = await this.#run(on, `select ${columns} from quorate_log_entry ${where} ${order}`, [
@@ -192,7 +192,7 @@ export class LogTables {
 
   async chunk(on: SqlConnection, snapshot: number, chunk: number): Promise<Uint8Array | undefined> {
     const where = 'where log_name = ? and snapshot_id = ? and chunk = ?';
-    const [row] = await this.#run(on, `select data from quorate_log_chunk ${where}`, [
+    const [row] = await this.#run(on, `select ${this.#bytes('data')} from quorate_log_chunk ${where}`, [
       this.name,
       snapshot,
       chunk,
@@ -207,6 +207,11 @@ export class LogTables {
     await this.#run(on, `delete from quorate_log_snapshot ${where}`, [this.name, id]);
   }
 
+  /** Selects a binary column. PostgreSQL sends it as hexadecimal text, because the driver may not parse `bytea`. */
+  #bytes(column: string): string {
+    return this.dialect === 'postgres' ? `encode(${column}, 'hex') as ${column}` : column;
+  }
+
   /** Names are bytes in MySQL, so that no collation takes one for another. */
   #text(value: string): string | Buffer {
     return this.dialect === 'mysql' ? Buffer.from(value) : value;
@@ -218,6 +223,7 @@ function isKind(kind: string): kind is Entry['kind'] {
 }
 
 function bytesOf(value: unknown): Uint8Array {
+  if (typeof value === 'string') return new Uint8Array(Buffer.from(value, 'hex'));
   return value instanceof Uint8Array ? new Uint8Array(value) : new Uint8Array(0);
 }
 

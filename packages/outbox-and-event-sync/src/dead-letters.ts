@@ -35,14 +35,14 @@ export interface ListDeadOptions {
 type Text = string | Uint8Array;
 
 interface DeadColumns {
-  readonly partition: number;
+  readonly partition: number | string;
   readonly seq: number | string;
   readonly id: Text;
   readonly topic: Text;
   readonly key: Text;
   readonly payload: string;
   readonly headers: string;
-  readonly attempts: number;
+  readonly attempts: number | string;
   readonly reason: string;
   readonly created_at: number | string;
   readonly died_at: number | string;
@@ -79,11 +79,11 @@ export async function listDead(
     key: textOf(row.key),
     payload: JSON.parse(row.payload) as unknown,
     headers: JSON.parse(row.headers) as Record<string, string>,
-    attempts: row.attempts,
+    attempts: Number(row.attempts),
     reason: row.reason,
     createdAt: Number(row.created_at),
     diedAt: Number(row.died_at),
-    partition: row.partition,
+    partition: Number(row.partition),
     seq: Number(row.seq),
   }));
 }
@@ -110,8 +110,8 @@ export async function discardDead(
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
-  const { rows } = await connection.query<{ discarded: number }>(sql['discard.postgres'], [wanted]);
-  return rows[0]?.discarded ?? 0;
+  const { rows } = await connection.query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
+  return Number(rows[0]?.discarded ?? 0);
 }
 
 type Place = readonly [partition: number, seq: number, id: string];
@@ -131,7 +131,7 @@ async function takeDead(
         [id],
       );
       for (const { partition, seq, topic, key } of rows) {
-        const place: Place = [partition, Number(seq), id];
+        const place: Place = [Number(partition), Number(seq), id];
         await keep(tx, place);
         await runPlain(tx, 'delete from outbox_dead where `partition` = ? and seq = ? and id = ?', place);
         await runPlain(tx, 'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ?', [

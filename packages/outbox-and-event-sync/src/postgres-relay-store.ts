@@ -39,10 +39,10 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async check(): Promise<void> {
-    const { rows } = await this.#query<{ found: boolean }>(
-      `select to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null as found`,
+    const { rows } = await this.#query<{ found: unknown }>(
+      `select (to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null)::int as found`,
     );
-    if (rows[0]?.found !== true)
+    if (Number(rows[0]?.found) !== 1)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
   }
 
@@ -68,14 +68,14 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async acquire(count: number, held: Leases): Promise<Map<number, string>> {
-    const { rows } = await this.#query<{ partition: number; fence: string }>(sql.acquire, [
+    const { rows } = await this.#query<{ partition: unknown; fence: string }>(sql.acquire, [
       this.#owner,
       this.#options.leaseMs,
       count,
       [...held.keys()],
     ]);
     if (rows.length > 0) this.#start = this.#newStart();
-    return new Map(rows.map(({ partition, fence }) => [partition, fence]));
+    return new Map(rows.map(({ partition, fence }) => [Number(partition), fence]));
   }
 
   async release(leases: Leases): Promise<void> {
@@ -104,11 +104,12 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
   }
 
   async deliverDue(partitions: readonly number[]): Promise<number | undefined> {
-    const { rows } = await this.#query<{ next_ms: number | null }>(
+    const { rows } = await this.#query<{ next_ms: number | string | null }>(
       'select outbox_deliver_due($1::integer[]) as next_ms',
       [partitions],
     );
-    return rows[0]?.next_ms ?? undefined;
+    const nextMs = rows[0]?.next_ms ?? undefined;
+    return nextMs === undefined ? undefined : Number(nextMs);
   }
 
   async #ack(acked: readonly Fetched<T>[]): Promise<number> {
@@ -124,7 +125,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     const columns = (['partition', 'fence', 'priority', 'end'] as const).map((name) =>
       runs.map((run) => run[name]),
     );
-    const { rows } = await this.#query<{ deleted: number }>(
+    const { rows } = await this.#query<{ deleted: unknown }>(
       'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean) as deleted',
       [
         this.#owner,
@@ -134,11 +135,11 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
         this.#options.keepPublishedMs > 0,
       ],
     );
-    return rows[0]?.deleted ?? 0;
+    return Number(rows[0]?.deleted ?? 0);
   }
 
   async #fail(failed: readonly Failure<T>[]): Promise<number> {
-    const { rows } = await this.#query<{ settled: number }>(sql.fail, [
+    const { rows } = await this.#query<{ settled: unknown }>(sql.fail, [
       ...this.#places(failed.map(({ fetched }) => fetched)),
       failed.map(({ error }) => describeError(error, MAX_REASON_CHARACTERS)),
       failed.map(({ delayMs }) => delayMs),
@@ -146,7 +147,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       failed.map(({ fetched }) => fetched.attempts + 1),
       failed.map(({ fetched }) => fetched.message.id),
     ]);
-    return rows[0]?.settled ?? 0;
+    return Number(rows[0]?.settled ?? 0);
   }
 
   #newStart(): QueueStart {

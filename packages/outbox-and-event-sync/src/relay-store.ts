@@ -139,31 +139,32 @@ export async function writeFailures<T extends object>(
   }
 }
 
-/** A row of the table of messages, with its values as JavaScript has them. */
+/** A row of the table of messages, with its values as JavaScript has them. Numbers are text if the pool does not parse them. */
 export interface MessageColumns {
-  readonly partition: number;
-  readonly priority: number;
-  readonly seq: number;
-  readonly keyHash: number;
+  readonly partition: number | string;
+  readonly priority: number | string;
+  readonly seq: number | string;
+  readonly keyHash: number | string;
   readonly id: string;
   readonly topic: string;
   readonly key: string;
   readonly payload: string;
   readonly headers: string;
-  readonly attempts: number;
-  readonly createdAt: number;
+  readonly attempts: number | string;
+  readonly createdAt: number | string;
 }
 
 /** A message as the relay carries it. */
 export function fetchedMessage<T extends object>(row: MessageColumns, leases: Leases): Fetched<T> {
-  const { id, partition, priority, seq, topic, key, keyHash, attempts, createdAt } = row;
+  const { id, topic, key } = row;
+  const [partition, seq, attempts] = [Number(row.partition), Number(row.seq), Number(row.attempts)];
   return {
     partition,
-    priority,
+    priority: Number(row.priority),
     seq,
     topic,
     key,
-    keyHash,
+    keyHash: Number(row.keyHash),
     attempts,
     alone: key === id,
     fence: leases.get(partition) ?? '0',
@@ -173,7 +174,7 @@ export function fetchedMessage<T extends object>(row: MessageColumns, leases: Le
       key,
       payload: JSON.parse(row.payload) as unknown,
       headers: JSON.parse(row.headers) as Record<string, string>,
-      createdAt,
+      createdAt: Number(row.createdAt),
       attempts,
       partition,
       seq,

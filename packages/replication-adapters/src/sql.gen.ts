@@ -26,7 +26,7 @@ delete from quorate_entry as entry
 where entry.name = $1 and entry.value is null and entry.key <> '' and entry.seq > $5 and entry.seq <= $3
   and not exists (select from written where written.key = entry.key and written.seq > entry.seq)`,
   'get.postgres': `-- Parameters: name, keys. The newest entry of each key that has one.
-select entry.*
+select entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key, encode(entry.value, 'hex') as value
 from unnest($2::text[]) as wanted (key), lateral (
   select * from quorate_entry where name = $1 and key = wanted.key collate "C" order by seq desc limit 1
 ) as entry`,
@@ -36,7 +36,8 @@ from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = ?`,
   'load.postgres': `-- Parameters: name.
-select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key, entry.value
+select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key,
+  encode(entry.value, 'hex') as value
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = $1`,
@@ -51,7 +52,7 @@ from (
 where coalesce(bytes_before, 0) < ?
 order by seq`,
   'read.postgres': `-- Parameters: name, behind which entry, how many bytes. The first in any case.
-select seq, epoch, at_ms, hash, key, value
+select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
 from (
   select *, sum(octet_length(key) + coalesce(octet_length(value), 0)) over (
     order by seq rows between unbounded preceding and 1 preceding

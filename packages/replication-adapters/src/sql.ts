@@ -115,7 +115,8 @@ class PostgresStore implements ReplicaStore {
   }
 
   async at(seq: number): Promise<Entry | undefined> {
-    const text = 'select * from quorate_entry where name = $1 and seq <= $2 order by seq desc limit 1';
+    const text = `select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
+      from quorate_entry where name = $1 and seq <= $2 order by seq desc limit 1`;
     const { rows } = await this.db.query<EntryRow>(text, [this.name, seq]);
     return rows[0] && entryOf(rows[0]);
   }
@@ -134,14 +135,14 @@ class PostgresStore implements ReplicaStore {
   }
 
   async #write(head: StoredHead, after: number, text: string, values: readonly unknown[]): Promise<void> {
-    const { rows } = await this.db.query<{ count: number }>(text, [
+    const { rows } = await this.db.query<{ count: unknown }>(text, [
       this.name,
       head.epoch,
       head.notes,
       after,
       ...values,
     ]);
-    if (rows[0]?.count === 1) return;
+    if (Number(rows[0]?.count) === 1) return;
     const { epoch, last } = await this.load();
     throw new StaleWriterError(head.epoch, after, { epoch, last: last?.seq ?? 0 });
   }

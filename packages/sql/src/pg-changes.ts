@@ -16,7 +16,7 @@ import {
 } from '@quorate/runtime';
 import { quoteIdentifier, SqlError, sqlStateOf } from '@quorate/sql';
 import { type ParserOf, type PgChange, type PgColumn, type PgRow, type PgTable } from './core/pgoutput.js';
-import type { PgReplicationClient } from './pg-replication-client.js';
+import { catalogRows, type PgReplicationClient } from './pg-replication-client.js';
 import { type Progress, ReplicationStream } from './pg-replication-stream.js';
 import { SlotLimit } from './pg-slot-limit.js';
 
@@ -236,11 +236,12 @@ async function checkServer(
   client: PgReplicationClient,
   { slot, publication }: PgChangesOptions,
 ): Promise<ServerState> {
-  const settings = await client.query(
+  const settings = await catalogRows(
+    client,
     `select current_setting('wal_level') as wal_level, current_setting('server_version_num')::int as version,
        exists (select from pg_publication where pubname = ${literal(publication)}) as published`,
   );
-  const [server] = settings.rows as { wal_level: string; version: number; published: boolean }[];
+  const [server] = settings as { wal_level: string; version: number; published: boolean }[];
   if (server === undefined)
     throw new PgChangesError('SERVER_UNKNOWN', 'the server does not tell its settings');
   if (server.wal_level !== 'logical') {
@@ -257,10 +258,11 @@ async function checkServer(
         'for table …` with the tables to read',
     );
   }
-  const slots = await client.query(
+  const slots = await catalogRows(
+    client,
     `select *, database = current_database() as here from pg_replication_slots where slot_name = ${literal(slot)}`,
   );
-  const [found] = slots.rows as {
+  const [found] = slots as {
     plugin: string | null;
     here: boolean | null;
     wal_status?: string | null;
@@ -384,10 +386,11 @@ async function publishedTables(
   reader: PgReplicationClient,
   publication: string,
 ): Promise<{ readonly table: PgTable; readonly query: string }[]> {
-  const tables = await reader.query(
+  const tables = await catalogRows(
+    reader,
     `select * from pg_publication_tables where pubname = ${literal(publication)} order by schemaname, tablename`,
   );
-  const published = tables.rows as {
+  const published = tables as {
     schemaname: string;
     tablename: string;
     /** From PostgreSQL 15 on, as the next. */
@@ -397,7 +400,8 @@ async function publishedTables(
   const described: { table: PgTable; query: string }[] = [];
   for (const { schemaname: schema, tablename: name, attnames, rowfilter } of published) {
     const path = quoteIdentifier('postgres', schema, name);
-    const { rows } = await reader.query(
+    const rows = await catalogRows(
+      reader,
       `select a.attname as name, a.atttypid::int8::text as type, c.relkind = 'p' as partitioned,
          c.relreplident = 'f' or exists (select from pg_index i where i.indrelid = c.oid and a.attnum = any(i.indkey)
            and (i.indisreplident or (c.relreplident = 'd' and i.indisprimary))) as key

@@ -63,15 +63,19 @@ export class SlotLimit {
          )::float8 as bytes
          from pg_replication_slots where slot_name in (${names})`,
       );
-      for (const { name, pid, bytes } of rows as { name: string; pid: number | null; bytes: number }[]) {
+      for (const { name, pid, bytes } of rows as {
+        name: string;
+        pid: number | null;
+        bytes: number | string;
+      }[]) {
         const figures = `it held back ${String(bytes)} bytes of log, and maxRetainedBytes is ${String(this.maxBytes)}`;
-        if (bytes > this.maxBytes) {
+        if (Number(bytes) > this.maxBytes) {
           this.#exceeded.abort(figures);
           await drop(client, name, pid);
-        } else if (bytes > this.maxBytes / 2 && !this.#isBehind) {
+        } else if (Number(bytes) > this.maxBytes / 2 && !this.#isBehind) {
           this.report(new SqlError('SLOT_BEHIND', figures), `the consumer of slot ${name} is far behind`);
         }
-        this.#isBehind = bytes > this.maxBytes / 2;
+        this.#isBehind = Number(bytes) > this.maxBytes / 2;
       }
     } finally {
       await client.end().catch(() => undefined);

@@ -20,18 +20,21 @@ import {
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
+/** A number, as text if the user's pool does not parse it. */
+type Numeric = number | string;
+
 interface InstanceRow {
   readonly id: string;
   readonly definition: string;
-  readonly version: number;
+  readonly version: Numeric;
   readonly shape: string;
   readonly status: string;
   readonly reason: string | null;
   readonly input: string;
   readonly state: string;
-  readonly attempts: number;
+  readonly attempts: Numeric;
   readonly mail: string;
-  readonly mail_count: number;
+  readonly mail_count: Numeric;
 }
 
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
@@ -78,8 +81,8 @@ export class PostgresStore implements Store {
       this.#db.query<
         InstanceRow & {
           readonly fence: number | string;
-          readonly now_ms: number;
-          readonly remaining_ms: number;
+          readonly now_ms: Numeric;
+          readonly remaining_ms: Numeric;
         }
       >(sql.claim, [
         owner,
@@ -93,17 +96,29 @@ export class PostgresStore implements Store {
     return rows.map((row) => ({
       ...instanceOf(row),
       fence: Number(row.fence),
-      nowMs: row.now_ms,
-      remainingMs: row.remaining_ms,
+      nowMs: Number(row.now_ms),
+      remainingMs: Number(row.remaining_ms),
     }));
   }
 
   async renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
-    const { rows } = await this.#db.query<Omit<Renewal, 'mail'> & { readonly mail: string | null }>(
-      sql.renew,
-      [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
-    );
-    return rows.map((row) => ({ ...row, mail: row.mail ?? undefined }));
+    const { rows } = await this.#db.query<{
+      id: string;
+      renewed: Numeric;
+      lost: Numeric;
+      mail: string | null;
+    }>(sql.renew, [
+      held.map((one) => one.id),
+      held.map((one) => one.fence),
+      leaseMs,
+      held.map((one) => one.mailCount),
+    ]);
+    return rows.map(({ id, renewed, lost, mail }) => ({
+      id,
+      renewed: Number(renewed) === 1,
+      lost: Number(lost) === 1,
+      mail: mail ?? undefined,
+    }));
   }
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
@@ -122,10 +137,10 @@ export class PostgresStore implements Store {
           readonly error: string | null;
           readonly lease_owner: string | null;
           readonly dedupe_key: string | null;
-          readonly created_ms: number;
-          readonly deadline_ms: number | null;
-          readonly next_run_ms: number;
-          readonly ended_ms: number | null;
+          readonly created_ms: Numeric;
+          readonly deadline_ms: Numeric | null;
+          readonly next_run_ms: Numeric;
+          readonly ended_ms: Numeric | null;
         }
       >(sql.find, [
         filter.ids ?? null,
@@ -143,10 +158,10 @@ export class PostgresStore implements Store {
       error: row.error ?? undefined,
       owner: row.lease_owner ?? undefined,
       dedupeKey: row.dedupe_key ?? undefined,
-      createdMs: row.created_ms,
-      deadlineMs: row.deadline_ms ?? undefined,
-      nextRunMs: row.next_run_ms,
-      endedMs: row.ended_ms ?? undefined,
+      createdMs: Number(row.created_ms),
+      deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
+      nextRunMs: Number(row.next_run_ms),
+      endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
     }));
   }
 
@@ -156,10 +171,11 @@ export class PostgresStore implements Store {
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { id, definition, version, shape, attempts, mail } = row;
+  const { id, definition, shape, mail } = row;
+  const [version, attempts] = [Number(row.version), Number(row.attempts)];
   const input = JSON.parse(row.input) as unknown;
   const record = recordOf(row.status, row.reason, row.state);
-  return { id, definition, version, shape, attempts, input, record, mail, mailCount: row.mail_count };
+  return { id, definition, version, shape, attempts, input, record, mail, mailCount: Number(row.mail_count) };
 }
 
 async function insertRows(
@@ -181,9 +197,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
   ];
   const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: number }>(sql.begin, values),
+    connection.query<{ id: string; now_ms: Numeric }>(sql.begin, values),
   );
-  const inserted = new Map(result.rows.map((row) => [row.id, row.now_ms]));
+  const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => {
     const nowMs = inserted.get(id);
     // Of two rows with one id in a batch, the first went in.
@@ -196,7 +212,7 @@ async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly StoreRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: number; mail: string | null }>(sql.store, [
+  const result = await connection.query<{ at: Numeric; mail: string | null }>(sql.store, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
@@ -208,6 +224,6 @@ async function storeRows(
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
   ]);
-  const stored = new Map(result.rows.map((row) => [row.at, { mail: row.mail ?? undefined }]));
+  const stored = new Map(result.rows.map((row) => [Number(row.at), { mail: row.mail ?? undefined }]));
   return rows.map((_, at) => stored.get(at + 1));
 }

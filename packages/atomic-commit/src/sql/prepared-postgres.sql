@@ -22,7 +22,7 @@ waiting as (
 select
   p.gid,
   p.database,
-  p.database = current_database() as here,
+  (p.database = current_database())::int as here,
   extract(epoch from clock_timestamp() - p.prepared)::int as age,
   coalesce((
     select string_agg(distinct c.relname, ', ')

@@ -62,10 +62,10 @@ const session: SessionDialect = {
   },
   async prepare(connection) {
     // Needed only after a crash, which is too late to learn that it is missing.
-    const { rows } = await connection.query<{ may: boolean }>(
-      `select has_sequence_privilege('quorate_lock_fence', 'UPDATE') as may`,
+    const { rows } = await connection.query<{ may: unknown }>(
+      `select has_sequence_privilege('quorate_lock_fence', 'UPDATE')::int as may`,
     );
-    if (rows[0]?.may !== true)
+    if (Number(rows[0]?.may) !== 1)
       throw new LockBackendError(undefined, 'the role needs UPDATE on the sequence quorate_lock_fence');
     await connection.query(sql['session-begin.postgres']);
     for (const [kind, text] of Object.entries(STATEMENTS))

@@ -45,11 +45,11 @@ export async function transactionLock(
     if (waitMs === undefined || waitMs === Number.POSITIVE_INFINITY) {
       await tx.query(`select pg_advisory_xact_lock${suffix}($1)`, [id]);
     } else if (numberOption('waitMs', waitMs, { max: MAX_WAIT_MS }) === 0) {
-      const { rows } = await tx.query<{ taken: boolean }>(
-        `select pg_try_advisory_xact_lock${suffix}($1) as taken`,
+      const { rows } = await tx.query<{ taken: unknown }>(
+        `select pg_try_advisory_xact_lock${suffix}($1)::int as taken`,
         [id],
       );
-      if (rows[0]?.taken !== true) throw new LockTimeoutError(key, 0);
+      if (Number(rows[0]?.taken) !== 1) throw new LockTimeoutError(key, 0);
     } else {
       // The savepoint undoes the setting and the error. Only a savepoint that is rolled back releases the lock.
       await tx.savepoint(async (inner) => {

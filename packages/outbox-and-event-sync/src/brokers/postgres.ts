@@ -53,7 +53,7 @@ export interface PostgresBrokerOptions extends BrokerOptions {
   readonly leaseMs?: number;
 }
 
-const TAKE = `select seq, id, topic, key, payload, headers, created_at
+const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
   from queue_take($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean)`;
 
 /**
@@ -71,7 +71,7 @@ interface Row {
   readonly key: string;
   readonly payload: string;
   readonly headers: string;
-  readonly created_at: number;
+  readonly created_at: number | string;
 }
 
 /**
@@ -176,7 +176,14 @@ export function postgresBroker<T extends object = Topics>(
             if (signal.aborted) return;
             held.add(seq);
             deliver({
-              record: { id, topic, key, payload, headers: headersOf(row.headers), createdAt },
+              record: {
+                id,
+                topic,
+                key,
+                payload,
+                headers: headersOf(row.headers),
+                createdAt: Number(createdAt),
+              },
               signal,
               async acknowledge() {
                 await remove(seq);

@@ -37,11 +37,11 @@ export function slotOption(slot: unknown): string {
 export async function createOutboxSlot(db: SqlDatabase, slot: string): Promise<void> {
   databaseOption('db', db, 'postgres');
   slotOption(slot);
-  const { rows } = await db.query<{ version: number; level: string }>(
+  const { rows } = await db.query<{ version: number | string; level: string }>(
     `select current_setting('server_version_num')::int as version, current_setting('wal_level') as level`,
   );
   const { version = 0, level = '' } = rows[0] ?? {};
-  if (version < MESSAGES_SINCE || level !== 'logical')
+  if (Number(version) < MESSAGES_SINCE || level !== 'logical')
     throw new OutboxError(
       'LOG_UNAVAILABLE',
       `the server has version ${version} and wal_level ${level}; it needs PostgreSQL 14 or newer, and ` +
@@ -51,7 +51,7 @@ export async function createOutboxSlot(db: SqlDatabase, slot: string): Promise<v
     if (sqlStateOf(error) !== DUPLICATE_OBJECT && !isUniqueViolation(error)) throw error;
   };
   await db.query(`create publication ${PUBLICATION}`).catch(unlessPresent);
-  const failover = version >= FAILOVER_SINCE ? ', failover => true' : '';
+  const failover = Number(version) >= FAILOVER_SINCE ? ', failover => true' : '';
   await db
     .query(`select 1 from pg_create_logical_replication_slot($1, 'pgoutput'${failover})`, [slot])
     .catch(unlessPresent);
@@ -78,10 +78,10 @@ export interface OutboxSlotStatus {
  */
 export async function outboxSlotStatus(connection: SqlConnection, slot: string): Promise<OutboxSlotStatus> {
   const { rows } = await connectionOption('connection', connection, 'postgres').query<{
-    active: boolean;
-    lag: number | null;
+    active: unknown;
+    lag: number | string | null;
   }>(
-    `select active, (pg_current_wal_lsn() - confirmed_flush_lsn)::float8 as lag from pg_replication_slots
+    `select active::int, (pg_current_wal_lsn() - confirmed_flush_lsn)::float8 as lag from pg_replication_slots
      where slot_name = $1 and database = current_database() and wal_status is distinct from 'lost'`,
     [slotOption(slot)],
   );
@@ -89,7 +89,7 @@ export async function outboxSlotStatus(connection: SqlConnection, slot: string):
   if (found === undefined) throw missingSlot(slot);
   if (found.lag === null)
     throw new OutboxError('SLOT_NOT_READY', `slot ${slot} is being created; wait for createOutboxSlot`);
-  return { active: found.active, lagBytes: Math.max(0, found.lag) };
+  return { active: Number(found.active) === 1, lagBytes: Math.max(0, Number(found.lag)) };
 }
 
 /** The error for a slot that keeps no messages. */

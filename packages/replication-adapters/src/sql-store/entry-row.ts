@@ -9,7 +9,8 @@ export interface EntryRow {
   readonly hash: unknown;
   readonly key?: unknown;
   readonly entry_key?: unknown;
-  readonly value: Uint8Array | null;
+  /** Hexadecimal text from PostgreSQL, whose driver may not parse `bytea`. */
+  readonly value: Uint8Array | string | null;
 }
 
 /** The row of a copy with its last entry, of which all columns are null if there is none. */
@@ -25,7 +26,7 @@ export function entryOf({ seq, epoch, at_ms, hash, key, entry_key, value }: Entr
     atMs: toSafeInteger(at_ms),
     hash: textOf(hash),
     key: textOf(key ?? entry_key),
-    value: value ?? undefined,
+    value: typeof value === 'string' ? Buffer.from(value, 'hex') : (value ?? undefined),
   };
 }
 

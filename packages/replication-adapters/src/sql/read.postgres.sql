@@ -1,5 +1,5 @@
 -- Parameters: name, behind which entry, how many bytes. The first in any case.
-select seq, epoch, at_ms, hash, key, value
+select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
 from (
   select *, sum(octet_length(key) + coalesce(octet_length(value), 0)) over (
     order by seq rows between unbounded preceding and 1 preceding
