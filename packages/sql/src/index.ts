@@ -38,7 +38,6 @@ export {
   type DatabaseOptions,
   type RunStatement,
   type StatementResult,
-  sqlConnection,
   type SqlDriver,
 } from './database.js';
 export {
@@ -65,3 +64,4 @@ export {
   type SessionSource,
   tracedToCaller,
 } from './session.js';
+export { sqlConnection } from './deprecated.js';
