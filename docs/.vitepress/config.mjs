@@ -13,7 +13,7 @@ const sections = {
   Packages: below('packages/').filter(isPublished),
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [...docs('operations'), 'SECURITY.md'],
+  'Run it': [...docs('operations', 'upgrading'), 'SECURITY.md'],
   Examples: below('examples/'),
 };
 sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));
