@@ -79,7 +79,11 @@ it.each([
     if (step !== 'connect') await publisher.broker.publish([message(newName(), 'k', 0)], NEVER);
     publisher.before('connect');
     const query: SqlDatabase['query'] = (text, values) => {
-      const way = text.includes('outbox_fetch(') ? claims : text.includes('outbox_ack(') ? marks : undefined;
+      const way = text.includes('from outbox_fetch(')
+        ? claims
+        : text.includes('outbox_ack(')
+          ? marks
+          : undefined;
       way?.before(way === claims ? 'claim' : 'mark');
       return (way?.db ?? db).query(text, values);
     };
