@@ -1,4 +1,4 @@
-import { abortable, deadline, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 import { isDataError } from '@quorate/sql';
 import type { Deliverable, Verdict } from './core/delivery.js';
 import type { Message, Topics } from './message.js';
@@ -43,6 +43,8 @@ export interface PageRequest {
   readonly keysInFlight: readonly number[];
   /** The most messages. */
   readonly limit: number;
+  /** Topics that the page leaves out. */
+  readonly withoutTopics: readonly string[];
 }
 
 /**
@@ -58,9 +60,9 @@ export interface RelayStore<T extends object = Topics> {
   /** Frees the partitions of relays on this machine whose processes have ended, so that nobody waits for their leases. */
   buryRelays(): Promise<void>;
   /** Renews the leases, and returns those that are still held. */
-  heartbeat(leases: Leases): Promise<Heartbeat>;
+  heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat>;
   /** Takes up to `count` free partitions beside those that are held. */
-  acquire(count: number, held: Leases): Promise<Map<number, string>>;
+  acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>>;
   release(leases: Leases): Promise<void>;
   /** Gives up everything, so that other relays need not wait for the leases to end. */
   leave(leases: Leases): Promise<void>;
@@ -139,31 +141,32 @@ export async function writeFailures<T extends object>(
   }
 }
 
-/** A row of the table of messages, with its values as JavaScript has them. */
+/** A row of the table of messages, with its values as JavaScript has them. Numbers are text if the pool does not parse them. */
 export interface MessageColumns {
-  readonly partition: number;
-  readonly priority: number;
-  readonly seq: number;
-  readonly keyHash: number;
+  readonly partition: number | string;
+  readonly priority: number | string;
+  readonly seq: number | string;
+  readonly keyHash: number | string;
   readonly id: string;
   readonly topic: string;
   readonly key: string;
   readonly payload: string;
   readonly headers: string;
-  readonly attempts: number;
-  readonly createdAt: number;
+  readonly attempts: number | string;
+  readonly createdAt: number | string;
 }
 
 /** A message as the relay carries it. */
 export function fetchedMessage<T extends object>(row: MessageColumns, leases: Leases): Fetched<T> {
-  const { id, partition, priority, seq, topic, key, keyHash, attempts, createdAt } = row;
+  const { id, topic, key } = row;
+  const [partition, seq, attempts] = [Number(row.partition), Number(row.seq), Number(row.attempts)];
   return {
     partition,
-    priority,
+    priority: Number(row.priority),
     seq,
     topic,
     key,
-    keyHash,
+    keyHash: Number(row.keyHash),
     attempts,
     alone: key === id,
     fence: leases.get(partition) ?? '0',
@@ -173,27 +176,10 @@ export function fetchedMessage<T extends object>(row: MessageColumns, leases: Le
       key,
       payload: JSON.parse(row.payload) as unknown,
       headers: JSON.parse(row.headers) as Record<string, string>,
-      createdAt,
+      createdAt: Number(row.createdAt),
       attempts,
       partition,
       seq,
     } as Message<T>,
   };
-}
-
-/**
- * Ends the wait for a statement after `limitMs`. A connection that died silently may keep one for hours; the leases that it
- * concerns last no longer than this.
- */
-export async function withinLease<R>(
-  runtime: Runtime,
-  limitMs: number,
-  run: (signal: AbortSignal) => Promise<R>,
-): Promise<R> {
-  const limit = deadline(runtime, limitMs, { what: 'a statement of the relay' });
-  try {
-    return await abortable(run(limit.signal), limit.signal);
-  } finally {
-    limit[Symbol.dispose]();
-  }
 }

@@ -8,6 +8,7 @@ import {
   toSafeInteger,
 } from '@quorate/sql';
 import { sql } from '../sql.gen.js';
+import type { PruneLeasesOptions } from './deprecated.js';
 
 /** A batch locks the floor, which keeps every new key waiting. So the server ends the batch of a process that has vanished. */
 const LIMITS = { idleTimeoutMs: 5_000, statementTimeoutMs: 60_000 };
@@ -16,10 +17,17 @@ const LIMITS = { idleTimeoutMs: 5_000, statementTimeoutMs: 60_000 };
  * Removes the rows of keys that have been free for `olderThanMs`, which must be at least a minute, and resolves with their
  * number. Each batch is a transaction. Fences keep rising: those of keys without a row are above all that were removed.
  */
-export async function pruneLeases(db: SqlDatabase, options: PruneOptions): Promise<number> {
+export async function pruneLeases(
+  db: SqlDatabase,
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases pass it
+  options: PruneOptions | PruneLeasesOptions,
+): Promise<number> {
   databaseOption('db', db);
-  integerOption('olderThanMs', options.olderThanMs, { min: 60_000 });
-  return pruneInBatches(options, (olderThanMs, batchSize) => pruneBatch(db, olderThanMs, batchSize));
+  const [name, age] = 'idleMs' in options ? ['idleMs', options.idleMs] : ['olderThanMs', options.olderThanMs];
+  const olderThanMs = integerOption(name, age, { min: 60_000 });
+  return pruneInBatches({ ...options, olderThanMs }, (_, batchSize) =>
+    pruneBatch(db, olderThanMs, batchSize),
+  );
 }
 
 function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {

@@ -7,6 +7,7 @@ export { leaseRowsCapabilities, type LeaseRowsOptions } from './lease-rows.js';
 export { raiseFences } from './fence-history.js';
 export { pruneLeases } from './lease-pruning.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export { namedLockBackend, namedLockCapabilities, type NamedLocksOptions } from './mysql-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';
 export type { SessionLocksOptions } from './session-locks.js';

@@ -30,6 +30,7 @@ export { leaseRowsCapabilities, type LeaseRowsOptions } from './lease-rows.js';
 export { raiseFences } from './fence-history.js';
 export { pruneLeases } from './lease-pruning.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export type { RowFilter, TableName } from './row-lock.js';
 
 /** Options of {@link updateWithVersion}. */

@@ -14,6 +14,7 @@ export {
 } from './lease-rows.js';
 export { pruneLeases } from './lease-pruning.js';
 export { lockSchema } from './lock-sql.js';
+export * from './deprecated.js';
 export { sessionLockBackend, sessionLockCapabilities } from './postgres-session.js';
 export { type RowFilter, type RowLockOptions, type TableName, withRowLock } from './row-lock.js';
 export { transactionLock, type TransactionLockOptions } from './transaction-lock.js';
