@@ -143,7 +143,7 @@ type NotifiedClient = PgPoolClient & {
 };
 
 /** A pool that has no second connection for this many self-tests in a row is too small. */
-const MAX_STARVED_TESTS = 3;
+const MAX_STARVED_TESTS = 2;
 
 class Listener implements PgListener {
   readonly #runtime: Runtime;

@@ -1,20 +1,24 @@
 import { createLocks } from '@quorate/distributed-lock';
 import { etcdBackend } from '@quorate/distributed-lock/etcd';
-import { randomId, systemRuntime } from '@quorate/runtime';
-import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { cuttingRelay, isolated, service } from '@quorate/testing';
 import { Etcd3 } from 'etcd3';
 import { once } from 'node:events';
 import { it } from 'vitest';
 
-/** Locks on a clock that stands still never poll, renew or give up. */
-const still = () => ({ runtime: createVirtualRuntime(), leaseMs: 600_000, onError: () => undefined });
+/** Long timers never fire, so these locks never poll, renew or give up. */
+const runtime: Runtime = {
+  ...systemRuntime,
+  setTimer: (delayMs, run, options) =>
+    systemRuntime.setTimer(delayMs > 1_000 ? 600_000 : delayMs, run, options),
+};
+const unhurried = { runtime, leaseMs: 600_000, onError: () => undefined };
 
 it.concurrent('renewals leave a member that has frozen', async ({ expect }) => {
   const url = await service('etcd');
   const members = await Promise.all([1, 2].map(() => cuttingRelay(url)));
   const client = new Etcd3({ hosts: members.map((member) => new URL(member.url).origin) });
-  const locks = createLocks(etcdBackend({ client, timeoutMs: 2_000 }), still());
+  const locks = createLocks(etcdBackend({ client, timeoutMs: 2_000 }), unhurried);
   const lease = await locks.acquire(randomId(systemRuntime));
   await lease.extend();
   // One of the two has the stream of keep-alives.
@@ -37,7 +41,7 @@ it.concurrent('a lock is handed over without a poll after the token has ended', 
   await setup.user('root').addRole('root');
   await setup.auth.authEnable();
   const client = new Etcd3({ hosts: server.url, auth: { username: 'root', password: 'test' } });
-  const locks = createLocks(etcdBackend({ client }), still());
+  const locks = createLocks(etcdBackend({ client }), unhurried);
   const waitFor = async (key: string) => {
     const held = await locks.acquire(key);
     const next = locks.acquire(key);
@@ -61,17 +65,11 @@ it.concurrent('an etcd that comes back with a lower revision repeats no fence', 
   const [original, restored] = [new Etcd3({ hosts: await service('etcd') }), new Etcd3({ hosts: empty.url })];
   // A client whose server is swapped under it.
   let current = original;
-  const client = {
-    get kv() {
-      return current.kv;
-    },
-    get leaseClient() {
-      return current.leaseClient;
-    },
-    watch: () => current.watch(),
-  };
+  const follow = <Name extends 'kv' | 'leaseClient'>(name: Name): Etcd3[Name] =>
+    new Proxy(original[name], { get: (_, member): unknown => Reflect.get(current[name], member) });
+  const client = { kv: follow('kv'), leaseClient: follow('leaseClient'), watch: () => current.watch() };
   const key = randomId(systemRuntime);
-  const locks = createLocks(etcdBackend({ client }), still());
+  const locks = createLocks(etcdBackend({ client }), unhurried);
   for (let round = 0; round < 5; round++) await locks.using(key, () => undefined);
   const forgotten = await locks.acquire(key);
   const lost = once(forgotten.signal, 'abort');
