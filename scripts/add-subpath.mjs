@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 
 const [name, subpath, source = subpath] = process.argv.slice(2);
-if (!name || !/^[a-z][a-z0-9-]*$/.test(subpath ?? '')) {
+if (!name || !/^(internal\/)?[a-z][a-z0-9-]*$/.test(subpath ?? '')) {
   console.error('usage: node scripts/add-subpath.mjs <package> <subpath> [source below src, without .ts]');
   process.exit(2);
 }

@@ -41,7 +41,7 @@ const manifest = {
   publishConfig: { access: 'public' },
   quorate: { floor: Number(floor) },
   scripts: { build: 'tsup --config ../../tsup.config.ts' },
-  dependencies: floor === '0' ? {} : { '@quorate/runtime': '^0.0.0' },
+  dependencies: floor === '0' ? {} : { '@quorate/runtime': '0.0.0' },
 };
 
 const files = {

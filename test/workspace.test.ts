@@ -57,7 +57,7 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
       expect(floors.get(name)).toBeLessThan(own ?? -1);
     }
     for (const [name, range] of Object.entries(manifest.peerDependencies ?? {})) {
-      expect(range).toMatch(/^[\^>~]/);
+      if (!name.startsWith('@quorate/')) expect(range).toMatch(/^[\^>~]/);
       const optional = manifest.peerDependenciesMeta?.[name]?.optional === true;
       expect(optional, `${name} is optional`).toBe(!framework.includes(name));
       expect(Object.keys(manifest.devDependencies ?? {}), `${name} is tested`).toContain(name);

@@ -40,6 +40,15 @@ const app = await Application.bootstrapWithPlugins({
   logLevel: 'Warn',
 });
 
+// Deprecated exports are left out, and so is a module that has no others.
+app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
+  const isDeprecated = (one) => one.isDeprecated() || one.tryGetTargetReflectionDeep?.()?.isDeprecated();
+  const modules = project.getReflectionsByKind(ReflectionKind.Module);
+  for (const one of modules.flatMap((module) => module.children ?? []).filter(isDeprecated))
+    project.removeReflection(one);
+  for (const module of modules) if (!module.children?.length) project.removeReflection(module);
+});
+
 // Modules are shown under the names by which they are imported.
 app.converter.on(Converter.EVENT_RESOLVE_BEGIN, (context) => {
   for (const module of context.project.getReflectionsByKind(ReflectionKind.Module)) {

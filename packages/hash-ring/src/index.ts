@@ -1,13 +1,11 @@
 export { balance, type Balance, balanceOf, type BalanceOptions, type NodeBalance } from './balance.js';
-export { type PlacementOptions, resolveOptions, TokenPlacement } from './core/token-placement.js';
+export { type PlacementOptions, TokenPlacement } from './core/token-placement.js';
 export { fnv1a } from './core/fnv1a.js';
 export type { HashFunction } from './core/hash-function.js';
-export { hashKey, type HashName, hashOption, mix32 } from './core/hash.js';
-export { md5, md5Words } from './core/md5.js';
-export { changeMembers, type MemberChange, resolveNodes, type Weights } from './core/members.js';
+export type { HashName } from './core/hash.js';
+export { md5 } from './core/md5.js';
 export { murmur3 } from './core/murmur3.js';
-export { buildPoints, pointEnds, type Points, slotAt, walkSlots } from './core/points.js';
-export { type DecodeOptions, type PlacementState, readSnapshot } from './core/snapshot.js';
+export type { DecodeOptions, PlacementState } from './core/snapshot.js';
 export { xxh32 } from './core/xxh32.js';
 export {
   DuplicateNodeError,

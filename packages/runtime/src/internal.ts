@@ -1,4 +1,5 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
+export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
 export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';

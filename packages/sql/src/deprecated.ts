@@ -1,57 +1,38 @@
-// Ways of earlier releases, in which any connection was accepted as a transaction.
-import { InvalidOptionError } from '@quorate/runtime';
-import { USED_AS_TRANSACTION } from './connection-options.js';
-import type { Dialect, SqlConnection, SqlTransaction } from './contract.js';
-import { mysqlErrorNumber, sqlStateOf } from './core/classify.js';
-import { adoptTransaction, sqlConnection as plainConnection, type RunStatement } from './database.js';
+// Names of earlier releases.
+import * as plumbing from './plumbing.js';
 
-const NO_ACTIVE_TRANSACTION = '25P01';
-const NO_SUCH_SAVEPOINT = 1305;
+/** @deprecated Use `adoptTransaction`, or the adapter for your query builder. */
+export const sqlConnection: typeof plumbing.checkedConnection = plumbing.checkedConnection;
 
-/**
- * Makes a connection of a function that runs statements. For adapters of drivers.
- *
- * It is also accepted as a transaction, but then first asks the server whether one is open: outside of one, a message
- * would be committed without its rows. `adoptTransaction` needs no such round trips.
- */
-export function sqlConnection<D extends Dialect>(dialect: D, run: RunStatement): SqlTransaction<D> {
-  const connection = plainConnection(dialect, run);
-  let isCheckDue = false;
-  let check: Promise<void> | undefined;
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const connectionOption: typeof plumbing.connectionOption = plumbing.connectionOption;
 
-  function afterCheck<T>(work: () => Promise<T>): Promise<T> {
-    if (isCheckDue) check ??= checkInTransaction(connection).finally(() => (check = undefined));
-    isCheckDue = false;
-    return check ? check.then(work) : work();
-  }
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const databaseOption: typeof plumbing.databaseOption = plumbing.databaseOption;
 
-  const made: SqlTransaction<D> = {
-    dialect,
-    query: (...statement) => afterCheck(() => connection.query(...statement)),
-    savepoint(work) {
-      const adapter = {
-        dialect: dialect as 'postgres',
-        run: (_: unknown, ...statement: Parameters<RunStatement>) => run(...statement),
-      };
-      return afterCheck(() =>
-        (adoptTransaction(run, adapter) as SqlTransaction<Dialect> as SqlTransaction<D>).savepoint(work),
-      );
-    },
-  };
-  return Object.assign(made, { [USED_AS_TRANSACTION]: () => (isCheckDue = true) });
-}
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const transactionOption: typeof plumbing.transactionOption = plumbing.transactionOption;
 
-async function checkInTransaction(connection: SqlConnection<Dialect>): Promise<void> {
-  const refusal = (): Error =>
-    new InvalidOptionError('tx', connection, 'a transaction under way, as in db.transaction((tx) => ...)');
-  // A savepoint of SQLite begins a transaction, so it proves nothing.
-  if (connection.dialect === 'sqlite') throw refusal();
-  try {
-    await connection.query('savepoint quorate_check');
-    await connection.query('release savepoint quorate_check');
-  } catch (error) {
-    const isOutside =
-      sqlStateOf(error) === NO_ACTIVE_TRANSACTION || mysqlErrorNumber(error) === NO_SUCH_SAVEPOINT;
-    throw isOutside ? refusal() : error;
-  }
-}
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const arraysAsText: typeof plumbing.arraysAsText = plumbing.arraysAsText;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const splitStatements: typeof plumbing.splitStatements = plumbing.splitStatements;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const withSchema: typeof plumbing.withSchema = plumbing.withSchema;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const checkOwnSession: typeof plumbing.checkOwnSession = plumbing.checkOwnSession;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const pruneInBatches: typeof plumbing.pruneInBatches = plumbing.pruneInBatches;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const beginStatements: typeof plumbing.beginStatements = plumbing.beginStatements;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const borrowConnection: typeof plumbing.borrowConnection = plumbing.borrowConnection;
+
+/** @deprecated Plumbing of this toolkit's packages, without a successor. */
+export const tracedToCaller: typeof plumbing.tracedToCaller = plumbing.tracedToCaller;

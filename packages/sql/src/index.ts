@@ -1,4 +1,3 @@
-export { connectionOption, databaseOption, transactionOption } from './connection-options.js';
 export type {
   Dialect,
   IsolationLevel,
@@ -12,7 +11,6 @@ export type {
   StatementOptions,
   TransactionOptions,
 } from './contract.js';
-export { arraysAsText } from './core/array-literal.js';
 export {
   isDataError,
   isDeadlock,
@@ -30,7 +28,6 @@ export {
 export { InvalidIdentifierError, quoteIdentifier } from './core/identifier.js';
 export { toSafeInteger, UnsafeIntegerError } from './core/integer.js';
 export { type EarlierMigration, type Migration, MigrationError } from './core/migrations.js';
-export { splitStatements } from './core/statements.js';
 export {
   type AdoptedClient,
   adoptTransaction,
@@ -54,14 +51,8 @@ export {
   type MigrationSet,
   printMigrations,
 } from './migrate.js';
-export { MissingSchemaError, withSchema } from './missing-schema.js';
-export { checkOwnSession, SharedSessionError } from './own-session.js';
-export { pruneInBatches, type PruneOptions } from './prune.js';
-export {
-  beginStatements,
-  borrowConnection,
-  type Session,
-  type SessionSource,
-  tracedToCaller,
-} from './session.js';
-export { sqlConnection } from './deprecated.js';
+export { MissingSchemaError } from './missing-schema.js';
+export { SharedSessionError } from './own-session.js';
+export type { PruneOptions } from './prune.js';
+export type { Session, SessionSource } from './session.js';
+export * from './deprecated.js';

@@ -20,7 +20,7 @@ import {
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
-import { destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import { checkedConnection, destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -118,7 +118,7 @@ export function mysqlTransaction(
 }
 
 /** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
-export function mysqlConnection(
+export function mycheckedConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
   return sqlConnection('mysql', runOn(withPromises(client)));

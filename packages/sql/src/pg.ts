@@ -11,7 +11,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { destroySocketSoon } from '@quorate/sql/internal';
+import { checkedConnection, destroySocketSoon } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
 
@@ -59,7 +59,7 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
 /** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
 export function pgConnection(client: PgQueryable): SqlTransaction {
   checkClient(client);
-  return sqlConnection('postgres', runOn(client));
+  return checkedConnection('postgres', runOn(client));
 }
 
 function notBegun(client: unknown): InvalidOptionError {
