@@ -118,10 +118,10 @@ export function mysqlTransaction(
 }
 
 /** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
-export function mycheckedConnection(
+export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
-  return sqlConnection('mysql', runOn(withPromises(client)));
+  return checkedConnection('mysql', runOn(withPromises(client)));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {
