@@ -104,9 +104,19 @@ class TypeReader {
     }
     return {
       ...(!typeOnly && symbol.flags & SymbolFlags.Value ? { value: this.#value(symbol) } : {}),
-      ...(symbol.flags & SymbolFlags.Type ? { type: this.#define(symbol) } : {}),
+      ...(symbol.flags & SymbolFlags.Type ? { type: this.#define(this.#original(symbol)) } : {}),
       ...(deprecated && { deprecated }),
     };
+  }
+
+  /** Looks through an alias that only repeats a type under its own name, as a deprecated one does. */
+  #original(symbol: ts.Symbol): ts.Symbol {
+    const declared = this.#checker.getDeclaredTypeOfSymbol(symbol);
+    const named = declared.aliasSymbol ?? declared.getSymbol();
+    const isGeneric =
+      declared.aliasTypeArguments !== undefined ||
+      (declared as Partial<ts.TypeReference>).typeArguments?.length;
+    return named?.name === symbol.name && !isGeneric ? named : symbol;
   }
 
   #value(symbol: ts.Symbol): Type {
