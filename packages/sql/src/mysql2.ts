@@ -20,7 +20,7 @@ import {
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
-import { destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import { checkedConnection, destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -121,7 +121,7 @@ export function mysqlTransaction(
 export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
-  return sqlConnection('mysql', runOn(withPromises(client)));
+  return checkedConnection('mysql', runOn(withPromises(client)));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {
