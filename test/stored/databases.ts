@@ -2,24 +2,30 @@
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
-import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { freshDatabase } from '@quorate/testing';
 import Sqlite from 'better-sqlite3';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
+
+/** With `none`, a pool of pg returns every value as PostgreSQL's text. */
+export type Parsers = 'default' | 'none';
 
 export interface EmptyDatabase extends AsyncDisposable {
   readonly db: SqlDatabase<Dialect>;
 }
 
 /** An empty database, which is dropped on disposal. */
-export async function emptyDatabase(dialect: Dialect): Promise<EmptyDatabase> {
+export async function emptyDatabase(dialect: Dialect, parsers: Parsers = 'default'): Promise<EmptyDatabase> {
   if (dialect === 'sqlite') {
+    // The first release, whose golden data is written through this file, has no such module.
+    const { sqliteDatabase } = await import('@quorate/sql/sqlite');
     const client = new Sqlite(':memory:');
     return { db: sqliteDatabase(client), [Symbol.asyncDispose]: () => Promise.resolve(void client.close()) };
   }
   const fresh = await freshDatabase(dialect);
-  const pool = dialect === 'postgres' ? new pg.Pool({ connectionString: fresh.url }) : createPool(fresh.url);
+  const types = parsers === 'none' ? { getTypeParser: () => String } : pg.types;
+  const pool =
+    dialect === 'postgres' ? new pg.Pool({ connectionString: fresh.url, types }) : createPool(fresh.url);
   return {
     db: pool instanceof pg.Pool ? pgDatabase(pool) : mysqlDatabase(pool),
     async [Symbol.asyncDispose]() {

@@ -1,0 +1,48 @@
+// The stores, and their golden files: golden/<number of the release>-<commit>/<store>.json.
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type Saved, savedJustNow, Site, type SiteOptions } from './site.js';
+import type { Store } from './store.js';
+import { byteStores } from './stores/bytes.js';
+import { commitStores } from './stores/commits.js';
+import { configStores } from './stores/config.js';
+import { lockStores } from './stores/locks.js';
+import { logStores } from './stores/logs.js';
+import { outboxStores } from './stores/outbox.js';
+import { replicaStores } from './stores/replicas.js';
+import { sagaStores } from './stores/sagas.js';
+
+const STORES = [
+  byteStores,
+  commitStores,
+  configStores,
+  lockStores,
+  logStores,
+  outboxStores,
+  replicaStores,
+  sagaStores,
+].flat();
+
+export const GOLDEN = join(import.meta.dirname, 'golden');
+
+/** The folders of the releases, the oldest first. */
+export const releases = (): string[] => readdirSync(GOLDEN).sort((a, b) => parseInt(a) - parseInt(b));
+
+/** The stores that a release has; without one, all. */
+export const storesOf = (release?: string): Store[] =>
+  STORES.filter(({ since = 1 }) => release === undefined || since <= parseInt(release));
+
+export const loadSaved = (folder: string, { name }: Store): Saved =>
+  JSON.parse(readFileSync(join(folder, `${name}.json`), 'utf8')) as Saved;
+
+export async function write(store: Store, options: SiteOptions): Promise<Saved> {
+  await using site = new Site(options);
+  return await site.save(await store.write(site));
+}
+
+export async function read(store: Store, saved: Saved, options: SiteOptions): Promise<void> {
+  const present = store.serverTimes === true ? savedJustNow(saved) : saved;
+  await using site = new Site(options);
+  await site.restore(present);
+  await store.read(site, present.note as never);
+}

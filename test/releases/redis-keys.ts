@@ -1,0 +1,54 @@
+// Saves the keys of a Redis as the commands that make them.
+import { isUtf8 } from 'node:buffer';
+import type { Redis } from 'ioredis';
+
+type Value = string | { readonly base64: string };
+
+export interface SavedKey {
+  readonly key: string;
+  readonly command: string;
+  readonly values: readonly Value[];
+  readonly ttlMs?: number;
+}
+
+/** For each type: the command that writes it, and the one that reads it with its arguments. */
+const TYPES: Readonly<Record<string, readonly [write: string, read: string, ...args: string[]]>> = {
+  string: ['set', 'get'],
+  hash: ['hset', 'hgetall'],
+  set: ['sadd', 'smembers'],
+  list: ['rpush', 'lrange', '0', '-1'],
+  zset: ['zadd', 'zrange', '0', '-1', 'withscores'],
+  // Only a dump has a stream's groups and their pending entries.
+  stream: ['restore', 'dump'],
+};
+
+export async function saveKeys(redis: Redis): Promise<SavedKey[]> {
+  const saved: SavedKey[] = [];
+  for (const key of (await redis.keys('*')).sort()) {
+    const type = await redis.type(key);
+    if (type === 'none') continue;
+    const [command, read, ...args] = TYPES[type] ?? [];
+    if (command === undefined || read === undefined) throw new Error(`${key} has the unknown type ${type}`);
+    // Through Lua, a reply is a flat list in every version of the protocol.
+    const reply = await redis.callBuffer('eval', 'return redis.call(unpack(ARGV))', 0, read, key, ...args);
+    const values = ([reply].flat() as Buffer[]).map((bytes) =>
+      isUtf8(bytes) ? bytes.toString() : { base64: bytes.toString('base64') },
+    );
+    // ZADD wants each score before its member, and RESTORE a time to live.
+    if (type === 'zset') values.reverse();
+    if (type === 'stream') values.unshift('0');
+    const ttlMs = await redis.pttl(key);
+    saved.push({ key, command, values, ...(ttlMs > 0 && { ttlMs }) });
+  }
+  return saved;
+}
+
+export async function restoreKeys(redis: Redis, saved: readonly SavedKey[]): Promise<void> {
+  for (const { key, command, values, ttlMs } of saved) {
+    const args = values.map((value) =>
+      typeof value === 'string' ? value : Buffer.from(value.base64, 'base64'),
+    );
+    await redis.call(command, key, ...args);
+    if (ttlMs !== undefined) await redis.pexpire(key, ttlMs);
+  }
+}

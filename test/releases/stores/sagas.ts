@@ -1,0 +1,189 @@
+import assert from 'node:assert/strict';
+import type { Dialect } from '@quorate/sql';
+import type { Site } from '../site.js';
+import { DIALECTS, HOUR_MS, ORDER, schemaOf, sinceOn, type Store, until } from '../store.js';
+
+/** Participants that note their calls. Those named in `hanging` never answer, and `pay` refuses the instance `undone`. */
+async function participants(site: Site, dialect: Dialect, hanging: readonly string[]) {
+  const kit = await import('@quorate/tcc-saga');
+  const db = await site.database(dialect, schemaOf(kit, 'tccSaga', 'quorate_tcc_saga'));
+  const calls = new Set<string>();
+  const handler =
+    (name: string) =>
+    ({ gid }: { readonly gid: string }) => {
+      calls.add(`${gid} ${name}`);
+      if (hanging.includes(`${gid} ${name}`)) return new Promise<never>(() => undefined);
+      if (gid === 'undone' && (name === 'pay' || name === 'pay.try')) throw new kit.BranchRefused('no funds');
+      return { name, release: hanging.length > 0 ? 'earlier' : 'later', ...ORDER };
+    };
+  const allHang = () => until('the calls that hang', () => hanging.every((call) => calls.has(call)));
+  return { kit, db, calls, handler, allHang };
+}
+
+const output = (name: string, release: 'earlier' | 'later') => ({ name, release, ...ORDER });
+/** No lease ends by itself on a slow machine, so no call is repeated. */
+const TIMING = { pollMs: 20, leaseMs: 120_000 };
+
+async function openTcc(site: Site, dialect: Dialect, hanging: readonly string[] = []) {
+  const { kit, db, calls, handler, allHang } = await participants(site, dialect, hanging);
+  const seen = new Map<string, unknown>();
+  const branch = (name: string) => ({
+    try: handler(`${name}.try`),
+    async confirm(call: { readonly gid: string; readonly outputs: unknown }) {
+      seen.set(call.gid, call.outputs);
+      await handler(`${name}.confirm`)(call);
+    },
+    async cancel(call: { readonly gid: string }) {
+      await handler(`${name}.cancel`)(call);
+    },
+  });
+  const definition = kit.defineTcc({
+    name: 'order',
+    deadlineMs: HOUR_MS,
+    branches: { stock: branch('stock'), pay: branch('pay') },
+  });
+  const coordinator = kit.createCoordinator({ db, definitions: [definition], ...TIMING });
+  coordinator.start();
+  return { coordinator, definition, calls, seen, allHang };
+}
+
+/** One TCC in each phase. */
+const tcc = (dialect: Dialect): Store => ({
+  name: `tcc-${dialect}`,
+  since: sinceOn(dialect, 'postgres'),
+  serverTimes: true,
+  async write(site) {
+    const hanging = ['open pay.try', 'decided stock.confirm', 'undone stock.cancel'];
+    const { coordinator, definition, allHang } = await openTcc(site, dialect, hanging);
+    for (const id of ['over', 'open', 'decided', 'undone'])
+      await coordinator.begin(definition, { id, input: ORDER });
+    await coordinator.wait('over');
+    await allHang();
+    await coordinator.close({ drainMs: 0 });
+  },
+  async read(site) {
+    const { coordinator, definition, calls, seen } = await openTcc(site, dialect);
+    site.atEnd(() => coordinator.close());
+    await coordinator.begin(definition, { id: 'new', input: ORDER });
+    const ends = {
+      over: 'confirmed',
+      open: 'confirmed',
+      decided: 'confirmed',
+      undone: 'cancelled',
+      new: 'confirmed',
+    };
+    for (const [id, status] of Object.entries(ends)) {
+      const ended = await coordinator.wait(id);
+      assert.deepEqual([id, ended.status, ended.input, ended.version], [id, status, ORDER, 1]);
+    }
+    assert.deepEqual(seen.get('decided'), {
+      stock: output('stock.try', 'earlier'),
+      pay: output('pay.try', 'earlier'),
+    });
+    assert.deepEqual(
+      [...calls].filter((call) => /^over|^(decided|undone) .*try/.test(call)),
+      [],
+    );
+    assert.ok(calls.has('undone stock.cancel'), 'the cancel was not repeated');
+  },
+});
+
+async function openSaga(site: Site, dialect: Dialect, hanging: readonly string[] = []) {
+  const { kit, db, calls, handler, allHang } = await participants(site, dialect, hanging);
+  const step = (name: string) => ({
+    run: handler(name),
+    async compensate(call: { readonly gid: string }) {
+      await handler(`undo ${name}`)(call);
+    },
+  });
+  const definition = kit.saga('trip').step('book', step('book')).step('pay', step('pay')).waitFor('approval');
+  const coordinator = kit.createCoordinator({ db, definitions: [definition], ...TIMING });
+  coordinator.start();
+  return { coordinator, definition, calls, allHang };
+}
+
+/** A saga that waits for a signal, one in a step with a signal in its mail, and one that compensates. */
+const saga = (dialect: Dialect): Store => ({
+  name: `saga-${dialect}`,
+  since: 2,
+  serverTimes: true,
+  async write(site) {
+    const { coordinator, definition, allHang } = await openSaga(site, dialect, [
+      'paying pay',
+      'undone undo book',
+    ]);
+    for (const id of ['waiting', 'paying', 'undone'])
+      await coordinator.begin(definition, { id, input: ORDER });
+    await allHang();
+    await until('the wait', async () =>
+      JSON.stringify(await coordinator.status('waiting')).includes('"name":"pay"'),
+    );
+    await coordinator.signal('paying', 'approval', 'early');
+    await coordinator.close({ drainMs: 0 });
+  },
+  async read(site) {
+    const { coordinator, calls } = await openSaga(site, dialect);
+    site.atEnd(() => coordinator.close());
+    await coordinator.signal('waiting', 'approval', 'late');
+    const endOf = async (id: string) => {
+      const { status, outputs } = await coordinator.wait(id);
+      return [status, outputs];
+    };
+    const book = output('book', 'earlier');
+    assert.deepEqual(await endOf('waiting'), [
+      'completed',
+      { book, pay: output('pay', 'earlier'), approval: 'late' },
+    ]);
+    assert.deepEqual(await endOf('paying'), [
+      'completed',
+      { book, pay: output('pay', 'later'), approval: 'early' },
+    ]);
+    assert.equal((await endOf('undone'))[0], 'compensated');
+    assert.deepEqual(
+      [...calls].filter((call) => call.endsWith('book')),
+      ['undone undo book'],
+    );
+  },
+});
+
+async function openBarrier(site: Site, kind: Dialect | 'redis') {
+  type Op = 'try' | 'confirm' | 'cancel';
+  if (kind === 'redis') {
+    const { redisBarrier } = await import('@quorate/tcc-saga/redis');
+    const redis = await site.redis();
+    return (gid: string, op: Op, result: string) =>
+      redisBarrier(
+        redis,
+        { gid, branch: 'stock', op },
+        { script: 'return ARGV[1]', keys: [], args: [result] },
+      );
+  }
+  const kit = await import('@quorate/tcc-saga');
+  const db = await site.database(kind, schemaOf(kit, 'barrier', 'quorate_barrier'));
+  await kit.pruneBarrier(db, { olderThanMs: HOUR_MS });
+  return (gid: string, op: Op, result: string) =>
+    db.transaction((tx) => kit.barrier(tx, { gid, branch: 'stock', op }, () => result));
+}
+
+/** A try that ran, and a cancel that overtook its try. */
+const barrier = (kind: Dialect | 'redis'): Store => ({
+  name: `barrier-${kind}`,
+  since: kind === 'postgres' || kind === 'mysql' ? 1 : 2,
+  serverTimes: true,
+  async write(site) {
+    const call = await openBarrier(site, kind);
+    await call('reserved', 'try', 'shelf é');
+    await call('overtaken', 'cancel', '');
+  },
+  async read(site) {
+    const call = await openBarrier(site, kind);
+    assert.deepEqual(await call('reserved', 'try', 'again'), { outcome: 'duplicate', result: 'shelf é' });
+    assert.deepEqual(await call('reserved', 'confirm', 'sold'), { outcome: 'executed', result: 'sold' });
+    await assert.rejects(call('overtaken', 'try', 'too late'), { code: 'BARRIER_SUSPENDED' });
+  },
+});
+
+export const sagaStores: Store[] = [
+  ...DIALECTS.flatMap((dialect) => [tcc(dialect), saga(dialect), barrier(dialect)]),
+  barrier('redis'),
+];
