@@ -9,6 +9,7 @@ export type {
   SqlResult,
   SqlRow,
   SqlTransaction,
+  StatementOptions,
   TransactionOptions,
 } from './contract.js';
 export { arraysAsText } from './core/array-literal.js';
@@ -37,7 +38,6 @@ export {
   type DatabaseOptions,
   type RunStatement,
   type StatementResult,
-  sqlConnection,
   type SqlDriver,
 } from './database.js';
 export {
@@ -64,3 +64,4 @@ export {
   type SessionSource,
   tracedToCaller,
 } from './session.js';
+export { sqlConnection } from './deprecated.js';
