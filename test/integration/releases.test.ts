@@ -23,10 +23,10 @@ describe.each(releases())('data of release %s', (release) => {
   });
 });
 
-describe('on a pool of pg that parses nothing', () => {
+describe('with a driver that parses as little as it can', () => {
   const options = { redisUrl: redis.url, parsers: 'none' } as const;
 
-  test.for(storesOf().filter(({ name }) => name.endsWith('-postgres')))(
+  test.for(storesOf().filter(({ name }) => /-(postgres|mysql|sqlite)$/.test(name)))(
     '$name is written and read',
     async (store) => {
       await read(store, await write(store, options), options);

@@ -7,8 +7,10 @@ import Sqlite from 'better-sqlite3';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 
-/** With `none`, a pool of pg returns every value as PostgreSQL's text. */
+/** With `none`, pg returns every value as text, mysql2 its wide numbers, times and JSON, and SQLite integers as bigints. */
 export type Parsers = 'default' | 'none';
+
+const MYSQL_AS_TEXT = { supportBigNumbers: true, bigNumberStrings: true, dateStrings: true, jsonStrings: true };
 
 export interface EmptyDatabase extends AsyncDisposable {
   readonly db: SqlDatabase<Dialect>;
@@ -19,13 +21,13 @@ export async function emptyDatabase(dialect: Dialect, parsers: Parsers = 'defaul
   if (dialect === 'sqlite') {
     // The first release, whose golden data is written through this file, has no such module.
     const { sqliteDatabase } = await import('@quorate/sql/sqlite');
-    const client = new Sqlite(':memory:');
+    const client = new Sqlite(':memory:').defaultSafeIntegers(parsers === 'none');
     return { db: sqliteDatabase(client), [Symbol.asyncDispose]: () => Promise.resolve(void client.close()) };
   }
   const fresh = await freshDatabase(dialect);
   const types = parsers === 'none' ? { getTypeParser: () => String } : pg.types;
   const pool =
-    dialect === 'postgres' ? new pg.Pool({ connectionString: fresh.url, types }) : createPool(fresh.url);
+    dialect === 'postgres' ? new pg.Pool({ connectionString: fresh.url, types }) : createPool({ uri: fresh.url, ...(parsers === 'none' && MYSQL_AS_TEXT) });
   return {
     db: pool instanceof pg.Pool ? pgDatabase(pool) : mysqlDatabase(pool),
     async [Symbol.asyncDispose]() {

@@ -105,7 +105,7 @@ const orderedLog = (dialect: 'postgres' | 'mysql'): Store => ({
       ['order/3', 3],
     ]);
     const { index } = await opened.put('order/4', 4);
-    assert.deepEqual((await follow(site, dialect, opened, index)).sort(), ['order/3', 'order/4']);
+    assert.deepEqual((await follow(site, dialect, opened, index)).sort(), ['3', '4']);
   },
 });
 
