@@ -1,5 +1,10 @@
 // Parts that read values from PostgreSQL and store none, on clients that leave every value as text. releases.test.ts has the others.
-import { createTransactionManager, decisionSchema, sqlDecisions, sqlParticipant } from '@quorate/atomic-commit';
+import {
+  createTransactionManager,
+  decisionSchema,
+  sqlDecisions,
+  sqlParticipant,
+} from '@quorate/atomic-commit';
 import { configSchema, postgresBackend } from '@quorate/config-and-naming/postgres';
 import { createLocks } from '@quorate/distributed-lock';
 import { lockSchema, sessionLockBackend, transactionLock } from '@quorate/distributed-lock/postgres';
@@ -36,14 +41,23 @@ test('locks of sessions and of transactions are granted once', async () => {
 test('a branch that writes through a function takes part in the commit', async () => {
   await migrate(db, decisionSchema);
   await db.query('create table booking (name text)');
-  await db.query(`create function book(text) returns int language sql as 'insert into booking values ($1) returning 1'`);
+  await db.query(
+    `create function book(text) returns int language sql as 'insert into booking values ($1) returning 1'`,
+  );
   const both = [sqlParticipant('flights', db), sqlParticipant('hotels', db)] as const;
-  await using manager = createTransactionManager({ name: 'trip', participants: both, decisions: sqlDecisions(db) });
+  await using manager = createTransactionManager({
+    name: 'trip',
+    participants: both,
+    decisions: sqlDecisions(db),
+  });
   await manager.atomic(both, async ([flights, hotels]) => {
     await flights.query(`select book('flight')`);
     await hotels.query(`select book('hotel')`);
   });
-  expect((await db.query('select name from booking order by 1')).rows).toEqual([{ name: 'flight' }, { name: 'hotel' }]);
+  expect((await db.query('select name from booking order by 1')).rows).toEqual([
+    { name: 'flight' },
+    { name: 'hotel' },
+  ]);
   expect((await db.query('select outcome from tx_decision')).rows).toEqual([{ outcome: 'commit' }]);
 });
 
@@ -52,6 +66,7 @@ test('a watcher learns that an entry expired', async () => {
   const backend = postgresBackend(db, { pollMs: 10 });
   await backend.publish([{ key: 'naming/a', value: '1', ttlMs: 100 }]);
   for await (const event of backend.watch('naming/', 1)) {
+    if (event.type === 'current') continue;
     expect(event).toMatchObject({ removed: [{ key: 'naming/a', expired: true }] });
     break;
   }
@@ -59,15 +74,26 @@ test('a watcher learns that an entry expired', async () => {
 
 test('the status of a slot has a boolean and a number', async () => {
   await createOutboxSlot(db, 'messages');
-  expect(await outboxSlotStatus(db, 'messages')).toEqual({ active: false, lagBytes: expect.any(Number) as number });
+  expect(await outboxSlotStatus(db, 'messages')).toEqual({
+    active: false,
+    lagBytes: expect.any(Number) as number,
+  });
 });
 
 test('a copy knows the key and the published columns of a table', async () => {
   await db.query(`create table product (id int primary key, name text, na text); insert into product values (1, 'tea', 'x');
     create publication search for table product (id, name)`);
   const connect = () => new pg.Client({ ...settings, replication: 'database' } as pg.ClientConfig);
-  for await (const { changes } of pgChanges({ connect, slot: 'search', publication: 'search', snapshot: true })) {
-    const columns = [{ name: 'id', key: true }, { name: 'name', key: false }];
+  for await (const { changes } of pgChanges({
+    connect,
+    slot: 'search',
+    publication: 'search',
+    snapshot: true,
+  })) {
+    const columns = [
+      { name: 'id', key: true },
+      { name: 'name', key: false },
+    ];
     expect(changes).toMatchObject([{ row: { id: '1', name: 'tea' }, table: { columns } }]);
     break;
   }

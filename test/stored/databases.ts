@@ -10,7 +10,12 @@ import pg from 'pg';
 /** With `none`, pg returns every value as text, mysql2 its wide numbers, times and JSON, and SQLite integers as bigints. */
 export type Parsers = 'default' | 'none';
 
-const MYSQL_AS_TEXT = { supportBigNumbers: true, bigNumberStrings: true, dateStrings: true, jsonStrings: true };
+const MYSQL_AS_TEXT = {
+  supportBigNumbers: true,
+  bigNumberStrings: true,
+  dateStrings: true,
+  jsonStrings: true,
+};
 
 export interface EmptyDatabase extends AsyncDisposable {
   readonly db: SqlDatabase<Dialect>;
@@ -27,7 +32,9 @@ export async function emptyDatabase(dialect: Dialect, parsers: Parsers = 'defaul
   const fresh = await freshDatabase(dialect);
   const types = parsers === 'none' ? { getTypeParser: () => String } : pg.types;
   const pool =
-    dialect === 'postgres' ? new pg.Pool({ connectionString: fresh.url, types }) : createPool({ uri: fresh.url, ...(parsers === 'none' && MYSQL_AS_TEXT) });
+    dialect === 'postgres'
+      ? new pg.Pool({ connectionString: fresh.url, types })
+      : createPool({ uri: fresh.url, ...(parsers === 'none' && MYSQL_AS_TEXT) });
   return {
     db: pool instanceof pg.Pool ? pgDatabase(pool) : mysqlDatabase(pool),
     async [Symbol.asyncDispose]() {

@@ -1,4 +1,10 @@
-import type { Dialect, SqlConnection, SqlResult, SqlTransaction } from '@quorate/sql';
+import {
+  type Dialect,
+  type SqlConnection,
+  type SqlResult,
+  type SqlTransaction,
+  toSafeInteger,
+} from '@quorate/sql';
 import { DIALECTS, NOW_MS, textOf, withPlaceholders } from '@quorate/sql/internal';
 
 export { DIALECTS, textOf };
@@ -11,18 +17,25 @@ export const NEVER = Number.MAX_SAFE_INTEGER;
  * transaction reads. In SQLite it locks nothing, because only one transaction writes at a time. On PostgreSQL,
  * which takes some of these statements too, the parameters get their numbers.
  */
-export function runPlain<Row>(
+export async function runPlain<Row>(
   connection: SqlConnection<Dialect>,
   text: string,
   values?: readonly unknown[],
 ): Promise<SqlResult<Row>> {
   const { dialect } = connection;
-  return connection.query<Row>(
+  const result = await connection.query<Row>(
     withPlaceholders(dialect, text)
       .replaceAll('{now}', NOW_MS[dialect])
       .replaceAll('{lock}', dialect === 'sqlite' ? '' : 'for update'),
     values,
   );
+  if (dialect === 'sqlite') for (const row of result.rows) narrowIntegers(row as Record<string, unknown>);
+  return result;
+}
+
+/** A client of SQLite can be set to return every integer as a bigint. */
+function narrowIntegers(row: Record<string, unknown>): void {
+  for (const column in row) if (typeof row[column] === 'bigint') row[column] = toSafeInteger(row[column]);
 }
 
 /** Whole numbers as the text of an `in (...)`: a parameter holds one value. */

@@ -52,15 +52,15 @@ type Big = number | string;
 interface InstanceRow {
   readonly id: string | Uint8Array;
   readonly definition: string | Uint8Array;
-  readonly version: number;
+  readonly version: number | bigint;
   readonly shape: string;
   readonly status: string;
   readonly reason: string | null;
   readonly input: string;
   readonly state: string;
-  readonly attempts: number;
+  readonly attempts: number | bigint;
   readonly mail: string;
-  readonly mail_count: number;
+  readonly mail_count: number | bigint;
 }
 
 /**
@@ -149,7 +149,12 @@ export class PortableStore implements Store {
       return rows.map((row) => {
         const nowMs = Number(row.now_ms);
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
-        const claim = { fence: Number(row.fence) + 1, attempts: row.attempts + 1, nowMs, remainingMs };
+        const claim = {
+          fence: Number(row.fence) + 1,
+          attempts: Number(row.attempts) + 1,
+          nowMs,
+          remainingMs,
+        };
         return { ...instanceOf(row), ...claim };
       });
     });
@@ -347,7 +352,8 @@ function textOf(value: string | Uint8Array): string {
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { version, shape, attempts, mail } = row;
+  const { shape, mail } = row;
+  const [version, attempts] = [Number(row.version), Number(row.attempts)];
   return {
     id: textOf(row.id),
     definition: textOf(row.definition),
@@ -357,6 +363,6 @@ function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' |
     input: JSON.parse(row.input) as unknown,
     record: recordOf(row.status, row.reason, row.state),
     mail,
-    mailCount: row.mail_count,
+    mailCount: Number(row.mail_count),
   };
 }
