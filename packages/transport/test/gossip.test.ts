@@ -15,14 +15,17 @@ function world() {
   const receivers = new Map<string, (from: string, bytes: Uint8Array) => void>();
   const cut = new Set<string>();
   const errors: string[] = [];
-  const datagrams = (address: string): Datagrams => ({
+  /** Called with the next node as soon as it has joined. */
+  const early: ((node: Gossip) => unknown)[] = [];
+  const datagrams = (address: string, own?: unknown): Datagrams => ({
     maxBytes: 1_400,
     start: (receive) => {
       receivers.set(address, receive);
+      own = receive;
       return Promise.resolve(address);
     },
     send: (to, bytes) => {
-      if (cut.has(address) || cut.has(to)) return;
+      if (cut.has(address) || cut.has(to) || receivers.get(address) !== own) return;
       runtime.setTimer(1, () => receivers.get(to)?.(address, bytes));
     },
     close: () => {
@@ -44,7 +47,7 @@ function world() {
       runtime,
       onError: (error) => errors.push(error.message),
     });
-    joining.catch(() => undefined);
+    joining.then((node) => early.shift()?.(node)).catch(() => undefined);
     await runtime.advance(6_000);
     return joining;
   };
@@ -53,7 +56,7 @@ function world() {
       .members()
       .map(({ name, state }) => `${name} ${state}`)
       .sort();
-  return { runtime, join, names, cut, errors, receivers };
+  return { runtime, join, names, cut, errors, receivers, early };
 }
 
 describe('a member', () => {
@@ -107,6 +110,18 @@ describe('a member', () => {
     expect(b.address).toBe('b:1');
   });
 
+  it('that is refused leaves the values of the living one alone, and is told by its only seed', async () => {
+    const { runtime, join } = world();
+    const [a, b] = [await join('a'), await join('b')];
+    b.set('role', 'cache');
+    await runtime.advance(5_000);
+    const seen = new Set<string | undefined>();
+    a.onChange(() => seen.add(a.values('role').get('b')));
+    await expect(join('b', 'other:1')).rejects.toMatchObject({ code: 'NAME_TAKEN' });
+    await expect(join('a', 'other:1')).rejects.toMatchObject({ code: 'NAME_TAKEN' });
+    expect([...seen.add(a.values('role').get('b'))]).toEqual(['cache']);
+  });
+
   it('that reaches no seed is alone, says so, and goes on trying', async () => {
     const { runtime, join, names, errors } = world();
     const b = await join('b');
@@ -152,6 +167,33 @@ describe('broadcasts', () => {
     expect(got[3]).toBe('980/976');
     expect(got.at(-1)).toBe('2003/0');
   });
+
+  it.each([
+    ['restarts at once', 'c', 0],
+    ['restarts after its death', 'c', 60_000],
+    ['is new', 'd', 0],
+  ])(
+    'from before its start do not reach a node that %s, and do not count as missed',
+    async (_, name, downMs) => {
+      const { runtime, join, receivers, early } = world();
+      const [a, b] = [await join('a'), await join('b'), await join('c')];
+      for (const node of [a, b]) for (let count = 0; count < 100; count++) node.broadcast(Buffer.from('old'));
+      await runtime.advance(5_000);
+      receivers.delete('c:1');
+      await runtime.advance(downMs);
+      const got: string[] = [];
+      early.push((node) =>
+        node.onBroadcast(({ from, payload, missed }) =>
+          got.push(`${from} ${Buffer.from(payload).toString()}/${String(missed)}`),
+        ),
+      );
+      await join(name);
+      await runtime.advance(30_000);
+      for (const node of [a, b]) node.broadcast(Buffer.from('new'));
+      await runtime.advance(1_000);
+      expect(got).toEqual(['a new/0', 'b new/0']);
+    },
+  );
 
   it('that do not fit into a packet are refused', async () => {
     const { join } = world();

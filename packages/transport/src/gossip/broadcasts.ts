@@ -2,6 +2,8 @@
  * Broadcasts without acknowledgement: one packet to each member, numbered by its origin. Every packet of the origin names
  * the number of its last broadcast, so a receiver notices what it missed, the last one included, and asks for it again.
  * Broadcasts of one origin are delivered in their order, none twice. Those that the origin no longer has are counted.
+ *
+ * An origin repeats a broadcast only for the process that it was meant for, not for one that joined or restarted since.
  */
 
 /** How many broadcasts an origin keeps for those that missed them. */
@@ -65,15 +67,18 @@ export class Inbox {
     this.#deliver(name, origin);
   }
 
-  /** The origin no longer has what is before this number. */
-  skip(name: string, before: number): void {
+  /** The origin does not repeat what is before this number. `published`: its last broadcast at that time. */
+  skip(name: string, before: number, published: number): void {
     const origin = this.#origins.get(name);
     if (origin === undefined || before <= origin.next) return;
-    for (let number = origin.next; number < Math.min(before, origin.next + KEPT); number++) {
-      const payload = origin.early.get(number);
-      if (payload !== undefined) this.#hand(name, origin, number, payload);
+    // Broadcasts that the origin still has and does not repeat were not meant for this process.
+    const areLost = before <= oldestKept(published);
+    for (const [number, payload] of [...origin.early].sort(([one], [other]) => one - other)) {
+      if (number >= before) break;
+      if (!areLost) origin.next = number;
+      this.#hand(name, origin, number, payload);
     }
-    origin.missed += before - origin.next;
+    if (areLost) origin.missed += before - origin.next;
     origin.next = before;
     this.#deliver(name, origin);
   }
@@ -131,10 +136,35 @@ const newOrigin = (life: number | undefined, next: number): Origin => ({
   askAt: 0,
 });
 
+const oldestKept = (last: number): number => Math.max(1, last - KEPT + 1);
+
+/** A process that gets the broadcasts of this node. */
+interface Receiver {
+  /** Undefined until its first packet. */
+  life: number | undefined;
+  /** The first broadcast that was meant for it. */
+  readonly first: number;
+}
+
 /** The origin's side: its last broadcasts. */
 export class Outbox {
   readonly #kept = new Map<number, Uint8Array>();
+  readonly #receivers = new Map<string, Receiver>();
   last = 0;
+
+  /** The last broadcast is sent to a member. Returns whether this is the first one for it, and its process is unknown. */
+  address(name: string): boolean {
+    if (this.#receivers.has(name)) return false;
+    this.#receivers.set(name, { life: undefined, first: this.last });
+    return true;
+  }
+
+  /** A packet of a member arrived. A new process has no claim to earlier broadcasts. */
+  meet(name: string, life: number): void {
+    const known = this.#receivers.get(name);
+    if (known !== undefined && (known.life ?? life) === life) known.life = life;
+    else this.#receivers.set(name, { life, first: this.last + 1 });
+  }
 
   add(payload: Uint8Array): number {
     this.#kept.set(++this.last, payload);
@@ -142,9 +172,13 @@ export class Outbox {
     return this.last;
   }
 
-  /** Broadcasts that are still kept, as many as are sent again at a time. */
-  between(from: number, until: number): { readonly oldest: number; readonly again: [number, Uint8Array][] } {
-    const oldest = Math.max(1, this.last - KEPT + 1);
+  /** Broadcasts for a member that are still kept, as many as are sent again at a time. */
+  between(
+    name: string,
+    from: number,
+    until: number,
+  ): { readonly oldest: number; readonly again: [number, Uint8Array][] } {
+    const oldest = Math.max(oldestKept(this.last), this.#receivers.get(name)?.first ?? 1);
     const again: [number, Uint8Array][] = [];
     for (let number = Math.max(from, oldest); number <= until && again.length < REPEATED; number++) {
       const payload = this.#kept.get(number);

@@ -103,7 +103,7 @@ export interface Gossip extends AsyncDisposable {
   /**
    * Sends a payload to every other member, without an acknowledgement. Members that miss it notice that and ask for it
    * again. They get the broadcasts of one node in order, each at most once, unless they were cut off for more than 1,024
-   * of them. A member that this node does not know yet gets nothing. Throws `TOO_LARGE`.
+   * of them. A process that this node does not know yet gets nothing. Throws `TOO_LARGE`.
    */
   broadcast(payload: Uint8Array): void;
   /** Listens for broadcasts of other members. */
@@ -215,7 +215,7 @@ class GossipNode implements Gossip {
     this.#tick();
     const until = runtime.monotonic() + this.#joinTimeoutMs;
     const alone = seeds.every((seed) => seed === this.address);
-    while (!alone && (!swim.joined || swim.claiming)) {
+    while (!alone && swim.rival === undefined && (!swim.joined || swim.claiming)) {
       if (!swim.claiming && runtime.monotonic() >= until) {
         const why = 'they may be down, belong to another cluster or have another secret';
         this.#report(
@@ -231,6 +231,7 @@ class GossipNode implements Gossip {
         definite: true,
       });
     }
+    swim.ownName();
     this.#joined = true;
   }
 
@@ -290,6 +291,9 @@ class GossipNode implements Gossip {
     for (const member of swim.directory.members.values()) {
       if (member.name === this.self || !isPresent(member)) continue;
       swim.send(member.address, { kind: 'broadcast', number, payload: copy });
+      // The answer names its process, so that a later one can be told from it.
+      if (this.#outbox.address(member.name))
+        swim.send(member.address, { kind: 'ping', id: 0, name: member.name });
     }
     this.#sendAll();
   }
@@ -398,11 +402,12 @@ class GossipNode implements Gossip {
   }
 
   #receiveBroadcasts(address: string, { sender: { name, life, published }, body }: Packet, swim: Swim): void {
+    this.#outbox.meet(name, life);
     if (body.kind === 'broadcast') this.#inbox.hear(name, life, published, body.number, body.payload);
     else this.#inbox.hear(name, life, published);
-    if (body.kind === 'forgotten') this.#inbox.skip(name, body.before);
+    if (body.kind === 'forgotten') this.#inbox.skip(name, body.before, published);
     if (body.kind !== 'repeat') return;
-    const { oldest, again } = this.#outbox.between(body.from, body.until);
+    const { oldest, again } = this.#outbox.between(name, body.from, body.until);
     if (body.from < oldest) swim.send(address, { kind: 'forgotten', before: oldest });
     for (const [number, payload] of again) swim.send(address, { kind: 'broadcast', number, payload });
   }

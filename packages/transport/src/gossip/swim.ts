@@ -97,6 +97,8 @@ export class Swim {
   readonly #gone = new Map<string, number>();
   /** Somebody else may be using this node's name, at this address. */
   #claim: { readonly record: MemberRecord; readonly until: number } | undefined;
+  /** Values that others have under this node's name. They are left alone until the name is known to be free. */
+  #inherited: Map<string, ValueRecord> | undefined = new Map();
 
   constructor(options: SwimOptions) {
     this.#options = options;
@@ -152,7 +154,9 @@ export class Swim {
       if (sender.life === this.#options.life) return;
       this.rival = address;
       this.#claim = undefined;
-      if (body.kind === 'ping') this.send(address, { kind: 'ack', id: body.id });
+      // The answer tells the other process, also if this node is the only one that it knows.
+      if (body.kind === 'ping' || body.kind === 'compare')
+        this.send(address, { kind: 'ack', id: body.kind === 'ping' ? body.id : 0 });
       return;
     }
     // Records that a newcomer gets from a state are known to everybody else.
@@ -179,6 +183,13 @@ export class Swim {
         break;
       default:
     }
+  }
+
+  /** No living process has this node's name: the values of earlier lives are deleted. */
+  ownName(): void {
+    const inherited = this.#inherited?.values() ?? [];
+    this.#inherited = undefined;
+    for (const record of inherited) this.#hearOwnValue(record);
   }
 
   /** Publishes a value about this node, or deletes it. */
@@ -376,6 +387,11 @@ export class Swim {
 
   /** An earlier life of this node may have published values, which others still have. */
   #hearOwnValue(record: ValueRecord): void {
+    if (this.#inherited !== undefined) {
+      const known = this.#inherited.get(record.topic);
+      if (known === undefined || replaces(record, known)) this.#inherited.set(record.topic, record);
+      return;
+    }
     const own = this.#own(record.topic);
     if (own !== undefined && !replaces(record, own)) return;
     if (record.text === own?.text) {
