@@ -5,6 +5,7 @@ create table config_change (
   key text collate "C" not null,
   value text,
   expired boolean not null,
+  mark text not null default (((EXTRACT(epoch FROM now()))::text || '-'::text) || (txid_current())::text),
   constraint config_change_pkey PRIMARY KEY (revision, key)
 );
 

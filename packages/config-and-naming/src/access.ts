@@ -1,6 +1,7 @@
-import { InvalidOptionError, optionNames, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
-import { AUDIT, type AuditRecord } from './audit.js';
-import type { Backend, EntryWrite } from './contract.js';
+import { InvalidOptionError, isIdentifier, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { auditWrite } from './audit.js';
+import { entryOf } from './bounded-backend.js';
+import type { Backend } from './contract.js';
 import { accessKey, type Grant, hashOf, isSecretOf, type StoredGrant } from './core/access.js';
 import { nameOption } from './core/releases.js';
 
@@ -39,7 +40,7 @@ export async function grantAccess(
   return `${name}.${secret}`;
 }
 
-/** Takes access away. Requests that are under way end as before. */
+/** Takes access away. Requests in flight end as before, and watches of the token end before their next message. */
 export async function revokeAccess(
   backend: Backend,
   name: string,
@@ -59,16 +60,8 @@ export async function grantOf(
   const dot = token.indexOf('.');
   const name = token.slice(0, Math.max(0, dot));
   const key = accessKey(name);
-  const { entries } = await backend.get(key);
-  const entry = entries.find((one) => one.key === key);
+  const entry = isIdentifier(key) && name !== '' ? await entryOf(backend, key) : undefined;
   if (entry === undefined) return undefined;
   const grant = JSON.parse(entry.value) as StoredGrant;
   return isSecretOf(grant, token.slice(dot + 1)) ? { ...grant, name } : undefined;
-}
-
-function auditWrite(
-  change: Omit<AuditRecord, 'at'>,
-  { author, runtime = systemRuntime }: AccessOptions,
-): EntryWrite {
-  return { key: AUDIT + randomId(runtime), value: JSON.stringify({ at: runtime.now(), author, ...change }) };
 }

@@ -1,23 +1,36 @@
-// The audit log: releases as their histories keep them, and changes of access, which are kept below `audit/`.
-import type { Backend } from './contract.js';
-import { diffValues, readRelease, type Release } from './core/releases.js';
+// The audit log: releases as their histories keep them, and changes of access and evictions, which are kept below `audit/`.
+import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import type { Backend, EntryWrite } from './contract.js';
+import { diffValues, noteText, readRelease, type Release } from './core/releases.js';
+import { newestValues, rolloutOf, trialsOf } from './core/rollout.js';
 
 /** A change of configuration or of access. It names keys, never values or tokens. */
 export interface AuditRecord {
   /** By the author's clock: milliseconds since the Unix epoch. */
   readonly at: number;
   readonly author?: string | undefined;
-  readonly action: 'publish' | 'grant' | 'revoke';
-  /** The namespace, or the name of the token. */
+  readonly action: 'publish' | 'grant' | 'revoke' | 'evict';
+  /** The namespace, the name of the token, or the service. */
   readonly subject: string;
   /** For people, such as `version 3 changes limit (sale)` or `reader of shop`. */
   readonly detail: string;
 }
 
-export const AUDIT = 'audit/';
+const AUDIT = 'audit/';
+
+/** The write that records a change. */
+export function auditWrite(
+  change: Omit<AuditRecord, 'at'>,
+  {
+    author,
+    runtime = systemRuntime,
+  }: { readonly author?: string | undefined; readonly runtime?: Runtime | undefined },
+): EntryWrite {
+  return { key: AUDIT + randomId(runtime), value: JSON.stringify({ at: runtime.now(), author, ...change }) };
+}
 
 /**
- * Lists every grant and revocation, and the last 100 releases of each namespace, the newest first. A record is written
+ * Lists every grant, revocation and eviction, and the last 100 releases of each namespace, the newest first. A record is written
  * atomically with its change. Reads and refused requests are not recorded.
  */
 export async function auditLog(backend: Backend): Promise<readonly AuditRecord[]> {
@@ -43,11 +56,14 @@ export async function auditLog(backend: Backend): Promise<readonly AuditRecord[]
     .map(({ record }) => record);
 }
 
-function describe({ version, values, to, note }: Release, previous: Release | undefined): string {
-  const keys = diffValues(previous?.values ?? {}, values).map(({ key }) => key);
+function describe(release: Release, previous: Release | undefined): string {
+  const { version, note } = release;
+  const keys = diffValues(previous ? newestValues(previous) : {}, newestValues(release)).map(
+    ({ key }) => key,
+  );
   return [
     `version ${String(version)} ${previous ? 'changes' : 'has'} ${keys.join(', ') || 'no value'}`,
-    ...(to ? [`for ${JSON.stringify(to)}`] : []),
-    ...(note === undefined ? [] : [`(${note})`]),
+    ...trialsOf(rolloutOf(release).trials, keys).map(({ to }) => `for ${JSON.stringify(to)}`),
+    ...(note === undefined ? [] : [`(${noteText(note)})`]),
   ].join(' ');
 }

@@ -1,40 +1,48 @@
 import {
+  choiceOption,
   type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
+  type Health,
   integerOption,
   InvalidOptionError,
   optionNames,
   randomId,
-  type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import type { WatchEvent } from './contract.js';
+import { worstHealth } from '@quorate/runtime/internal';
+import { boundedBackend, timeoutOption } from './bounded-backend.js';
 import {
   type Draft,
   eventsAfter,
   nameOption,
   NO_RELEASE,
-  readRelease,
   type Release,
   type ReleaseEvent,
   releaseKey,
   type ValueChange,
 } from './core/releases.js';
-import { type ConfigInstance, valuesFor } from './core/rollout.js';
-import { type SecretOptions, Secrets } from './core/secrets.js';
-import { ConfigError } from './errors.js';
-import { type Layer, readingsOf } from './layers.js';
-import { Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
-import { type DraftOptions, type PublishOptions, ReleaseHistory } from './release-history.js';
 import {
-  describeIssues,
-  type InputOf,
-  type OutputOf,
-  type Schema,
-  type SchemaIssue,
-} from './standard-schema.js';
-import { Bell } from './watch-changes.js';
+  type Audience,
+  type ConfigInstance,
+  newestValues,
+  rolloutOf,
+  type Trial,
+  valueOf,
+} from './core/rollout.js';
+import { type SecretOptions, Secrets } from './core/secrets.js';
+import type { Layer } from './layers.js';
+import { Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
+import { ReleaseFollower } from './release-follower.js';
+import {
+  type DraftOptions,
+  type PublishOptions,
+  publishOptions,
+  ReleaseHistory,
+  type TrialOptions,
+} from './release-history.js';
+import type { InputOf, OutputOf, Schema } from './standard-schema.js';
+import { ValueReader } from './value-reader.js';
 
 /** A schema for each key of a namespace. */
 export type Schemas = Readonly<Record<string, Schema>>;
@@ -83,12 +91,25 @@ export interface ConfigStatus extends MirrorStatus {
   readonly version: number;
 }
 
+/** The effect that a publish would have. Pass `ifVersion` and `ifAt` to it, so that it has exactly this one. */
+export interface Preview {
+  /** Against the values for everybody. Secrets stay encrypted. */
+  readonly changes: readonly ValueChange[];
+  readonly ifVersion: number;
+  readonly ifAt: number;
+}
+
 /** The configuration of one namespace. Made by {@link openConfig}. */
 export interface Config<S extends Schemas> extends AsyncDisposable {
   readonly namespace: string;
   readonly status: ConfigStatus;
   /** The keys of the schemas. */
   readonly keys: readonly (keyof S & string)[];
+  /**
+   * `degraded` while the backend fails, a published value does not fit, or the store has another history; `stalled` after the
+   * backend has failed for 30 seconds. `get` answers in every state.
+   */
+  health(): Health;
   /** The value in force, from memory. All calls between two awaits answer from the same release. */
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]>;
   /**
@@ -99,20 +120,42 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   /**
    * A watch that skips nothing and can be resumed: yields every release after version `after`, in order and once, or a
    * `resync` where they are no longer kept. Secrets stay encrypted. Throws if it needs the history while the backend is away:
-   * call it again with the last version.
+   * call it again with the last version, and with its `at`, which tells it from another of that number after a restore.
    */
-  releases(after: number, options?: { readonly signal?: AbortSignal }): AsyncIterable<ReleaseEvent>;
+  releases(
+    after: number,
+    options?: { readonly signal?: AbortSignal; readonly at?: number | undefined },
+  ): AsyncIterable<ReleaseEvent>;
   /**
    * Publishes new values for some keys, together: every service sees all of them or none. `undefined` brings a default back.
-   * Resolves once the backend has stored them; services see them soon after.
+   * Resolves once the backend has stored them; services see them soon after. Trials of these keys end, and all others go on.
+   * Without any value it promotes the only trial, or widens it to `to`.
    *
-   * Rejects with `CONFIG_INVALID` for a value that does not fit its schema, and with `CONFIG_CONFLICT` when somebody else was
-   * quicker. After another error, the release may have been stored.
+   * Rejects with `CONFIG_INVALID` for a value that does not fit its schema or would not arrive as it is, with `CONFIG_CONFLICT`
+   * when somebody else was quicker, and with `CONFIG_HISTORY_CHANGED` if the store is another's. After another error, the
+   * release may have been stored.
    */
   publish(values: ConfigInput<S>, options?: PublishOptions): Promise<Release>;
+  /** Checks values as `publish` does, and says what they would change. Publishes nothing. */
+  preview(values: ConfigInput<S>): Promise<Preview>;
+  /** Takes the published values of these keys away, so that layers and defaults apply. Also for keys that have no schema any more. */
+  unset(keys: readonly string[], options?: PublishOptions): Promise<Release>;
+  /** The trials that run, the newest last. */
+  trials(): Promise<readonly Trial[]>;
+  /** Gives the trial of a key another audience. A larger share keeps all instances that had it. Rejects with `CONFIG_NO_TRIAL`. */
+  widen(key: string, to: Audience, options?: TrialOptions): Promise<Release>;
+  /** Gives the trial of a key to everybody, with all values that were published in it. Rejects with `CONFIG_NO_TRIAL`. */
+  promote(key: string, options?: TrialOptions): Promise<Release>;
+  /** Ends the trial of a key: its instances return to the values for everybody. Rejects with `CONFIG_NO_TRIAL`. */
+  abort(key: string, options?: TrialOptions): Promise<Release>;
+  /**
+   * Ends a `CONFIG_HISTORY_CHANGED` for the whole fleet: publishes the values of this service, or those of the store, as a
+   * release that services of both histories take.
+   */
+  reconcile(keep: 'service' | 'store', options?: TrialOptions): Promise<Release>;
   /** The last 100 releases, the newest first. */
   history(): Promise<readonly Release[]>;
-  /** Publishes the values of an earlier version as a new one. */
+  /** Publishes an earlier version as a new one, with the trials that ran then and no others. */
   rollback(version: number, options?: PublishOptions): Promise<Release>;
   /** The values that differ between two versions; 0 has none. Rejects with `CONFIG_NO_VERSION` for one that is not kept. */
   diff(from: number, to: number): Promise<readonly ValueChange[]>;
@@ -127,8 +170,8 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   publishDraft(name: string, options?: PublishOptions): Promise<Release>;
   /** Removes a draft. Idempotent. */
   discardDraft(name: string): Promise<void>;
-  /** Stops following. The backend stays open. Idempotent. */
-  close(): Promise<void>;
+  /** Stops following, and gives the last save of the copy `drainMs` (5 seconds by default). The backend stays open. Idempotent. */
+  close(options?: { readonly drainMs?: number | undefined }): Promise<void>;
 }
 
 /**
@@ -136,7 +179,8 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
  * earlier run if the backend does not answer within `startTimeoutMs`.
  *
  * A published value that does not fit the schema of this service, because another version of the service published it, is
- * reported, and the last good one stays.
+ * reported, and the last good one stays, also over a restart. Rejects with `CONFIG_INVALID` if a key has no good value, or
+ * is encrypted with a key that this service lacks.
  */
 export async function openConfig<const S extends Schemas>(options: ConfigOptions<S>): Promise<Config<S>> {
   const config = new FollowedConfig(options);
@@ -145,20 +189,14 @@ export async function openConfig<const S extends Schemas>(options: ConfigOptions
 }
 
 class FollowedConfig<S extends Schemas> implements Config<S> {
-  readonly #options: ConfigOptions<S>;
   readonly namespace: string;
-  readonly #runtime: Runtime;
-  readonly #instance: ConfigInstance;
   readonly #report: ErrorReporter;
+  readonly #secrets: Secrets;
+  readonly #reader: ValueReader;
+  readonly #follower: ReleaseFollower;
   readonly #mirror: Mirror;
   readonly #history: ReleaseHistory;
-  readonly #secrets: Secrets;
-  readonly #bell = new Bell();
   readonly #stop = new AbortController();
-  #release = NO_RELEASE;
-  /** The release in force as it is kept in the backend. */
-  #published: string | undefined;
-  #values = new Map<string, Parsed>();
 
   constructor(options: ConfigOptions<S>) {
     optionNames('options', options, {
@@ -171,93 +209,157 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
       secrets: true,
       copy: true,
       startTimeoutMs: true,
+      timeoutMs: true,
       runtime: true,
       onError: true,
       logger: true,
     });
-    this.#options = options;
-    this.namespace = nameOption('namespace', options.namespace);
-    this.#runtime = options.runtime ?? systemRuntime;
-    this.#history = new ReleaseHistory(options.backend, this.#runtime, options.namespace);
-    this.#secrets = new Secrets(this.namespace, options.secrets);
-    const { id = randomId(this.#runtime), labels = {} } = options.instance ?? {};
-    this.#instance = { id, labels };
-    this.#report = errorReporter(this.#runtime, options);
-    const mirrored = { ...options, runtime: this.#runtime, report: this.#report };
-    this.#mirror = new Mirror(mirrored, releaseKey(this.namespace), (event) => this.#take(event));
+    const namespace = nameOption('namespace', options.namespace);
+    const runtime = options.runtime ?? systemRuntime;
+    const backend = boundedBackend(options.backend, runtime, timeoutOption(options.timeoutMs));
+    const report = errorReporter(runtime, options);
+    const { id = randomId(runtime), labels = {} } = options.instance ?? {};
+    this.namespace = namespace;
+    this.#report = report;
+    this.#secrets = new Secrets(namespace, options.secrets);
+    this.#reader = new ValueReader(options, this.#secrets, runtime);
+    const host = { backend, runtime, report };
+    this.#follower = new ReleaseFollower({
+      ...host,
+      namespace,
+      instance: { id, labels },
+      reader: this.#reader,
+    });
+    this.#history = new ReleaseHistory(backend, runtime, namespace, () => this.#follower.held);
+    this.#mirror = new Mirror({ ...options, ...host }, releaseKey(namespace), this.#follower);
   }
 
   async start(): Promise<void> {
-    // Defaults first: a key without a value must fail the start, not the first request.
-    await this.#use(NO_RELEASE);
+    for (const mistake of await this.#reader.mistakes())
+      this.#report(mistake, `a layer or default of ${this.namespace} is not used`);
     await this.#mirror.start();
-    const missing = this.keys.filter((key) => !this.#values.has(key));
-    if (missing.length === 0) return;
-    await this.close();
-    throw new ConfigError(
-      'CONFIG_INVALID',
-      `${missing.join(', ')} of ${this.namespace} has no value; publish one, or give it a default`,
-    );
+    try {
+      // A key without a value must fail the start, not the first request.
+      this.#follower.started();
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
   }
 
   get keys(): readonly (keyof S & string)[] {
-    return Object.keys(this.#options.schemas);
+    return [...this.#reader.keys];
   }
 
   get status(): ConfigStatus {
-    return { version: this.#release.version, ...this.#mirror.status };
+    return { version: this.#follower.release.version, ...this.#mirror.status };
+  }
+
+  health(): Health {
+    return worstHealth(this.#mirror.health(), this.#follower.health());
   }
 
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]> {
-    const found = this.#values.get(key);
-    if (found === undefined) throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}`);
-    return found.value as OutputOf<S[Key]>;
+    const found = this.#follower.values.get(key);
+    if (found === undefined) this.#reader.checkKey(key);
+    return found?.value as OutputOf<S[Key]>;
   }
 
   async *watch(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<ConfigChange<S>, void, undefined> {
     const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
-    let values = this.#values;
+    const follower = this.#follower;
+    let { values } = follower;
     while (!stop.aborted) {
-      const next = this.#bell.next(stop);
-      if (values === this.#values) {
+      const next = follower.bell.next(stop);
+      if (values === follower.values) {
         await next;
         continue;
       }
-      const changed = this.keys.filter((key) => values.get(key)?.json !== this.#values.get(key)?.json);
-      values = this.#values;
-      yield { version: this.#release.version, changed };
+      const changed = this.keys.filter((key) => values.get(key)?.json !== follower.values.get(key)?.json);
+      ({ values } = follower);
+      yield { version: follower.release.version, changed };
     }
   }
 
   async *releases(
     after: number,
-    options: { readonly signal?: AbortSignal } = {},
+    { signal, at }: { readonly signal?: AbortSignal; readonly at?: number | undefined } = {},
   ): AsyncGenerator<ReleaseEvent, void, undefined> {
     integerOption('after', after);
-    let last: Release | undefined;
-    const stop = AbortSignal.any([this.#stop.signal, ...(options.signal ? [options.signal] : [])]);
+    let last: Partial<Release> | undefined = at === undefined ? undefined : { at };
+    const stop = AbortSignal.any([this.#stop.signal, ...(signal ? [signal] : [])]);
+    const follower = this.#follower;
+    let seenGaps: number | undefined;
     while (!stop.aborted) {
-      const next = this.#bell.next(stop);
-      const kept = this.#release.version === after + 1 ? [this.#release] : await this.#history.list();
-      for (const event of eventsAfter(kept, after, last)) {
-        last = event.release;
-        after = last.version;
-        yield event;
+      const next = follower.bell.next(stop);
+      const { release, gaps, refusal } = follower;
+      const isNext = release.version === after + 1 && (last === undefined || gaps === seenGaps);
+      if (refusal === undefined) {
+        seenGaps = gaps;
+        for (const event of eventsAfter(isNext ? [release] : await this.#history.list(), after, last)) {
+          last = event.release;
+          after = event.release.version;
+          yield event;
+        }
       }
       await next;
     }
   }
 
   async publish(values: ConfigInput<S>, options: PublishOptions = {}): Promise<Release> {
-    optionNames('options', options, { author: true, note: true, to: true, ifVersion: true });
-    return this.#history.publish(await this.#checkAndSeal(values), options);
+    const checked = publishOptions(options);
+    return this.#history.publish(await this.#reader.toPublished(values), checked);
+  }
+
+  async preview(values: ConfigInput<S>): Promise<Preview> {
+    const published = await this.#reader.toPublished(values);
+    const release = (await this.#history.newest()) ?? this.#follower.release;
+    const { stable } = rolloutOf(release);
+    const textOf = (key: string, value: unknown): string | undefined =>
+      JSON.stringify(this.#reader.canOpen(key, value) ? this.#secrets.open(key, value) : value);
+    const changes = Object.entries(published)
+      .map(([key, to]) => ({ key, from: valueOf(stable, key), to }))
+      .filter(({ key, from, to }) => textOf(key, from) !== textOf(key, to));
+    return { changes, ifVersion: release.version, ifAt: release.at };
+  }
+
+  async unset(keys: readonly string[], options: PublishOptions = {}): Promise<Release> {
+    if (!Array.isArray(keys as unknown) || keys.length === 0 || keys.some((key) => typeof key !== 'string'))
+      throw new InvalidOptionError('keys', keys, 'a list of at least one key');
+    const published = newestValues((await this.#history.newest()) ?? this.#follower.release);
+    const unset = (some: readonly string[]) => Object.fromEntries(some.map((key) => [key, undefined]));
+    // A key that was published and has lost its schema needs no check.
+    await this.#reader.toPublished(
+      unset(keys.filter((key) => this.keys.includes(key) || !Object.hasOwn(published, key))),
+    );
+    return this.#history.publish(unset(keys), options);
+  }
+
+  async trials(): Promise<readonly Trial[]> {
+    return rolloutOf((await this.#history.newest()) ?? NO_RELEASE).trials;
+  }
+
+  widen(key: string, to: Audience, options: TrialOptions = {}): Promise<Release> {
+    return this.#history.widen(key, to, options);
+  }
+
+  promote(key: string, options: TrialOptions = {}): Promise<Release> {
+    return this.#history.promote(key, options);
+  }
+
+  abort(key: string, options: TrialOptions = {}): Promise<Release> {
+    return this.#history.abort(key, options);
+  }
+
+  async reconcile(keep: 'service' | 'store', options: TrialOptions = {}): Promise<Release> {
+    return this.#history.reconcile(choiceOption('keep', keep, ['service', 'store']), options);
   }
 
   async saveDraft(name: string, values: ConfigInput<S>, options: DraftOptions = {}): Promise<Draft> {
     optionNames('options', options, { author: true, note: true });
-    return this.#history.saveDraft(name, await this.#checkAndSeal(values), options);
+    return this.#history.saveDraft(name, await this.#reader.toPublished(values), options);
   }
 
   drafts(): Promise<readonly Draft[]> {
@@ -276,20 +378,6 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     return this.#history.diff(from, to);
   }
 
-  async #checkAndSeal(values: ConfigInput<S>): Promise<Release['values']> {
-    const published: Record<string, unknown> = {};
-    for (const [key, value] of Object.entries(values)) {
-      const schema = this.keys.includes(key) ? this.#options.schemas[key] : undefined;
-      if (schema === undefined) throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}`);
-      if (value !== undefined) {
-        const result = await schema['~standard'].validate(value);
-        if (result.issues) throw this.#invalid(key, result.issues);
-      }
-      published[key] = this.#secrets.seal(key, value, this.#runtime.randomBytes(12));
-    }
-    return published;
-  }
-
   history(): Promise<readonly Release[]> {
     return this.#history.list();
   }
@@ -298,68 +386,12 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
     return this.#history.rollback(version, options);
   }
 
-  async close(): Promise<void> {
+  async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
     this.#stop.abort();
-    await this.#mirror.close();
+    await this.#mirror.close(options?.drainMs);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-
-  async #take(event: WatchEvent): Promise<void> {
-    if (event.type === 'current') return;
-    const [entry] = event.entries;
-    // After a reconnection it may be the one that is in force.
-    if (entry === undefined || entry.value === this.#published) return;
-    this.#published = entry.value;
-    await this.#use(readRelease(entry));
-  }
-
-  /** Puts a release into force, all keys at once. A value that does not fit is reported, and the last good one stays. */
-  async #use(release: Release): Promise<void> {
-    const values = new Map<string, Parsed>();
-    const published = valuesFor(release, this.#instance);
-    for (const key of this.keys) {
-      try {
-        const value = await this.#parse(key, published[key]);
-        if (value !== undefined) values.set(key, value);
-      } catch (error) {
-        const last = this.#values.get(key);
-        if (last !== undefined) values.set(key, last);
-        const place = `version ${String(release.version)} of ${this.namespace}`;
-        this.#report(error, `${place} does not fit; the last good value stays`);
-      }
-    }
-    this.#release = release;
-    this.#values = values;
-    this.#bell.ring();
-  }
-
-  /** The value that a schema makes of a published one, or of the default. Undefined if there is none. */
-  async #parse(key: keyof S & string, published: unknown): Promise<Parsed | undefined> {
-    const { schemas, layers = [], defaults } = this.#options;
-    const value = this.#secrets.open(key, published) ?? undefined;
-    const readings = value === undefined ? (readingsOf(layers, key) ?? [defaults?.[key]]) : [value];
-    let issues: readonly SchemaIssue[] = [];
-    for (const given of readings) {
-      const result = await schemas[key]?.['~standard'].validate(given);
-      if (result?.issues === undefined) return { value: result?.value, json: JSON.stringify(given) };
-      if (given === undefined) return undefined;
-      ({ issues } = result);
-    }
-    throw this.#invalid(key, issues);
-  }
-
-  /** Says nothing about a secret value, which a schema may quote. */
-  #invalid(key: string, issues: readonly SchemaIssue[]): ConfigError {
-    const why = this.#secrets.isSecret(key) ? `${key}: does not fit its schema` : describeIssues(key, issues);
-    return new ConfigError('CONFIG_INVALID', why);
-  }
-}
-
-/** A value as its schema made it, and as it was published. */
-interface Parsed {
-  readonly value: unknown;
-  readonly json: string | undefined;
 }

@@ -8,6 +8,9 @@ export interface ConformanceRunner {
   it(name: string, run: () => Promise<void>): void;
 }
 
+/** Puts a backup in place of everything that the store has. */
+export type Restore = () => Promise<unknown>;
+
 /** A backend to check, with nothing in it. */
 export interface ConformanceWorld {
   readonly backend: Backend;
@@ -15,6 +18,8 @@ export interface ConformanceWorld {
   readonly runtime?: Runtime;
   /** Discards history, for a store that does so only when it is told to. */
   readonly compact?: () => Promise<unknown>;
+  /** Takes a backup of the whole store, for `restorable`. */
+  readonly backUp?: () => Promise<Restore>;
   close(): Promise<void>;
 }
 
@@ -30,6 +35,12 @@ export interface ConformanceOptions {
    * @defaultValue 1_100
    */
   readonly beyondHistory?: number;
+  /**
+   * Adds the checks of a store that is emptied, set back or swapped for another. The world needs `backUp`, and the backend must
+   * give each revision its `history`.
+   * @defaultValue false
+   */
+  readonly restorable?: boolean;
 }
 
 /** Short, so that a check which waits for the end of an entry does not take long. */
@@ -97,12 +108,25 @@ const checks: Readonly<Record<string, (backend: Backend) => Promise<void>>> = {
     assert.equal(event.entries[0]?.value, 'missed');
     await watch.close();
   },
+  async 'resumes a watch with the history of a read or of an event'(backend) {
+    await put(backend, { key: 'first' });
+    let seen: Pick<WatchEvent, 'revision' | 'history'> = await backend.get('key');
+    for (const value of ['second', 'third']) await put(backend, { key: value });
+    for (const value of ['second', 'third']) {
+      const watch = watcher(backend, 'key', seen.revision, seen.history);
+      const event = await watch.next();
+      assert.deepEqual(event.type === 'change' && event.entries[0]?.value, value);
+      seen = event;
+      await watch.close();
+    }
+  },
   async 'begins with the whole state for a revision that it never had'(backend) {
     const revision = await put(backend, { key: 'value' });
     for (const after of [-1, revision + 1_000]) {
       const watch = watcher(backend, 'key', after);
-      assert.deepEqual(await watch.next(), {
-        type: 'resync',
+      const event = await watch.next();
+      assert.ok(event.type === 'resync', event.type);
+      assert.deepEqual(sorted(event), {
         revision,
         entries: [{ key: 'key', value: 'value', revision }],
       });
@@ -160,6 +184,66 @@ const checks: Readonly<Record<string, (backend: Backend) => Promise<void>>> = {
   },
 };
 
+type Check = (backend: Backend, world: ConformanceWorld) => Promise<void>;
+
+/** Each prepares a change of history, and returns the function that makes it. The store is empty at first. */
+const HISTORY_FAULTS: Readonly<
+  Record<string, (backend: Backend, backUp: () => Promise<Restore>) => Promise<Restore>>
+> = {
+  emptied: (_, backUp) => backUp(),
+  async 'set back'(backend, backUp) {
+    await put(backend, { 'w/kept': 'old' });
+    return backUp();
+  },
+  async 'set back and written again'(backend, backUp) {
+    await put(backend, { 'w/kept': 'old' });
+    const earlier = await backUp();
+    await putMany(backend, 'w/again');
+    const later = await backUp();
+    await earlier();
+    return later;
+  },
+  async "swapped for a stranger's"(backend, backUp) {
+    const empty = await backUp();
+    await putMany(backend, 'w/stranger');
+    const stranger = await backUp();
+    await empty();
+    return stranger;
+  },
+};
+
+/** A watcher must end up with exactly what the store has, whether it was watching at the change of history or resumes. */
+function historyChecks(): Record<string, Check> {
+  const cases = Object.entries(HISTORY_FAULTS).flatMap(([fault, prepare]) =>
+    ['runs', 'is down'].map((moment): [string, Check] => [
+      `resyncs a watcher whose store is ${fault} while it ${moment}`,
+      async (backend, world) => {
+        assert.ok(world.backUp, 'a restorable backend needs backUp in its world');
+        const change = await prepare(backend, world.backUp);
+        await put(backend, { 'w/kept': 'new' });
+        await put(backend, { 'w/lost': 'x' });
+        let watch = watcher(backend, 'w/', -1);
+        const seen = await watch.next();
+        assert.ok(seen.history !== undefined, 'events have no history');
+        if (moment === 'is down') await watch.close();
+        await change();
+        const resume = () => (watch = watcher(backend, 'w/', seen.revision, seen.history));
+        // A running watch may also fail, as it does when its server restarts.
+        const event = await (moment === 'runs' ? watch.next().catch(() => resume().next()) : resume().next());
+        assert.ok(event.type === 'resync', event.type);
+        assert.deepEqual(sorted(event), sorted(await backend.get('w/')));
+        await watch.close();
+      },
+    ]),
+  );
+  return Object.fromEntries(cases);
+}
+
+/** More revisions than the watcher of a history check has seen. */
+async function putMany(backend: Backend, prefix: string): Promise<void> {
+  for (let count = 0; count < 6; count++) await put(backend, { [prefix + String(count)]: 'x' });
+}
+
 /**
  * The checks that every {@link Backend} must pass: one `it` for each, in a `describe`. They check the contract of `Backend`,
  * word for word.
@@ -168,6 +252,7 @@ export function backendConformance(options: ConformanceOptions): void {
   const { name, runner, setup, beyondHistory = 1_100 } = options;
   const all = {
     ...checks,
+    ...(options.restorable === true && historyChecks()),
     async 'says so when the history of a watcher is gone'(backend: Backend, world: ConformanceWorld) {
       const seen = await put(backend, { key: 'seen' });
       for (let count = 0; count < beyondHistory; count++) await put(backend, { key: String(count) });
@@ -207,9 +292,10 @@ function watcher(
   backend: Backend,
   prefix: string,
   after: number,
+  history?: string,
 ): { next(): Promise<WatchEvent>; close(): Promise<void> } {
   const stop = new AbortController();
-  const events = backend.watch(prefix, after, { signal: stop.signal })[Symbol.asyncIterator]();
+  const events = backend.watch(prefix, after, { signal: stop.signal, history })[Symbol.asyncIterator]();
   return {
     async next() {
       for (;;) {

@@ -24,14 +24,24 @@ export interface RemovedEntry {
   readonly expired: boolean;
 }
 
+/** The history that a revision belongs to. */
+export interface HistoryMark {
+  /**
+   * Tells this revision from one with the same number in a store that was emptied, restored or replaced. Keep it with the
+   * revision, and pass both to a watch of the same prefix. Where a backend gives none, services read everything anew after each
+   * reconnection.
+   */
+  readonly history?: string | undefined;
+}
+
 /** All entries below a prefix, at one moment. */
-export interface Snapshot {
+export interface Snapshot extends HistoryMark {
   /** The revision of the whole store, from which a watch can go on. */
   readonly revision: number;
   readonly entries: readonly Entry[];
 }
 
-/** A message of a watch. `revision` is where to resume after it. */
+/** A message of a watch. `revision` and `history` are where to resume after it. */
 export type WatchEvent =
   /** Everything that one publish changed below the prefix, never split. */
   | {
@@ -39,11 +49,16 @@ export type WatchEvent =
       readonly revision: number;
       readonly entries: readonly Entry[];
       readonly removed: readonly RemovedEntry[];
+      readonly history?: string | undefined;
     }
   /** History is gone, or is another one: this is the whole state, which replaces what the watcher knows. */
-  | ({ readonly type: 'resync' } & Snapshot)
+  | ({
+      readonly type: 'resync';
+      /** The backend can tell that its history is not the watcher's. */
+      readonly diverged?: true | undefined;
+    } & Snapshot)
   /** Nothing else was published by now. Comes at least every few seconds while the backend can tell. */
-  | { readonly type: 'current'; readonly revision: number };
+  | { readonly type: 'current'; readonly revision: number; readonly history?: string | undefined };
 
 /** The outcome of a publish. */
 export type PublishResult =
@@ -55,6 +70,9 @@ export type PublishResult =
 export interface BackendCall {
   readonly signal?: AbortSignal | undefined;
 }
+
+/** Options of a watch. `history` is that of the revision after which it begins. */
+export interface WatchCall extends BackendCall, HistoryMark {}
 
 /** The promises of a backend. */
 export interface BackendCapabilities {
@@ -75,6 +93,11 @@ export interface BackendCapabilities {
 export interface Backend {
   readonly name: string;
   readonly capabilities: BackendCapabilities;
+  /**
+   * The longest pause between two messages of a healthy watch, in milliseconds.
+   * @defaultValue 5_000
+   */
+  readonly confirmMs?: number | undefined;
   /** All entries whose keys begin with `prefix`. Sees every publish that was acknowledged before the call. */
   get(prefix: string, call?: BackendCall): Promise<Snapshot>;
   /** Writes all entries or none. */
@@ -83,7 +106,8 @@ export interface Backend {
   renew(keys: readonly string[], ttlMs: number, call?: BackendCall): Promise<readonly string[]>;
   /**
    * The changes after a revision, in order, each once, until the signal aborts or the consumer returns. Throws when the
-   * backend is lost: watch again from the last revision. A revision that the store never had begins with a `resync`.
+   * backend is lost: watch again from the last revision. A revision that the store never had, or not with that `history`,
+   * begins with a `resync`. So does a change of history while the watch runs.
    */
-  watch(prefix: string, after: number, call?: BackendCall): AsyncIterable<WatchEvent>;
+  watch(prefix: string, after: number, call?: WatchCall): AsyncIterable<WatchEvent>;
 }

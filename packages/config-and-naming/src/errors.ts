@@ -10,6 +10,14 @@ export type ConfigErrorCode =
   | 'CONFIG_NO_VERSION'
   /** There is no such draft: it was published or discarded. */
   | 'CONFIG_NO_DRAFT'
+  /** The key is not on trial, or several trials run and the call names none. */
+  | 'CONFIG_NO_TRIAL'
+  /** No instance with that id is registered. */
+  | 'CONFIG_NO_INSTANCE'
+  /** An operator took this instance out of the registry. */
+  | 'CONFIG_EVICTED'
+  /** The store was emptied, set back or replaced by another. The message says what the service does, and what you can do. */
+  | 'CONFIG_HISTORY_CHANGED'
   /** The backend could not be reached in time, and there is no earlier copy to start from. */
   | 'CONFIG_UNREACHABLE'
   /** The object was closed. */

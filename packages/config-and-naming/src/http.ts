@@ -1,20 +1,34 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Backend, Config, Instance, PublishOptions, Release, Schemas } from '@quorate/config-and-naming';
+import type {
+  Audience,
+  Backend,
+  Config,
+  Instance,
+  PublishOptions,
+  Release,
+  Schemas,
+} from '@quorate/config-and-naming';
 import {
   describeError,
   errorCode,
   type ErrorReportOptions,
   errorReporter,
+  integerOption,
   InvalidOptionError,
   optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 import { grantOf } from './access.js';
 import { auditLog } from './audit.js';
+import { boundedBackend, silenceMs, timeoutOption } from './bounded-backend.js';
 import { allows, type Grant } from './core/access.js';
 import { instanceOf, INSTANCES, placeOf } from './core/instances.js';
-import { releaseKey } from './core/releases.js';
+import { NO_RELEASE, releaseKey } from './core/releases.js';
+import { rolloutOf } from './core/rollout.js';
+import { evict } from './eviction.js';
+import { bodyOf, pathOf, Refusal, writeLine } from './http-messages.js';
 import { ReleaseHistory } from './release-history.js';
 
 export { type AccessOptions, grantAccess, revokeAccess } from './access.js';
@@ -25,10 +39,18 @@ export interface ConfigHandlerOptions extends ErrorReportOptions {
   readonly backend: Backend;
   /**
    * Open configurations, whose schemas check and whose keys encrypt what is published to their namespaces. Other namespaces
-   * can be read and rolled back, but take no new values.
+   * can be read and rolled back, and their trials ended, but they take no new values.
    * @defaultValue none
    */
-  readonly configs?: readonly Pick<Config<Schemas>, 'namespace' | 'publish'>[] | undefined;
+  readonly configs?:
+    | readonly (Pick<Config<Schemas>, 'namespace' | 'publish'> &
+        Partial<Pick<Config<Schemas>, 'preview' | 'unset'>>)[]
+    | undefined;
+  /**
+   * The deadline of each call of the backend, in milliseconds. Past it the answer is 503, and a watch is broken off.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime | undefined;
 }
@@ -36,26 +58,116 @@ export interface ConfigHandlerOptions extends ErrorReportOptions {
 /** Answers requests of Node's `http` server, and of what is built on it. */
 export type ConfigHandler = (request: IncomingMessage, response: ServerResponse) => void;
 
-/** The most bytes of a request. */
-const MAX_BODY = 1_048_576;
 const STATUS: Readonly<Record<string, number>> = {
   CONFIG_CONFLICT: 409,
+  CONFIG_HISTORY_CHANGED: 409,
   CONFIG_INVALID: 400,
+  CONFIG_NO_INSTANCE: 404,
+  CONFIG_NO_TRIAL: 409,
   CONFIG_NO_VERSION: 404,
   CONFIG_UNREACHABLE: 503,
+  DEADLINE_EXCEEDED: 503,
   INVALID_OPTION: 400,
+  REDIS_SILENT: 503,
 };
 
-/** Ends a request with a status. */
-class Refusal extends Error {
-  constructor(
-    readonly status: number,
-    readonly code: string,
-    message: string,
-  ) {
-    super(message);
-  }
+interface Host {
+  readonly backend: Backend;
+  readonly runtime: Runtime;
+  readonly timeoutMs: number;
+  readonly configs: NonNullable<ConfigHandlerOptions['configs']>;
 }
+
+/** A request whose token was accepted. */
+interface Call extends Host {
+  /** `*` for the registry and the audit log. */
+  readonly namespace: string;
+  readonly author: string;
+  /** Its members are checked where they are used. */
+  readonly body: Body;
+}
+
+interface Body extends Omit<PublishOptions, 'author'> {
+  readonly values?: Release['values'];
+  readonly version?: number;
+  readonly key: string;
+  readonly keys: readonly string[];
+  readonly service: string;
+  readonly id: string;
+  readonly forMs?: number;
+}
+
+interface Route {
+  /** The members that the body of a POST may have. */
+  readonly takes?: readonly (keyof Body)[];
+  /** Makes it a stream, with an answer after each change below this prefix. */
+  readonly watches?: (namespace: string) => string;
+  readonly answer: (call: Call) => Promise<unknown>;
+}
+
+const DETAILS = ['note', 'ifVersion', 'ifAt'] as const;
+const historyOf = ({ backend, runtime, namespace }: Call) => new ReleaseHistory(backend, runtime, namespace);
+const detailsOf = ({ author, body: { note, ifVersion, ifAt } }: Call) => ({ author, note, ifVersion, ifAt });
+const optionsOf = (call: Call): PublishOptions => ({ ...detailsOf(call), to: call.body.to });
+
+/** By method and path; `*` is the namespace. */
+const ROUTES: Readonly<Record<string, Route>> = {
+  'GET config/*': { answer: (call) => historyOf(call).newest() },
+  'GET config/*/history': { answer: (call) => historyOf(call).list() },
+  'GET config/*/trials': {
+    answer: async (call) => rolloutOf((await historyOf(call).newest()) ?? NO_RELEASE).trials,
+  },
+  'GET config/*/watch': { watches: releaseKey, answer: (call) => historyOf(call).newest() },
+  'POST config/*': {
+    takes: ['values', 'to', ...DETAILS],
+    answer(call) {
+      const { values, to } = call.body;
+      // No values would promote a trial, which a request must not do by leaving something out.
+      if (values === undefined && to === undefined)
+        throw new InvalidOptionError('values', values, 'an object with a value for each key');
+      return methodOf(call, 'publish')(values === undefined ? {} : values, optionsOf(call));
+    },
+  },
+  'POST config/*/preview': {
+    takes: ['values'],
+    answer: (call) => methodOf(call, 'preview')(call.body.values as Release['values']),
+  },
+  'POST config/*/unset': {
+    takes: ['keys', 'to', ...DETAILS],
+    answer: (call) => methodOf(call, 'unset')(call.body.keys, optionsOf(call)),
+  },
+  'POST config/*/rollback': {
+    takes: ['version', 'values', 'to', ...DETAILS],
+    answer(call) {
+      const { version } = call.body as { readonly version?: unknown };
+      const number = integerOption('version', typeof version === 'string' ? Number(version) : version);
+      return historyOf(call).rollback(number, optionsOf(call));
+    },
+  },
+  'POST config/*/widen': {
+    takes: ['key', 'to', ...DETAILS],
+    answer: (call) => historyOf(call).widen(call.body.key, call.body.to as Audience, detailsOf(call)),
+  },
+  'POST config/*/promote': {
+    takes: ['key', ...DETAILS],
+    answer: (call) => historyOf(call).promote(call.body.key, detailsOf(call)),
+  },
+  'POST config/*/abort': {
+    takes: ['key', ...DETAILS],
+    answer: (call) => historyOf(call).abort(call.body.key, detailsOf(call)),
+  },
+  'GET naming': { answer: ({ backend }) => servicesOf(backend) },
+  'GET naming/watch': { watches: () => INSTANCES, answer: ({ backend }) => servicesOf(backend) },
+  'POST naming/evict': {
+    takes: ['service', 'id', 'forMs'],
+    async answer(call) {
+      const { service, id, forMs } = call.body;
+      await evict(call, service, id, { author: call.author, forMs });
+      return { service, id };
+    },
+  },
+  'GET audit': { answer: ({ backend }) => auditLog(backend) },
+};
 
 /**
  * Serves configuration and the registry as JSON, for the command line tools and for services in other languages. Mount it in
@@ -68,96 +180,22 @@ export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
   optionNames('options', options, {
     backend: true,
     configs: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
   });
-  const { backend, configs = [], runtime = systemRuntime } = options;
+  const { configs = [], runtime = systemRuntime } = options;
+  const timeoutMs = timeoutOption(options.timeoutMs);
+  const host = { backend: boundedBackend(options.backend, runtime, timeoutMs), runtime, timeoutMs, configs };
   const report = errorReporter(runtime, options);
-  const configOf = (namespace: string): (typeof configs)[number] => {
-    const config = configs.find((one) => one.namespace === namespace);
-    if (config !== undefined) return config;
-    throw new Refusal(
-      404,
-      'NOT_FOUND',
-      `this service has no schemas for ${namespace}; add it to the configs of configHandler`,
-    );
-  };
-
-  const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
-    const [area = '', ...path] = pathOf(request.url);
-    const route = `${request.method ?? ''} ${area}`;
-    /** The caller's name. */
-    const checkAccess = async (role: Grant['role'], namespace: string): Promise<string> => {
-      const [, token = ''] = /^Bearer (.+)$/.exec(request.headers.authorization ?? '') ?? [];
-      const grant = await grantOf(backend, token);
-      if (grant === undefined) throw new Refusal(401, 'UNAUTHORIZED', 'the token is missing or not valid');
-      if (!allows(grant, role, namespace))
-        throw new Refusal(403, 'FORBIDDEN', `${grant.name} is no ${role} of ${namespace}`);
-      return grant.name;
-    };
-    const watch = async (prefix: string, show: () => Promise<unknown>): Promise<void> => {
-      const stop = new AbortController();
-      response.on('close', () => {
-        stop.abort();
-      });
-      response.writeHead(200, { 'content-type': 'application/x-ndjson' });
-      for await (const event of backend.watch(prefix, -1, { signal: stop.signal }))
-        if (event.type !== 'current') response.write(`${JSON.stringify((await show()) ?? null)}\n`);
-      response.end();
-    };
-    const send = (value: unknown): void => {
-      response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(value));
-    };
-
-    const [namespace = '', detail] = path;
-    if (route === 'GET naming') {
-      await checkAccess('reader', '*');
-      if (namespace === 'watch') await watch(INSTANCES, () => servicesOf(backend));
-      else send(await servicesOf(backend));
-      return;
-    }
-    if (route === 'GET audit') {
-      await checkAccess('reader', '*');
-      send(await auditLog(backend));
-      return;
-    }
-    if (area !== 'config' || namespace === '') throw new Refusal(404, 'NOT_FOUND', 'there is no such path');
-    const history = new ReleaseHistory(backend, runtime, namespace);
-    if (route === 'GET config') {
-      await checkAccess('reader', namespace);
-      if (detail === 'watch') await watch(releaseKey(namespace), () => history.newest());
-      else send(detail === 'history' ? await history.list() : ((await history.newest()) ?? null));
-      return;
-    }
-    if (route !== 'POST config') throw new Refusal(405, 'METHOD_NOT_ALLOWED', 'only GET and POST');
-    const author = await checkAccess('publisher', namespace);
-    const {
-      values = {},
-      version,
-      ...said
-    } = optionNames('body', await bodyOf(request), {
-      values: true,
-      version: true,
-      note: true,
-      to: true,
-      ifVersion: true,
-    });
-    if (typeof values !== 'object' || (values as unknown) === null || Array.isArray(values))
-      throw new InvalidOptionError('values', values, 'an object with a value for each key');
-    send(
-      await (detail === 'rollback'
-        ? history.rollback(Number(version), { ...said, author })
-        : configOf(namespace).publish(values, { ...said, author })),
-    );
-  };
   return (request, response) => {
-    answer(request, response).catch((error: unknown) => {
+    answer(host, request, response).catch((error: unknown) => {
       const { status, code } =
         error instanceof Refusal
           ? error
           : { status: STATUS[errorCode(error) ?? ''] ?? 500, code: errorCode(error) ?? 'FAILED' };
-      if (status === 500) report(error, `${request.method ?? ''} ${request.url ?? ''} failed`);
+      if (status >= 500) report(error, `${request.method ?? ''} ${request.url ?? ''} failed`);
       if (response.headersSent) response.destroy();
       else
         response
@@ -167,37 +205,94 @@ export function configHandler(options: ConfigHandlerOptions): ConfigHandler {
   };
 }
 
-function pathOf(url = '/'): readonly string[] {
+async function answer(host: Host, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  const { route, namespace } = routeOf(request);
+  const role = route.takes === undefined ? 'reader' : 'publisher';
+  const checkAccess = () => authorOf(host.backend, request, role, namespace);
+  const author = await checkAccess();
+  const members = Object.fromEntries((route.takes ?? []).map((name) => [name, true]));
+  const body = optionNames('body', route.takes === undefined ? {} : await bodyOf(request), members) as Body;
+  const call = { ...host, namespace, author, body };
+  if (route.watches === undefined) {
+    const text = JSON.stringify((await route.answer(call)) ?? null);
+    response.writeHead(200, { 'content-type': 'application/json' }).end(text);
+    return;
+  }
+
+  const stop = new AbortController();
+  const { signal } = stop;
+  response.on('close', () => {
+    stop.abort();
+  });
+  if (response.destroyed) return;
+  response.writeHead(200, { 'content-type': 'application/x-ndjson' });
+  const events = host.backend.watch(route.watches(namespace), -1, { signal })[Symbol.asyncIterator]();
+  const limit = {
+    timeoutMs: silenceMs(host.backend, host.timeoutMs),
+    what: `watching ${host.backend.name}`,
+    signal,
+  };
   try {
-    const { pathname } = new URL(url, 'http://host');
-    return pathname.split('/').slice(1).map(decodeURIComponent);
-  } catch {
-    throw new Refusal(400, 'BAD_REQUEST', 'the path cannot be read');
+    for (;;) {
+      const next = await withDeadline(host.runtime, limit, () => events.next());
+      if (next.done === true) break;
+      const value = next.value.type === 'current' ? undefined : ((await route.answer(call)) ?? null);
+      // After the read, so that nothing that was published after a revocation gets out.
+      await checkAccess();
+      if (value !== undefined) await writeLine(response, value, signal);
+    }
+    response.end();
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  } finally {
+    stop.abort();
+    events.return?.().catch(() => undefined);
   }
 }
 
-/** The body of a POST. */
-interface Body extends Omit<PublishOptions, 'author'> {
-  /** To publish: new values for some keys. */
-  readonly values?: Release['values'];
-  /** To roll back. */
-  readonly version?: number;
+function routeOf({ url, method = '' }: IncomingMessage): {
+  readonly route: Route;
+  readonly namespace: string;
+} {
+  const parts = pathOf(url);
+  const [area, namespace = ''] = parts;
+  const isConfig = area === 'config' && namespace !== '';
+  const path = (isConfig ? parts.with(1, '*') : parts).map(encodeURIComponent).join('/');
+  const route = ROUTES[`${method} ${path}`];
+  if (route !== undefined) return { route, namespace: isConfig ? namespace : '*' };
+  const methods = ['GET', 'POST'].filter((one) => `${one} ${path}` in ROUTES);
+  if (methods.length === 0) throw new Refusal(404, 'NOT_FOUND', 'there is no such path');
+  throw new Refusal(405, 'METHOD_NOT_ALLOWED', `only ${methods.join(' and ')}`);
 }
 
-async function bodyOf(request: IncomingMessage): Promise<Body> {
-  const chunks: Buffer[] = [];
-  let size = 0;
-  for await (const chunk of request as AsyncIterable<Buffer>) {
-    size += chunk.length;
-    // The rest is read and dropped: left unread, it would break the next request on this connection.
-    if (size <= MAX_BODY) chunks.push(chunk);
-  }
-  if (size > MAX_BODY) throw new Refusal(413, 'TOO_LARGE', `a body has at most ${String(MAX_BODY)} bytes`);
-  try {
-    return JSON.parse(Buffer.concat(chunks).toString()) as Body;
-  } catch {
-    throw new InvalidOptionError('body', undefined, 'JSON');
-  }
+/** The caller's name. Throws unless the token has the role. */
+async function authorOf(
+  backend: Backend,
+  request: IncomingMessage,
+  role: Grant['role'],
+  namespace: string,
+): Promise<string> {
+  const [, token = ''] = /^Bearer (.+)$/.exec(request.headers.authorization ?? '') ?? [];
+  const grant = await grantOf(backend, token);
+  if (grant === undefined) throw new Refusal(401, 'UNAUTHORIZED', 'the token is missing or not valid');
+  if (!allows(grant, role, namespace))
+    throw new Refusal(403, 'FORBIDDEN', `${grant.name} is no ${role} of ${namespace}`);
+  return grant.name;
+}
+
+/** A method of the open configuration of the call's namespace. */
+function methodOf<Name extends 'publish' | 'preview' | 'unset'>(
+  { configs, namespace }: Call,
+  name: Name,
+): Config<Schemas>[Name] {
+  const config = configs.find((one) => one.namespace === namespace);
+  const method = config?.[name]?.bind(config);
+  if (method !== undefined) return method as Config<Schemas>[Name];
+  throw new Refusal(
+    404,
+    'NOT_FOUND',
+    `this service has no schemas for ${namespace}; add it to the configs of configHandler`,
+  );
 }
 
 async function servicesOf(backend: Backend): Promise<Readonly<Record<string, readonly Instance[]>>> {

@@ -1,24 +1,27 @@
-import type { Runtime, Timer } from '@quorate/runtime';
-import type { BackendCall, EntryWrite, PublishResult, Snapshot, WatchEvent } from './contract.js';
+import { randomId, type Runtime, type Timer } from '@quorate/runtime';
+import type { EntryWrite, PublishResult, Snapshot, WatchCall, WatchEvent } from './contract.js';
 import { RevisionStore } from './core/revision-store.js';
-import { Bell, watchChanges } from './watch-changes.js';
+import { Bell, localChanges, type Position, watchChanges } from './watch-changes.js';
 
 /** A store in this process: entries expire by themselves, and watchers are notified. */
 export class LocalStore {
   readonly #runtime: Runtime;
   readonly #store: RevisionStore;
   readonly #bell = new Bell();
+  /** Revisions count within this object alone. */
+  readonly #history: string;
   #timer: Timer | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
 
   constructor(runtime: Runtime, store: RevisionStore = new RevisionStore()) {
     this.#runtime = runtime;
     this.#store = store;
+    this.#history = randomId(runtime);
   }
 
   get(prefix: string): Snapshot {
     this.#tidy();
-    return this.#store.get(prefix);
+    return { ...this.#store.get(prefix), history: this.#history };
   }
 
   write(writes: readonly EntryWrite[]): PublishResult {
@@ -29,15 +32,15 @@ export class LocalStore {
     return this.change((nowMs) => this.#store.renew(keys, ttlMs, nowMs));
   }
 
-  watch(prefix: string, after: number, call: BackendCall = {}): AsyncIterable<WatchEvent> {
+  watch(prefix: string, after: number, call?: WatchCall): AsyncIterable<WatchEvent> {
     const source = {
       runtime: this.#runtime,
       bell: this.#bell,
       confirmMs: 5_000,
-      read: (prefix: string, after: number) =>
-        Promise.resolve({ events: this.#store.changesAfter(prefix, after), revision: this.#store.revision }),
+      read: (below: string, position: Position) =>
+        Promise.resolve(localChanges(this.#store, this.#history, below, position)),
     };
-    return watchChanges(source, prefix, after, call.signal);
+    return watchChanges(source, prefix, after, call);
   }
 
   /** Changes the store after everything that was due has expired, and notifies watchers. */

@@ -3,7 +3,7 @@ export const lua = {
   'expire': `-- Begins every script: removes what has expired, as a change of its own. Keys:
 --   entries   hash: key -> revision:value
 --   times     sorted set: key -> when it expires, in milliseconds of the server's clock
---   changes   stream: the latest changes, each with its revision as the id
+--   changes   stream: the latest changes, each with its revision as the id, and the time that marks its history
 --   counter   the newest revision; also the channel on which it is announced
 local entries, times, changes, counter = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local HISTORY = 500
@@ -15,7 +15,7 @@ local function advance(change)
   revision = revision + 1
   local text = string.format('%d', revision)
   redis.call('SET', counter, text)
-  redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change))
+  redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change), 'at', clock[1] .. '.' .. clock[2])
   redis.call('PUBLISH', counter, text)
 end
 
@@ -25,14 +25,35 @@ if #expired > 0 then
   redis.call('ZREMRANGEBYSCORE', times, '-inf', now)
   advance({ expired = expired })
 end`,
-  'read': `-- Returns what changed after the revision ARGV[1], or everything if that is no longer known.
-local after = tonumber(ARGV[1])
-local oldest = redis.call('XRANGE', changes, '-', '+', 'COUNT', 1)[1]
-local covered = oldest and tonumber(string.match(oldest[1], '^%d+')) - 1 or revision
-if after < covered or after > revision then
-  return { 'all', revision, redis.call('HGETALL', entries) }
+  'read': `-- Returns what changed after the revision ARGV[1] of the history ARGV[2] (empty: any). If that is not known here, it returns
+-- the entries below the prefix ARGV[3].
+local after, history, prefix = tonumber(ARGV[1]), ARGV[2], ARGV[3]
+
+-- Tells a change from another one with its revision. Changes without a time are told apart by their content.
+local function markOf(change) return change[2][4] or redis.sha1hex(change[2][2]) end
+local function markAt(at)
+  if at <= 0 then return 'none' end
+  local id = string.format('%d-0', at)
+  local change = redis.call('XRANGE', changes, id, id)[1]
+  return change and markOf(change)
 end
-return { 'changes', revision, redis.call('XRANGE', changes, string.format('%d-0', after + 1), '+') }`,
+
+local markNow = markAt(revision) or 'none'
+local markAfter = after == revision and markNow or markAt(after)
+local diverged = history ~= '' and (after > revision or (markAfter ~= nil and markAfter ~= history))
+if after >= 0 and after <= revision and not diverged and (markAfter or history == '') then
+  local found = redis.call('XRANGE', changes, string.format('%d-0', after + 1), '+')
+  if #found == revision - after then
+    for at, change in ipairs(found) do found[at] = { change[1], change[2][2], markOf(change) } end
+    return { 'changes', revision, markNow, found }
+  end
+end
+
+local found = {}
+for _, key in ipairs(redis.call('HKEYS', entries)) do
+  if string.sub(key, 1, #prefix) == prefix then table.insert(found, { key, redis.call('HGET', entries, key) }) end
+end
+return { diverged and 'diverged' or 'all', revision, markNow, found }`,
   'renew': `-- Gives the keys from ARGV[2] on ARGV[1] milliseconds to live, and returns those that are there.
 local kept = {}
 for at = 2, #ARGV do

@@ -1,14 +1,9 @@
-import {
-  backoff,
-  type BackoffOptions,
-  deferred,
-  type ErrorReporter,
-  linkSignals,
-  type Runtime,
-  sleep,
-} from '@quorate/runtime';
+import { deferred, drainOption, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
+import { type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
+import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from './contract.js';
 import { ConfigError } from './errors.js';
+import type { Position } from './watch-changes.js';
 
 /** Keeps the last copy of a service, so that it can start while the backend is away. */
 export interface CopyStore {
@@ -31,64 +26,97 @@ export interface MirrorOptions {
    * @defaultValue 5_000
    */
   readonly startTimeoutMs?: number | undefined;
+  /**
+   * The deadline of each call of the backend, in milliseconds. A watch whose next message is this late is reported and begun anew.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime | undefined;
 }
 
 /** How well a local copy follows the backend. */
 export interface MirrorStatus {
-  /** `live`: the backend was heard since the start. `copy`: the values are those of an earlier run. */
+  /**
+   * `live`: the backend was heard since the start. `copy`: the values are those of an earlier run, or the service keeps them
+   * because the store was emptied or replaced.
+   */
   readonly source: 'live' | 'copy';
   /** The time since the backend last confirmed that nothing newer was published, in milliseconds. */
   readonly staleMs: number;
 }
 
-/** The saved copy, as JSON. */
-interface SavedCopy {
+/** The part of a saved copy that its follower decides. */
+export interface CopyContent {
+  readonly entries: readonly Entry[];
+  /** The identity of the namespace that the entries are from. */
+  readonly identity?: readonly string[] | undefined;
+  /** The last good published values of keys whose newest ones do not fit; `null` for a default. */
+  readonly lastGood?: Readonly<Record<string, unknown>> | undefined;
+}
+
+/** The saved copy, as JSON. It keeps no revision: a start always reads the whole state. */
+interface SavedCopy extends CopyContent {
   readonly version: 1;
   readonly prefix: string;
   /** By the wall clock. */
   readonly confirmedAt: number;
-  readonly entries: readonly Entry[];
 }
+
+/** The owner of a mirror, which keeps the state. */
+export interface Follower {
+  /** Takes the copy of an earlier run, before any event. */
+  load(copy: CopyContent): void | Promise<void>;
+  /**
+   * Takes an event; the next one waits. Returns false while it refuses what the store has, and keeps its own state. Once
+   * `signal` has aborted it must change nothing.
+   */
+  take(event: WatchEvent, context: EventContext): boolean | Promise<boolean>;
+  /** The state to save. */
+  copy(): CopyContent;
+}
+
+/** The circumstances of an event. */
+export interface EventContext {
+  readonly signal: AbortSignal;
+  /** Whether it is the first one after a failure. */
+  readonly isReconnection: boolean;
+}
+
+type Options = MirrorOptions & { readonly runtime: Runtime; readonly report: ErrorReporter };
 
 /** While nothing changes, the copy's time is written anew this often. */
 const SAVE_TIME_EVERY_MS = 60_000;
-const RETRY: BackoffOptions = { minMs: 100, maxMs: 5_000 };
-/** A revision that no store has, so that a watch begins with the whole state. */
-const NONE = -1;
+const RETRY = { minMs: 100, maxMs: 5_000 };
+/** A position that no store has, so that a watch begins with the whole state. */
+const NOWHERE: Position = { revision: -1 };
 
 /**
  * Follows the entries below a prefix and hands on each event.
  *
  * ```
- *   start ──▶ backend answers ─────────────────────▶ live ◀──▶ backend away: retries, staleMs rises
+ *   start ──▶ backend answers ─────────────────────▶ live ◀──▶ backend away or silent: retries, staleMs rises
  *         └─▶ no answer in time ──▶ last copy ──────▶ copy ──▶ live as soon as the backend answers
  *                               └─▶ none: CONFIG_UNREACHABLE
  * ```
  */
 export class Mirror {
-  readonly #options: MirrorOptions & { readonly runtime: Runtime; readonly report: ErrorReporter };
+  readonly #options: Options;
   readonly #prefix: string;
-  readonly #take: (event: WatchEvent) => void | Promise<void>;
-  readonly #stop = new AbortController();
-  readonly #entries = new Map<string, Entry>();
+  readonly #follower: Follower;
+  readonly #answered = deferred();
+  #position = NOWHERE;
   #source: 'live' | 'copy' = 'copy';
   /** By the wall clock, because it may be that of an earlier run. */
   #confirmedAt = 0;
   #savedAt = 0;
   #saving: Promise<void> = Promise.resolve();
-  #loop: Promise<void> = Promise.resolve();
+  #loop: Loop | undefined;
 
-  /** `take` gets every event; the next one waits until it has resolved. */
-  constructor(
-    options: MirrorOptions & { readonly runtime: Runtime; readonly report: ErrorReporter },
-    prefix: string,
-    take: (event: WatchEvent) => void | Promise<void>,
-  ) {
+  constructor(options: Options, prefix: string, follower: Follower) {
     this.#options = options;
     this.#prefix = prefix;
-    this.#take = take;
+    this.#follower = follower;
   }
 
   get status(): MirrorStatus {
@@ -98,66 +126,60 @@ export class Mirror {
     };
   }
 
+  health(): Health {
+    return this.#loop?.health() ?? { status: 'stalled', sinceMs: this.#options.runtime.now() };
+  }
+
   /** Resolves when there is something to answer from. */
   async start(): Promise<void> {
-    const { runtime, backend, startTimeoutMs = 5_000 } = this.#options;
+    const { runtime, backend, report, timeoutMs, startTimeoutMs = 5_000 } = this.#options;
+    const turnTimeoutMs = silenceMs(backend, timeoutOption(timeoutMs));
     const hasCopy = await this.#loadCopy();
-    const first = deferred();
-    let lastError: unknown;
-    this.#loop = this.#follow(first.resolve, (error) => {
-      lastError = error;
+    this.#loop = startLoop({
+      runtime,
+      what: `following ${backend.name}`,
+      report,
+      backoff: RETRY,
+      keepAlive: false,
+      turnTimeoutMs,
+      turn: (turn) => this.#follow(turn),
     });
-    using waiting = linkSignals(this.#stop.signal);
-    const late = sleep(runtime, startTimeoutMs, { signal: waiting.signal });
-    await Promise.race([first.promise, late]);
-    waiting.abort();
-    if (this.#source === 'live' || hasCopy) return;
+    if ((await settleWithin(runtime, startTimeoutMs, this.#answered.promise)) || hasCopy) return;
     await this.close();
     throw new ConfigError(
       'CONFIG_UNREACHABLE',
       `${backend.name} did not answer within ${String(startTimeoutMs)} ms, and there is no earlier copy`,
-      { cause: lastError },
+      { cause: this.health().lastError },
     );
   }
 
-  async close(): Promise<void> {
-    this.#stop.abort();
-    await this.#loop;
-    await this.#saving;
+  /** Gives the last save of the copy `drainMs`. */
+  async close(drainMs?: number): Promise<void> {
+    const waitMs = drainOption(drainMs);
+    await this.#loop?.stop(0);
+    await settleWithin(this.#options.runtime, waitMs, this.#saving);
   }
 
-  async #follow(ready: () => void, failed: (error: unknown) => void): Promise<void> {
-    const { backend, runtime, report } = this.#options;
-    const { signal } = this.#stop;
-    const delays = backoff(runtime, RETRY);
-    let revision = NONE;
-    while (!signal.aborted) {
-      try {
-        for await (const event of backend.watch(this.#prefix, revision, { signal })) {
-          await this.#accept(event);
-          revision = event.revision;
-          delays.reset();
-          ready();
-        }
-      } catch (error) {
-        if (this.#stopped) return;
-        failed(error);
-        report(error, `following ${backend.name} failed; it is tried again`);
-        await sleep(runtime, delays.nextMs(), { signal, keepAlive: false }).catch(() => undefined);
-      }
+  async #follow({ signal, progress }: Turn): Promise<number> {
+    // A revision without its history means nothing after a reconnection.
+    const { revision, history } = this.#position.history === undefined ? NOWHERE : this.#position;
+    for await (const event of this.#options.backend.watch(this.#prefix, revision, { signal, history })) {
+      signal.throwIfAborted();
+      const isReconnection = this.health().status !== 'working';
+      // If the follower fails, the next watch begins with the whole state.
+      this.#position = NOWHERE;
+      const isTaken = await this.#follower.take(event, { signal, isReconnection });
+      signal.throwIfAborted();
+      this.#position = { revision: event.revision, history: event.history };
+      this.#source = isTaken ? 'live' : 'copy';
+      if (isTaken) this.#confirm(event);
+      progress();
+      this.#answered.resolve();
     }
+    return RETRY.minMs;
   }
 
-  get #stopped(): boolean {
-    return this.#stop.signal.aborted;
-  }
-
-  async #accept(event: WatchEvent): Promise<void> {
-    if (event.type === 'resync') this.#entries.clear();
-    if (event.type !== 'current') for (const entry of event.entries) this.#entries.set(entry.key, entry);
-    if (event.type === 'change') for (const { key } of event.removed) this.#entries.delete(key);
-    await this.#take(event);
-    this.#source = 'live';
+  #confirm(event: WatchEvent): void {
     this.#confirmedAt = this.#options.runtime.now();
     if (event.type !== 'current' || this.#confirmedAt - this.#savedAt >= SAVE_TIME_EVERY_MS) this.#save();
   }
@@ -174,7 +196,7 @@ export class Mirror {
         version: 1,
         prefix: this.#prefix,
         confirmedAt: this.#confirmedAt,
-        entries: [...this.#entries.values()],
+        ...this.#follower.copy(),
       };
       await copy.save(JSON.stringify(saved)).catch((error: unknown) => {
         report(error, 'saving the local copy failed');
@@ -189,9 +211,8 @@ export class Mirror {
       if (text === undefined) return false;
       const saved = JSON.parse(text) as Omit<SavedCopy, 'version'> & { readonly version: number };
       if (saved.version !== 1 || saved.prefix !== this.#prefix) return false;
-      for (const entry of saved.entries) this.#entries.set(entry.key, entry);
+      await this.#follower.load(saved);
       this.#confirmedAt = saved.confirmedAt;
-      await this.#take({ type: 'resync', revision: NONE, entries: saved.entries });
       return true;
     } catch (error) {
       this.#options.report(error, 'the local copy cannot be read, and is ignored');

@@ -1,7 +1,9 @@
 import {
+  drainOption,
   type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
+  type Health,
   identifierOption,
   numberOption,
   optionNames,
@@ -9,14 +11,17 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import type { WatchEvent } from './contract.js';
+import { worstHealth } from '@quorate/runtime/internal';
+import { boundedBackend, timeoutOption } from './bounded-backend.js';
+import type { Backend, WatchEvent } from './contract.js';
 import { checkTtl } from './core/checked-writes.js';
 import { instanceKey, instanceOf, INSTANCES, placeOf, type StoredInstance } from './core/instances.js';
 import { Balancer, type PickOptions } from './core/pick.js';
 import { nameOption } from './core/releases.js';
 import { type Instance, ServiceList } from './core/service-list.js';
 import { ConfigError } from './errors.js';
-import { Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
+import { evict, type EvictOptions } from './eviction.js';
+import { type CopyContent, Mirror, type MirrorOptions, type MirrorStatus } from './mirror.js';
 import { KeptRegistration, type Registration } from './registration.js';
 import { Bell } from './watch-changes.js';
 
@@ -53,9 +58,11 @@ export interface InstanceCall extends Disposable {
 /** Finds services, and makes this one known. Made by {@link openNaming}. */
 export interface Naming extends AsyncDisposable {
   readonly status: MirrorStatus;
+  /** The worst of following the registry and of the registrations made here. Lookups answer in every state. */
+  health(): Health;
   /**
    * Puts an instance of a service into the registry and keeps it there. Resolves when others can see it; rejects if the
-   * backend cannot be reached.
+   * backend cannot be reached. It replaces an instance with the same id, whose process then leaves this one alone.
    */
   register(service: string, instance: InstanceOptions): Promise<Registration>;
   /**
@@ -69,8 +76,16 @@ export interface Naming extends AsyncDisposable {
   acquire(service: string, options?: PickOptions): InstanceCall | undefined;
   /** Yields the list now, and after each change. A slow reader gets only the latest. */
   watch(service: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<readonly Instance[]>;
-  /** Closes all registrations made here, and stops following. The backend stays open. Idempotent. */
-  close(): Promise<void>;
+  /**
+   * Takes any instance out of the registry, and keeps its process out for `forMs`. The audit log records it. Rejects with
+   * `CONFIG_NO_INSTANCE` unless it is registered.
+   */
+  evict(service: string, id: string, options?: EvictOptions): Promise<void>;
+  /**
+   * Closes all registrations made here, and stops following. Returns within `drainMs` (5 seconds by default) and a second. The
+   * backend stays open. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number | undefined }): Promise<void>;
 }
 
 const NOBODY: readonly Instance[] = Object.freeze([]);
@@ -83,13 +98,13 @@ export async function openNaming(options: NamingOptions): Promise<Naming> {
 }
 
 class FollowedNaming implements Naming {
-  readonly #options: NamingOptions;
+  readonly #backend: Backend;
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #mirror: Mirror;
   readonly #services = new Map<string, ServiceList>();
   readonly #balancers = new Map<string, Balancer>();
-  readonly #registrations = new Set<Registration>();
+  readonly #registrations = new Set<KeptRegistration>();
   readonly #bell = new Bell();
   readonly #stop = new AbortController();
 
@@ -98,16 +113,25 @@ class FollowedNaming implements Naming {
       backend: true,
       copy: true,
       startTimeoutMs: true,
+      timeoutMs: true,
       runtime: true,
       onError: true,
       logger: true,
     });
-    this.#options = options;
     this.#runtime = options.runtime ?? systemRuntime;
+    this.#backend = boundedBackend(options.backend, this.#runtime, timeoutOption(options.timeoutMs));
     this.#report = errorReporter(this.#runtime, options);
-    const mirrored = { ...options, runtime: this.#runtime, report: this.#report };
-    this.#mirror = new Mirror(mirrored, INSTANCES, (event) => {
-      this.#take(event);
+    this.#mirror = new Mirror({ ...options, runtime: this.#runtime, report: this.#report }, INSTANCES, {
+      load: ({ entries }) => {
+        this.#take({ type: 'resync', revision: 0, entries });
+      },
+      take: (event, { isReconnection }) => {
+        if (isReconnection && this.status.source === 'live')
+          for (const list of this.#services.values()) list.awaitReturns(this.#runtime.monotonic());
+        this.#take(event);
+        return true;
+      },
+      copy: () => this.#copy(),
     });
   }
 
@@ -117,6 +141,10 @@ class FollowedNaming implements Naming {
 
   get status(): MirrorStatus {
     return this.#mirror.status;
+  }
+
+  health(): Health {
+    return worstHealth(this.#mirror.health(), ...[...this.#registrations].map((one) => one.health()));
   }
 
   async register(service: string, options: InstanceOptions): Promise<Registration> {
@@ -136,9 +164,12 @@ class FollowedNaming implements Naming {
       metadata,
     };
     const key = instanceKey(nameOption('service', service), nameOption('id', id));
-    const write = { key, value: JSON.stringify(instance), ttlMs: checkTtl(ttlMs) };
-    const host = { backend: this.#options.backend, runtime: this.#runtime, report: this.#report };
-    const registration = new KeptRegistration(id, write, host);
+    const registration: KeptRegistration = new KeptRegistration(key, instance, checkTtl(ttlMs), {
+      backend: this.#backend,
+      runtime: this.#runtime,
+      report: this.#report,
+      closed: () => this.#registrations.delete(registration),
+    });
     await registration.start();
     if (this.#stop.signal.aborted) {
       await registration.close();
@@ -182,10 +213,15 @@ class FollowedNaming implements Naming {
     }
   }
 
-  async close(): Promise<void> {
+  evict(service: string, id: string, options: EvictOptions = {}): Promise<void> {
+    return evict({ backend: this.#backend, runtime: this.#runtime }, service, id, options);
+  }
+
+  async close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
+    const drainMs = drainOption(options?.drainMs);
     this.#stop.abort();
-    await Promise.all([...this.#registrations].map((registration) => registration.close()));
-    await this.#mirror.close();
+    const leaving = [...this.#registrations].map((registration) => registration.close({ drainMs }));
+    await Promise.all([...leaving, this.#mirror.close(drainMs)]);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -199,6 +235,27 @@ class FollowedNaming implements Naming {
     return list;
   }
 
+  /** The lists as callers see them, so that an emptied store does not empty the saved copy. */
+  #copy(): CopyContent {
+    const entries = [...this.#services].flatMap(([service, { instances }]) =>
+      instances.map(({ id, address, weight, zone, metadata }) => {
+        const value = JSON.stringify({ address, weight, zone, metadata } satisfies StoredInstance);
+        return { key: instanceKey(service, id), value, revision: 0 };
+      }),
+    );
+    return { entries };
+  }
+
+  /** Tells the registrations of this process what became of their entries. */
+  #notify(event: Exclude<WatchEvent, { readonly type: 'current' }>): void {
+    for (const registration of this.#registrations) {
+      const isOwn = ({ key }: { readonly key: string }): boolean => key === registration.key;
+      const entry = event.entries.find(isOwn);
+      if (entry !== undefined || event.type === 'resync' || event.removed.some(isOwn))
+        registration.notice(entry);
+    }
+  }
+
   #take(event: WatchEvent): void {
     const nowMs = this.#runtime.monotonic();
     if (event.type === 'current') {
@@ -206,6 +263,15 @@ class FollowedNaming implements Naming {
       if (changed.length > 0) this.#bell.ring();
       return;
     }
+    if (event.type === 'resync' && event.diverged === true)
+      this.#report(
+        new ConfigError('CONFIG_HISTORY_CHANGED', `${this.#backend.name} was emptied, set back or replaced`),
+        'the registry is read anew, and living instances register again',
+      );
+    this.#notify(event);
+    // Instances of an old copy that are missing now have been gone for as long as anybody knows.
+    const { source, staleMs } = this.status;
+    const missingSinceMs = source === 'copy' ? nowMs - staleMs : nowMs;
     const changes = new Map<string, Changes>();
     const of = (service: string): Changes => {
       const found = changes.get(service) ?? { registered: [], deregistered: [], expired: [] };
@@ -229,7 +295,7 @@ class FollowedNaming implements Naming {
       }
     for (const [service, change] of changes) {
       const list = this.#services.get(service) ?? this.#add(service);
-      if (event.type === 'resync') list.replace(change.registered, nowMs);
+      if (event.type === 'resync') list.replace(change.registered, nowMs, missingSinceMs);
       else list.update(change, nowMs);
     }
     this.#bell.ring();

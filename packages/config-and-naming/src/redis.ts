@@ -1,27 +1,28 @@
 import type {
   Backend,
+  BackendCall,
   BackendCapabilities,
   Entry,
   PublishResult,
   Snapshot,
   WatchEvent,
 } from '@quorate/config-and-naming';
-import {
-  identifierOption,
-  InvalidOptionError,
-  numberOption,
-  optionNames,
-  type Runtime,
-  systemRuntime,
-} from '@quorate/runtime';
+import { identifierOption, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
+import { timeoutOption } from './bounded-backend.js';
 import { backendCapabilities } from './capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from './core/checked-writes.js';
 import { lua } from './lua.gen.js';
-import { Bell, watchChanges } from './watch-changes.js';
+import { Bell, type ChangeSource, watchChanges } from './watch-changes.js';
 
 /** The part of a client that is used: `Redis` or `Cluster` of ioredis or iovalkey. */
 export interface RedisScripts {
   eval(script: string, keys: number, ...args: (string | number)[]): Promise<unknown>;
+}
+
+/** An open client of node-redis. It works without a `subscriber`, so its watchers poll. */
+export interface NodeRedisClient {
+  readonly isOpen: boolean;
 }
 
 /** The part of a client that listens: another `Redis` or `Cluster`, such as `client.duplicate()`. */
@@ -47,13 +48,20 @@ export interface RedisBackendOptions {
    * @defaultValue `quorate-config`
    */
   readonly prefix?: string | undefined;
+  /**
+   * The deadline of each call, in milliseconds. Only the client can replace a silent connection: give ioredis a `socketTimeout`.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime | undefined;
 }
 
+type Found = readonly (readonly [key: string, stored: string])[];
 type Answer =
-  | readonly ['all', number, readonly string[]]
-  | readonly ['changes', number, readonly (readonly [id: string, fields: readonly [string, string]])[]];
+  | readonly [kind: 'all' | 'diverged', revision: number, history: string, found: Found]
+  | readonly [kind: 'changes', revision: number, history: string, found: readonly FoundChange[]];
+type FoundChange = readonly [id: string, text: string, history: string];
 
 /** A change in the stream. Lua writes empty lists as objects, or leaves them out. */
 interface StoredChange {
@@ -66,46 +74,76 @@ interface StoredChange {
  * Keeps configuration and registrations in Redis 5 or newer, or Valkey. Times to live are measured by its clock.
  *
  * A publish is safe while the server keeps its data: a replica that takes over may lack the latest ones, and all services then
- * go back to what it has.
+ * go back to what it has, and report it.
  */
-export function redisBackend(client: RedisScripts, options: RedisBackendOptions = {}): Backend {
-  optionNames('options', options, { subscriber: true, pollMs: true, prefix: true, runtime: true });
-  if (!('eval' in client) || 'isOpen' in client)
-    throw new InvalidOptionError('client', client, 'a Redis or Cluster of ioredis or iovalkey');
+export function redisBackend(
+  client: RedisScripts | NodeRedisClient,
+  options: RedisBackendOptions = {},
+): Backend {
+  optionNames('options', options, {
+    subscriber: true,
+    pollMs: true,
+    prefix: true,
+    timeoutMs: true,
+    runtime: true,
+  });
   const { subscriber, runtime = systemRuntime } = options;
   const prefix = identifierOption('prefix', options.prefix ?? 'quorate-config');
   const confirmMs = numberOption('pollMs', options.pollMs ?? (subscriber ? 5_000 : 1_000), { min: 1 });
   // The braces put all of them on one node of a cluster.
   const keys = ['entries', 'times', 'changes', 'revision'].map((name) => `{${prefix}}:${name}`);
-  const run = (script: keyof typeof lua, ...args: (string | number)[]): Promise<unknown> =>
-    client.eval(`${lua.expire}\n${lua[script]}`, keys.length, ...keys, ...args);
+  const redis = openRedis(client, { runtime, timeoutMs: timeoutOption(options.timeoutMs) });
+  const scriptOf = (name: keyof typeof lua) => redisScript(`${lua.expire}\n${lua[name]}`);
+  const scripts = { read: scriptOf('read'), write: scriptOf('write'), renew: scriptOf('renew') };
+  const run = (
+    script: keyof typeof scripts,
+    args: readonly (string | number)[],
+    call?: BackendCall,
+  ): Promise<unknown> => redis.run(scripts[script], keys, args, { signal: call?.signal });
 
   const bell = new Bell();
   const ring = (): void => {
     bell.ring();
   };
+  let isFirstWatch = true;
   let listening: Promise<unknown> | undefined;
   /** Listens from the first watch on. If that fails, watchers go on polling, and the next one tries again. */
   const listen = (): void => {
-    if (subscriber === undefined || listening !== undefined) return;
-    subscriber.on('message', ring);
-    subscriber.on('ready', ring);
-    listening = subscriber.subscribe(keys[3] ?? '').then(ring, () => {
+    if (isFirstWatch) {
+      void redis.warnOfEviction({
+        code: 'QUORATE_CONFIG_EVICTION',
+        what: 'the configuration',
+        keysExpire: false,
+      });
+      subscriber?.on('message', ring);
+      subscriber?.on('ready', ring);
+    }
+    isFirstWatch = false;
+    listening ??= subscriber?.subscribe(redis.keyPrefix + (keys[3] ?? '')).then(ring, () => {
       listening = undefined;
     });
   };
-  const read = async (
-    below: string,
-    after: number,
-  ): Promise<{ readonly events: readonly WatchEvent[]; readonly revision: number }> => {
-    const [kind, revision, found] = (await run('read', after)) as Answer;
+  const read: ChangeSource['read'] = async (below, after, call) => {
+    const [kind, revision, history, found] = (await run(
+      'read',
+      [after.revision, after.history ?? '', below],
+      call,
+    )) as Answer;
     const events: readonly WatchEvent[] =
-      kind === 'all'
-        ? [{ type: 'resync', revision, entries: entriesOf(found, below) }]
-        : found
+      kind === 'changes'
+        ? found
             .map((one) => changeOf(one, below))
-            .filter(({ entries, removed }) => entries.length + removed.length > 0);
-    return { events, revision };
+            .filter(({ entries, removed }) => entries.length + removed.length > 0)
+        : [
+            {
+              type: 'resync',
+              revision,
+              history,
+              entries: entriesOf(found),
+              ...(kind === 'diverged' && { diverged: true }),
+            },
+          ];
+    return { events, revision, history };
   };
   const capabilities: BackendCapabilities = {
     ...backendCapabilities.redis,
@@ -114,44 +152,37 @@ export function redisBackend(client: RedisScripts, options: RedisBackendOptions 
   return {
     name: 'Redis',
     capabilities,
-    async get(below): Promise<Snapshot> {
-      const [, revision, found] = (await run('read', -1)) as Extract<Answer, readonly ['all', ...unknown[]]>;
-      return { revision, entries: entriesOf(found, below) };
+    confirmMs,
+    async get(below, call): Promise<Snapshot> {
+      const [, revision, history, found] = (await run('read', [-1, '', below], call)) as Answer;
+      return { revision, history, entries: entriesOf(found as Found) };
     },
-    async publish(writes): Promise<PublishResult> {
-      const [state, revision, key = ''] = (await run('write', JSON.stringify(checkWrites(writes)))) as [
-        PublishResult['state'],
-        number,
-        string?,
-      ];
+    async publish(writes, call): Promise<PublishResult> {
+      const [state, revision, key = ''] = (await run(
+        'write',
+        [JSON.stringify(checkWrites(writes))],
+        call,
+      )) as [PublishResult['state'], number, string?];
       return state === 'published' ? { state, revision } : { state, key, revision };
     },
-    async renew(renewed, ttlMs) {
-      return (await run('renew', checkTtl(ttlMs), ...checkKeys(renewed))) as string[];
+    async renew(renewed, ttlMs, call) {
+      return (await run('renew', [checkTtl(ttlMs), ...checkKeys(renewed)], call)) as string[];
     },
     watch(below, after, call) {
       listen();
-      return watchChanges({ runtime, bell, confirmMs, read }, below, after, call?.signal);
+      return watchChanges({ runtime, bell, confirmMs, read }, below, after, call);
     },
   };
 }
 
-/** Entries from the names and values of a hash, in turn. */
-function entriesOf(found: readonly string[], below: string): Entry[] {
-  const entries: Entry[] = [];
-  for (let at = 0; at < found.length; at += 2) {
-    const [key = '', stored = ''] = [found[at], found[at + 1]];
+function entriesOf(found: Found): Entry[] {
+  return found.map(([key, stored]) => {
     const colon = stored.indexOf(':');
-    if (key.startsWith(below))
-      entries.push({ key, value: stored.slice(colon + 1), revision: Number(stored.slice(0, colon)) });
-  }
-  return entries;
+    return { key, value: stored.slice(colon + 1), revision: Number(stored.slice(0, colon)) };
+  });
 }
 
-function changeOf(
-  [id, [, text]]: readonly [string, readonly [string, string]],
-  below: string,
-): Extract<WatchEvent, { type: 'change' }> {
+function changeOf([id, text, history]: FoundChange, below: string): Extract<WatchEvent, { type: 'change' }> {
   const revision = Number.parseInt(id, 10);
   const { written, deleted, expired } = JSON.parse(text) as StoredChange;
   const listOf = <T>(list: readonly T[] | object | undefined): readonly T[] =>
@@ -159,6 +190,7 @@ function changeOf(
   return {
     type: 'change',
     revision,
+    history,
     entries: listOf<readonly [string, string]>(written)
       .filter(([key]) => key.startsWith(below))
       .map(([key, value]) => ({ key, value, revision })),

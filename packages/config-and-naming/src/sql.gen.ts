@@ -1,8 +1,11 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
   'changes.postgres': `-- The changes after a revision below a prefix, with the state of the whole store; one row with nulls if nothing.
-select state.revision, state.history_after, change.revision as changed_at, change.key, change.value, change.expired::int,
-  exists (select 1 from config_entry where expires_at <= clock_timestamp())::int as has_expired
+select state.revision, state.history_after, change.revision as changed_at, change.key, change.value, change.mark,
+  change.expired::int as expired,
+  (select mark from config_change where revision <= $1::bigint order by revision desc limit 1) as mark_after,
+  (select mark from config_change order by revision desc limit 1) as mark_now,
+  (exists (select 1 from config_entry where expires_at <= clock_timestamp()))::int as has_expired
 from config_revision as state
 left join config_change as change
   on $1::bigint >= state.history_after and change.revision > $1::bigint and starts_with(change.key, $2::text)
@@ -32,8 +35,13 @@ create table config_change (
   expired boolean not null,
   primary key (revision, key)
 );`,
+  'config-2.postgres': `-- The mark of a revision: the same in all its rows, and another one wherever the same number is given out again, as after a
+-- restore. It is a default, so that every writer sets it.
+alter table config_change
+  add column mark text not null default extract(epoch from now())::text || '-' || txid_current()::text;`,
   'entries.postgres': `-- All entries below a prefix, with the newest revision; one row with nulls if there are none.
-select state.revision as now_at, entry.key, entry.value, entry.revision
+select state.revision as now_at, entry.key, entry.value, entry.revision,
+  (select mark from config_change order by revision desc limit 1) as mark_now
 from config_revision as state
 left join config_entry as entry
   on starts_with(entry.key, $1::text) and (entry.expires_at is null or entry.expires_at > clock_timestamp())

@@ -23,13 +23,3 @@ export interface SchemaIssue {
 export type InputOf<S> = S extends Schema<infer Input, unknown> ? Input : never;
 /** The type that a schema returns. */
 export type OutputOf<S> = S extends Schema<unknown, infer Output> ? Output : never;
-
-/** Describes issues in one line, such as `limits.perMinute: expected a number`. */
-export function describeIssues(name: string, issues: readonly SchemaIssue[]): string {
-  return issues
-    .map(({ message, path = [] }) => {
-      const keys = path.map((part) => String(typeof part === 'object' ? part.key : part));
-      return `${[name, ...keys].join('.')}: ${message}`;
-    })
-    .join('; ');
-}

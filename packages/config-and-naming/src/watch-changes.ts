@@ -1,5 +1,5 @@
 import { abortable, type Deferred, deferred, onAbort, type Runtime, type Timer } from '@quorate/runtime';
-import type { WatchEvent } from './contract.js';
+import type { BackendCall, WatchCall, WatchEvent } from './contract.js';
 
 /** Wakes everybody who waits for the next change. */
 export class Bell {
@@ -17,6 +17,18 @@ export class Bell {
   }
 }
 
+/** A place in a store: a revision, and the history that it belongs to if the caller knows it. */
+export interface Position {
+  readonly revision: number;
+  readonly history?: string | undefined;
+}
+
+/** The changes after a position, and the position up to which the store was read. */
+export interface Changes extends Position {
+  readonly events: readonly WatchEvent[];
+  readonly history: string;
+}
+
 /** Where {@link watchChanges} reads. */
 export interface ChangeSource {
   readonly runtime: Runtime;
@@ -25,24 +37,21 @@ export interface ChangeSource {
   /** It confirms this often that nothing was missed, in milliseconds. */
   readonly confirmMs: number;
   /**
-   * Reads what changed after a revision, and the revision up to which it has looked. `confirm`: the
+   * Reads what changed after a position, or everything if the position is not of the store's history. `confirm`: the
    * answer has to include everything that was published by now.
    */
-  read(
-    prefix: string,
-    after: number,
-    confirm: boolean,
-  ): Promise<{ readonly events: readonly WatchEvent[]; readonly revision: number }>;
+  read(prefix: string, after: Position, call: BackendCall & { readonly confirm: boolean }): Promise<Changes>;
 }
 
-/** The watch of every backend that can tell its changes since a revision. */
+/** The watch of every backend that can tell its changes since a position. */
 export async function* watchChanges(
   source: ChangeSource,
   prefix: string,
   after: number,
-  signal: AbortSignal | undefined,
+  { signal, history }: WatchCall = {},
 ): AsyncGenerator<WatchEvent, void, undefined> {
   const { runtime, bell, confirmMs } = source;
+  let position: Position = { revision: after, history };
   let wake = deferred();
   /** Undefined when a confirmation is due. Rings do not put it off: they may all be for other keys. */
   let timer: Timer | undefined;
@@ -52,11 +61,14 @@ export async function* watchChanges(
       wake = deferred();
       void bell.next().then(wake.resolve);
       const confirm = timer === undefined;
-      const { events, revision } = await abortable(source.read(prefix, after, confirm), signal);
+      const { events, ...reached } = await abortable(
+        source.read(prefix, position, { confirm, signal }),
+        signal,
+      );
       for (const event of events) yield event;
-      after = revision;
+      position = reached;
       if (confirm) {
-        yield { type: 'current', revision };
+        yield { type: 'current', ...reached };
         timer = runtime.setTimer(confirmMs, () => {
           timer = undefined;
           wake.resolve();
@@ -70,6 +82,21 @@ export async function* watchChanges(
     timer?.cancel();
     ignore();
   }
+}
+
+/** The changes of a store in this process. `history` names its present history, which a restore ends. */
+export function localChanges(
+  store: { readonly revision: number; changesAfter(prefix: string, after: number): readonly WatchEvent[] },
+  history: string,
+  prefix: string,
+  after: Position,
+): Changes {
+  const isKnown = (after.history ?? history) === history;
+  const diverged = after.history !== undefined && after.revision > store.revision;
+  const events = store
+    .changesAfter(prefix, isKnown ? after.revision : -1)
+    .map((event) => ({ ...event, history, ...(diverged && { diverged }) }));
+  return { events, revision: store.revision, history };
 }
 
 /** A function, because a signal may abort during any wait, which the compiler does not know. */

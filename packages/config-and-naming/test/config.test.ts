@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { awayBackend } from './away-backend.js';
 import { during } from './during.js';
+import { memoryCopy } from './memory-copy.js';
 
 const schemas = {
   limit: z.number().int().positive().default(10),
@@ -28,20 +29,6 @@ function world(copy?: CopyStore) {
       ...given,
     });
   return { runtime, backend, errors, open };
-}
-
-/** A copy in memory, which outlives the configuration. */
-function memoryCopy(): CopyStore & { text: string | undefined } {
-  return {
-    text: undefined,
-    load() {
-      return Promise.resolve(this.text);
-    },
-    save(text) {
-      this.text = text;
-      return Promise.resolve();
-    },
-  };
 }
 
 describe('a configuration', () => {

@@ -11,6 +11,7 @@ export {
   type LeaseOptions,
   renewalSchedule,
 } from './held-lease.js';
+export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
 export {
   describeIssues,

@@ -80,7 +80,7 @@ export function optionNames<T extends object>(
 }
 
 /** Insertions, deletions and replacements that turn one name into the other (Levenshtein); the case does not count. */
-function editDistance(from: string, to: string): number {
+export function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, index) => index);
   for (const [i, character] of Array.from(from.toLowerCase()).entries()) {
     const next = [i + 1];

@@ -4,8 +4,9 @@
 //                   └─────expired──▶ gone, and remembered for a minute ──registered again──▶ live
 //
 // An instance that dies leaves the list when it expires. If more have expired lately than are still live, the fault is more
-// likely between them and the registry than in all of them: the list then shows them again, marked, until they return, or
-// until a minute after most have returned. So expiry never makes it empty. After "self-preservation" of Netflix Eureka.
+// likely between them and the registry than in all of them: the list then shows them again, marked. A live instance proves
+// that the registry works, so beside one they stay only for their minute. Without any, the last ones stay: expiry never makes
+// a list empty. After "self-preservation" of Netflix Eureka.
 
 /** An instance of a service, and where to reach it. */
 export interface Instance {
@@ -21,19 +22,20 @@ export interface Instance {
   readonly confirmed: boolean;
 }
 
-/**
- * Instances that expire within this time of each other may have one cause, and return within this time when it is over. In
- * milliseconds.
- */
+/** Instances that expire within this time of each other may have one cause, in milliseconds. */
 const SAME_CAUSE_MS = 60_000;
+/** Living instances register again within this time once the registry works, in milliseconds. */
+const RETURN_MS = 15_000;
 
 /** The instances of one service. */
 export class ServiceList {
   readonly #live = new Map<string, Instance>();
   /** Those that expired lately, with the time. */
   readonly #expired = new Map<string, { readonly instance: Instance; readonly atMs: number }>();
-  /** Until when the expired ones are shown; Infinity while there are more of them than live ones. */
+  /** Until when the expired ones are shown; Infinity while there are more of them than live ones, and 0 while they are not. */
   #showsExpiredUntilMs = 0;
+  /** No expired one is forgotten before this time, because it may be about to return. */
+  #waitsUntilMs = 0;
   /** The list that callers get. Made on demand, so that a fleet which starts does not copy it once for each instance. */
   #instances: readonly Instance[] | undefined;
 
@@ -46,16 +48,18 @@ export class ServiceList {
 
   /**
    * Takes everything that changed at once. `expired` are instances that nobody renewed, or that were missing after a time
-   * without contact.
+   * without contact; they count as expired since `expiredAtMs`.
    */
-  update(changes: ServiceChanges, nowMs: number): void {
+  update(changes: ServiceChanges, nowMs: number, expiredAtMs: number = nowMs): void {
     const { registered = [], deregistered = [], expired = [] } = changes;
-    if (nowMs >= this.#showsExpiredUntilMs)
-      for (const [id, { atMs }] of this.#expired) if (nowMs - atMs > SAME_CAUSE_MS) this.#expired.delete(id);
+    if (this.#live.size === 0 && this.#expired.size > 0 && registered.length > 0) this.awaitReturns(nowMs);
     for (const id of expired) {
       const instance = this.#live.get(id);
       if (instance !== undefined)
-        this.#expired.set(id, { instance: Object.freeze({ ...instance, confirmed: false }), atMs: nowMs });
+        this.#expired.set(id, {
+          instance: Object.freeze({ ...instance, confirmed: false }),
+          atMs: expiredAtMs,
+        });
       this.#live.delete(id);
     }
     for (const id of deregistered) {
@@ -66,28 +70,45 @@ export class ServiceList {
       this.#live.set(instance.id, instance);
       this.#expired.delete(instance.id);
     }
-    if (this.#live.size < this.#expired.size) this.#showsExpiredUntilMs = Number.POSITIVE_INFINITY;
-    else this.#showsExpiredUntilMs = Math.min(this.#showsExpiredUntilMs, nowMs + SAME_CAUSE_MS);
-    this.#show(nowMs);
-  }
-
-  /** Time has passed without a change. Returns whether the list is another one. */
-  tick(nowMs: number): boolean {
-    if (this.#showsExpiredUntilMs === 0 || nowMs < this.#showsExpiredUntilMs) return false;
-    this.#expired.clear();
-    this.#show(nowMs);
-    return true;
-  }
-
-  #show(nowMs: number): void {
-    if (nowMs >= this.#showsExpiredUntilMs) this.#showsExpiredUntilMs = 0;
+    this.tick(nowMs);
     this.#instances = undefined;
   }
 
+  /** The registry works again: instances get time to return. */
+  awaitReturns(nowMs: number): void {
+    this.#waitsUntilMs = nowMs + RETURN_MS;
+  }
+
+  /** The registry has confirmed that nothing else changed. Returns whether the list is another one. */
+  tick(nowMs: number): boolean {
+    const shown = this.#shownExpired;
+    this.#forget(nowMs);
+    if (this.#live.size < this.#expired.size) this.#showsExpiredUntilMs = Number.POSITIVE_INFINITY;
+    else this.#showsExpiredUntilMs = Math.min(this.#showsExpiredUntilMs, nowMs + SAME_CAUSE_MS);
+    if (nowMs >= this.#showsExpiredUntilMs || this.#expired.size === 0) this.#showsExpiredUntilMs = 0;
+    if (this.#shownExpired === shown) return false;
+    this.#instances = undefined;
+    return true;
+  }
+
   /** Replaces the list by one that was read anew. Missing instances have expired. */
-  replace(registered: readonly Instance[], nowMs: number): void {
+  replace(registered: readonly Instance[], nowMs: number, expiredAtMs: number): void {
     const present = new Set(registered.map(({ id }) => id));
-    this.update({ registered, expired: [...this.#live.keys()].filter((id) => !present.has(id)) }, nowMs);
+    const expired = [...this.#live.keys()].filter((id) => !present.has(id));
+    this.update({ registered, expired }, nowMs, expiredAtMs);
+  }
+
+  get #shownExpired(): number {
+    return this.#showsExpiredUntilMs === 0 ? 0 : this.#expired.size;
+  }
+
+  /** While none is live, those that expired last stay. */
+  #forget(nowMs: number): void {
+    if (nowMs < this.#waitsUntilMs) return;
+    let lastMs = nowMs;
+    if (this.#live.size === 0)
+      lastMs = [...this.#expired.values()].reduce((last, { atMs }) => Math.max(last, atMs), -Infinity);
+    for (const [id, { atMs }] of this.#expired) if (lastMs - atMs > SAME_CAUSE_MS) this.#expired.delete(id);
   }
 }
 

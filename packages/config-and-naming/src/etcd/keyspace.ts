@@ -4,21 +4,52 @@
 //   PREFIX KEY        VALUE NUL REVISION      an entry that moved to a longer lease, which is no change for watchers
 //   PREFIX KEY NUL                            a tombstone: etcd itself reports a deletion and an expiry alike
 //   PREFIX NUL ID                             a receipt: the publish with this id took effect
-import type { Entry, Snapshot, WatchEvent } from '@quorate/config-and-naming';
+import type { Entry, WatchEvent } from '@quorate/config-and-naming';
+import { systemRuntime } from '@quorate/runtime';
 import type { Etcd3, IEvent, IKeyValue } from 'etcd3';
 
 /** The part of a client of the package `etcd3` that is used. */
 export type EtcdClient = Pick<Etcd3, 'kv' | 'leaseClient' | 'watchClient'>;
 
+/** Entries of the largest size that fit into gRPC's default limit of 4 MiB for one answer. */
+const ENTRIES_PER_PAGE = 15;
+const KEYS_PER_PAGE = 5_000;
+const PAGES_AT_ONCE = 8;
+
+/** The entries below a prefix at one revision. `count` includes tombstones and receipts. */
+export interface Listing {
+  readonly revision: number;
+  readonly entries: readonly Entry[];
+  readonly count: number;
+}
+
+type Change = Extract<WatchEvent, { readonly type: 'change' }>;
+
 /** The keys of one backend. */
 export class Keyspace {
   readonly #prefix: string;
+  /** The deadline of each attempt of a request, in milliseconds. */
+  readonly attemptMs: number;
 
   constructor(
     readonly client: EtcdClient,
     prefix: string,
+    attemptMs: number,
   ) {
     this.#prefix = prefix;
+    this.attemptMs = attemptMs;
+  }
+
+  /**
+   * Options for a request. At their deadline the client drops its connection, and repeats the request at another member. It
+   * reads them for each attempt.
+   */
+  limit(attemptMs: number = this.attemptMs): { readonly deadline: number } {
+    return {
+      get deadline() {
+        return systemRuntime.now() + attemptMs;
+      },
+    };
   }
 
   key(key: string): Buffer {
@@ -36,13 +67,29 @@ export class Keyspace {
     return { key: stored.key.toString().slice(this.#prefix.length), value, revision: Number(revision) };
   }
 
-  async snapshot(below: string): Promise<Snapshot> {
-    const { header, kvs } = await this.client.kv.range(this.range(below));
-    return { revision: Number(header.revision), entries: kvs.map((one) => this.entry(one)).filter(isEntry) };
+  /** Reads the entries below a prefix at a revision, by default the newest, in answers of a size that every client takes. */
+  async list(below: string, at = 0): Promise<Listing> {
+    const { kv } = this.client;
+    const range = this.range(below);
+    const first = await kv.range({ ...range, revision: at, limit: ENTRIES_PER_PAGE }, this.limit());
+    const revision = at === 0 ? Number(first.header.revision) : at;
+    const stored = [...first.kvs];
+    for (let { more } = first; more;) {
+      const rest = { ...range, key: behind(stored), revision, keys_only: true, limit: KEYS_PER_PAGE };
+      const names = await kv.range(rest, this.limit());
+      for (const batch of chunksOf(chunksOf(names.kvs, ENTRIES_PER_PAGE), PAGES_AT_ONCE)) {
+        const reads = batch.map((page) =>
+          kv.range({ key: (page[0] as IKeyValue).key, range_end: behind(page), revision }, this.limit()),
+        );
+        for (const { kvs } of await Promise.all(reads)) stored.push(...kvs);
+      }
+      ({ more } = names);
+    }
+    return { revision, entries: stored.map((one) => this.entry(one)).filter(isEntry), count: stored.length };
   }
 
   /** Groups events by revision. etcd never splits a revision between two messages. */
-  *changes(events: readonly IEvent[]): Generator<WatchEvent, void, undefined> {
+  *changes(events: readonly IEvent[]): Generator<Change, void, undefined> {
     const revisions = new Map<number, Record<IEvent['type'], Entry[]>>();
     for (const { type, kv } of events) {
       const group = revisions.get(Number(kv.mod_revision)) ?? { Put: [], Delete: [] };
@@ -61,4 +108,15 @@ export class Keyspace {
 
 function isEntry({ key }: Entry): boolean {
   return !key.includes('\0');
+}
+
+/** The first possible key after the last of these. */
+function behind(stored: readonly IKeyValue[]): Buffer {
+  return Buffer.concat([(stored.at(-1) as IKeyValue).key, Uint8Array.of(0)]);
+}
+
+function chunksOf<T>(items: readonly T[], size: number): T[][] {
+  return Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
+    items.slice(at * size, (at + 1) * size),
+  );
 }

@@ -1,7 +1,7 @@
 -- Begins every script: removes what has expired, as a change of its own. Keys:
 --   entries   hash: key -> revision:value
 --   times     sorted set: key -> when it expires, in milliseconds of the server's clock
---   changes   stream: the latest changes, each with its revision as the id
+--   changes   stream: the latest changes, each with its revision as the id, and the time that marks its history
 --   counter   the newest revision; also the channel on which it is announced
 local entries, times, changes, counter = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local HISTORY = 500
@@ -13,7 +13,7 @@ local function advance(change)
   revision = revision + 1
   local text = string.format('%d', revision)
   redis.call('SET', counter, text)
-  redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change))
+  redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change), 'at', clock[1] .. '.' .. clock[2])
   redis.call('PUBLISH', counter, text)
 end
 

@@ -20,11 +20,17 @@ const CHUNK_BYTES = 262_144;
  */
 export class ConfigMachine implements StateMachine<ConfigResult, ConfigQuery, Snapshot> {
   readonly #store = new RevisionStore();
+  #restores = 0;
   /** Rings after every change. */
   readonly bell: Bell = new Bell();
 
   get revision(): number {
     return this.#store.revision;
+  }
+
+  /** Counts the snapshots that replaced the state. Revisions from before one may belong to another history. */
+  get restores(): number {
+    return this.#restores;
   }
 
   check(command: Uint8Array): void {
@@ -71,6 +77,7 @@ export class ConfigMachine implements StateMachine<ConfigResult, ConfigQuery, Sn
     for await (const chunk of chunks) pieces.push(chunk);
     const { revision, entries } = decodeState(Buffer.concat(pieces));
     this.#store.load(revision, entries);
+    this.#restores++;
     this.bell.ring();
   }
 }

@@ -1,10 +1,10 @@
 import type { Backend, Snapshot } from '@quorate/config-and-naming';
 import type { ReplicatedLog } from '@quorate/replicated-log';
-import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
 import { type ConfigCommand, encode } from '../core/log-format.js';
-import { watchChanges } from '../watch-changes.js';
+import { type ChangeSource, localChanges, watchChanges } from '../watch-changes.js';
 import type { ConfigMachine, ConfigQuery, ConfigResult } from './config-machine.js';
 
 /** A node of the log: what `startNode` of `@quorate/replicated-log` resolves with. */
@@ -26,20 +26,27 @@ export function logBackend(options: {
   const call = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { signal });
   const propose = (command: ConfigCommand, signal: AbortSignal | undefined): Promise<ConfigResult> =>
     log.propose(encode(command), call(signal));
-  const source = {
+  // A position is valid on this node until its next snapshot; elsewhere a watch begins with the whole state.
+  const life = randomId(runtime);
+  const history = (): string => `${life}-${String(machine.restores)}`;
+  const source: ChangeSource = {
     runtime,
     bell: machine.bell,
     confirmMs: 5_000,
-    async read(prefix: string, after: number, confirm: boolean) {
+    async read(prefix, after, { confirm, signal }) {
       // Asks a majority, so that this node has applied everything that was acknowledged by now.
-      if (confirm) await log.read({ prefix: NOTHING }, 'linearizable');
-      return { events: machine.changesAfter(prefix, after), revision: machine.revision };
+      if (confirm) await log.read({ prefix: NOTHING }, 'linearizable', call(signal));
+      return localChanges(machine, history(), prefix, after);
     },
   };
   return {
     name: 'replicated log',
     capabilities: backendCapabilities['replicated-log'],
-    get: (prefix, { signal } = {}) => log.read({ prefix }, 'linearizable', call(signal)),
+    async get(prefix, { signal } = {}) {
+      // Taken first: a snapshot during the read then costs a resync, and never hides one.
+      const before = history();
+      return { ...(await log.read({ prefix }, 'linearizable', call(signal))), history: before };
+    },
     async publish(writes, { signal } = {}) {
       const result = await propose({ type: 'publish', writes: checkWrites(writes) }, signal);
       if (result.state === 'renewed') throw new TypeError('the log answered another command');
@@ -50,7 +57,7 @@ export function logBackend(options: {
       const result = await propose(command, signal);
       return result.state === 'renewed' ? result.keys : [];
     },
-    watch: (prefix, after, { signal } = {}) => watchChanges(source, prefix, after, signal),
+    watch: (prefix, after, options) => watchChanges(source, prefix, after, options),
   };
 }
 

@@ -1,9 +1,9 @@
-import { openConfig, openNaming } from '@quorate/config-and-naming';
+import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
 import { backendConformance } from '@quorate/config-and-naming/conformance';
 import { etcdBackend } from '@quorate/config-and-naming/etcd';
 import { isolated } from '@quorate/testing';
 import { Etcd3 } from 'etcd3';
-import { afterAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 
 // A server of its own: revisions and compaction belong to the whole store.
@@ -57,6 +57,41 @@ describe('in etcd', () => {
     expect((await backend.publish([{ key: 'key', value: 'y', ifRevision: revision }])).state).toBe(
       'published',
     );
+  });
+
+  it('more than 4 MB can be read, and caught up with', async () => {
+    const backend = fresh();
+    const { revision } = await backend.publish(
+      Array.from({ length: 40 }, (_, at) => ({ key: `small/${String(at)}`, value: 'x' })),
+    );
+    for (let count = 0; count < 18; count++)
+      await backend.publish([{ key: `large/${String(count)}`, value: 'x'.repeat(262_144) }]);
+    expect((await backend.get('')).entries).toHaveLength(58);
+    const seen = new Set<string>();
+    for await (const event of backend.watch('large/', revision)) {
+      if (event.type !== 'current') for (const { key } of event.entries) seen.add(key);
+      if (seen.size === 18) break;
+    }
+  });
+
+  it('a position is not resumed in a store that is empty, was set back, or went on differently', async () => {
+    const servers = await Promise.all([isolated('etcd'), isolated('etcd')]);
+    const clients = servers.map(({ url }) => new Etcd3({ hosts: url }));
+    onTestFinished(async () => {
+      for (const one of clients) one.close();
+      await Promise.all(servers.map((one) => one.stop()));
+    });
+    const [ours, restored] = clients.map((one) => etcdBackend(one)) as [Backend, Backend];
+    for (const value of ['backed up', 'lost']) await ours.publish([{ key: 'key', value }]);
+    const { revision, history } = await ours.get('');
+    for (const value of [undefined, 'backed up', 'another']) {
+      if (value !== undefined) await restored.publish([{ key: 'key', value }]);
+      const events = restored.watch('', revision, { history })[Symbol.asyncIterator]();
+      const entries = value === undefined ? [] : [{ value }];
+      expect((await events.next()).value).toMatchObject({ type: 'resync', diverged: true, entries });
+      await events.return?.();
+    }
+    expect((await restored.get('')).revision).toBe(revision);
   });
 
   it('services answer while the server is away, and follow again after its restart', async () => {

@@ -1,11 +1,15 @@
 import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { openConfig, openNaming, serviceFetch } from '@quorate/config-and-naming';
 import { configMain, namingMain } from '@quorate/config-and-naming/cli';
 import { configHandler, grantAccess, revokeAccess } from '@quorate/config-and-naming/http';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
-import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 
 const backend = memoryBackend();
@@ -14,6 +18,7 @@ const secrets = { names: ['banner'] as const, keys: [new Uint8Array(32)] };
 const configs = await Promise.all([
   openConfig({ backend, namespace: 'shop', schemas }),
   openConfig({ backend, namespace: 'bank', schemas, secrets }),
+  ...['trials', 'files', 'guards'].map((namespace) => openConfig({ backend, namespace, schemas })),
 ]);
 afterAll(() => Promise.all(configs.map((one) => one.close())));
 let server: Server;
@@ -148,5 +153,113 @@ describe('the command line, over HTTP', () => {
     expect(await post('elsewhere', '{}')).toBe(404);
     expect((await fetch(`${url}/config/%`, { headers })).status).toBe(400);
     expect((await fetch(`${url}/config/shop`, { headers })).status).toBe(200);
+  });
+});
+
+describe('an operator', () => {
+  const operator = async (namespace: string) => {
+    const token = await grantAccess(backend, { name: namespace, role: 'publisher', namespaces: ['*'] });
+    const headers = { authorization: `Bearer ${token}` };
+    return {
+      token,
+      headers,
+      config: (...args: string[]) => run(configMain, token, ...args, '--namespace', namespace),
+      post: async (path: string, body: unknown) => {
+        const text = typeof body === 'string' ? body : JSON.stringify(body);
+        return (await fetch(`${url}/config/${namespace}${path}`, { method: 'POST', headers, body: text }))
+          .status;
+      },
+    };
+  };
+
+  it('runs two trials, which no mistyped request or option ends', async () => {
+    const { config, post } = await operator('trials');
+    await post('', { values: { limit: 5 }, to: { share: 0.1, labels: { zone: 'a' } } });
+    const mistakes = [
+      post('/roll-back', { version: 1 }),
+      post('/history', {}),
+      post('', { version: 1 }),
+      post('', {}),
+    ];
+    expect(await Promise.all(mistakes)).toEqual([404, 405, 400, 400]);
+    expect(await config('publish', '--values', '{}', '--share', '')).toMatchObject({
+      code: 'INVALID_OPTION',
+    });
+    await config('set', '--key', 'banner', '--value', '"Sale!"', '--share', '0.2');
+    await config('widen', '--key', 'limit', '--share', '0.5');
+    expect(await config('trials')).toEqual({
+      limit: '5 for {"labels":{"zone":"a"},"share":0.5}',
+      banner: '"Sale!" for {"share":0.2}',
+    });
+    await config('promote', '--key', 'limit');
+    expect(await config('abort', '--key', 'banner')).toEqual({ version: 5, limit: '5' });
+    expect(await config('abort', '--key', 'banner')).toMatchObject({ code: 'CONFIG_NO_TRIAL' });
+    for (const option of ['--from', '--to'])
+      expect(await config('diff', option, '999')).toMatchObject({ code: 'CONFIG_NO_VERSION' });
+  });
+
+  it('sees what a file would change, publishes that, and unsets a key', async () => {
+    const { config } = await operator('files');
+    const folder = await mkdtemp(join(tmpdir(), 'apply-'));
+    onTestFinished(() => rm(folder, { recursive: true }));
+    const file = join(folder, 'shop.yaml');
+    await writeFile(file, 'limit: 20\nbanner: Sale!\n');
+    await config('set', '--key', 'limit', '--value', '20');
+    const changes = { banner: '(none) → "Sale!"' };
+    expect(await config('apply', '--file', file)).toEqual({
+      changes,
+      published: 'nothing yet: repeat with --yes --if-version 1',
+    });
+    expect(await config('apply', '--file', file, '--yes', '--if-version', '0')).toMatchObject({
+      code: 'CONFIG_CONFLICT',
+    });
+    expect(await config('apply', '--file', file, '--yes')).toEqual({ changes, published: 'version 2' });
+    expect(await config('apply', '--file', file, '--yes')).toMatchObject({ changes: {} });
+    expect(await config('unset', '--key', 'limit')).toEqual({ version: 3, banner: '"Sale!"' });
+  });
+
+  it('evicts an instance, which a reader may not', async () => {
+    const { token } = await operator('evictor');
+    await using naming = await openNaming({ backend, onError: () => undefined });
+    const { lost } = await naming.register('mail', { id: 'sick', address: 'x' });
+    expect(await run(namingMain, token, 'instances', '--service', 'mail')).toEqual({ sick: 'x' });
+    const evict = ['evict', '--service', 'mail', '--id', 'sick'];
+    const reader = await grantAccess(backend, { name: 'rita', role: 'reader', namespaces: ['*'] });
+    expect(await run(namingMain, reader, ...evict)).toMatchObject({ code: 'FORBIDDEN' });
+    await run(namingMain, token, ...evict);
+    await expect.poll(() => lost.aborted).toBe(true);
+    expect(await run(namingMain, token, ...evict)).toMatchObject({ code: 'CONFIG_NO_INSTANCE' });
+  });
+
+  it('gets nothing more from a watch after the token was revoked', async () => {
+    const { token, post } = await operator('guards');
+    const reader = await grantAccess(backend, { name: 'gone', role: 'reader', namespaces: ['guards'] });
+    await post('', { values: { limit: 1 } });
+    const lines: string[] = [];
+    const output = { out: (line: string) => void lines.push(line), error: () => undefined };
+    const watching = configMain(['watch', '--namespace', 'guards', '--url', url, '--token', reader], output);
+    await expect.poll(() => lines).toHaveLength(1);
+    await revokeAccess(backend, 'gone');
+    await post('', { values: { limit: 2 } });
+    expect([await watching, lines.length]).toEqual([1, 1]);
+
+    const odd = [
+      { values: {}, note: { toString: 1 } },
+      { values: {}, to: { labels: null } },
+      `{"values":{"limit":${'['.repeat(50_000)}${']'.repeat(50_000)}}}`,
+    ];
+    for (const body of odd) expect(await post('', body)).toBe(400);
+    const stored = JSON.stringify({ version: 1, values: {}, at: 0, note: { toString: 1 } });
+    await backend.publish([{ key: 'config/odd/history/00000001', value: stored }]);
+    expect(JSON.stringify(await run(configMain, token, 'audit'))).toContain('publish odd');
+  });
+
+  it('publishes through a server that has parsed the body already', async () => {
+    const { post } = await operator('guards');
+    const handler = configHandler({ backend, configs });
+    server.removeAllListeners('request').on('request', (request, response) => {
+      void json(request).then((body) => handler(Object.assign(request, { body }), response));
+    });
+    expect(await post('', { values: { limit: 3 } })).toBe(200);
   });
 });

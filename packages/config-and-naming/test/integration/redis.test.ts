@@ -11,16 +11,27 @@ for (const subscribes of [true, false])
   backendConformance({
     name: subscribes ? 'Redis with a subscriber' : 'Redis',
     runner: { describe, it },
+    restorable: !subscribes,
     async setup() {
       const client = new Redis(url);
       const subscriber = subscribes ? client.duplicate() : undefined;
       const prefix = `conformance-${String(process.pid)}-${String(++worlds)}`;
+      const keys = ['entries', 'times', 'changes', 'revision'].map((name) => `{${prefix}}:${name}`);
       return Promise.resolve({
         backend: redisBackend(client, { subscriber, prefix, pollMs: 50 }),
-        async close() {
-          await client.del(
-            ...['entries', 'times', 'changes', 'revision'].map((name) => `{${prefix}}:${name}`),
+        async backUp() {
+          const dumps = await Promise.all(
+            keys.map((key) => client.dumpBuffer(key) as Promise<Buffer | null>),
           );
+          return () => {
+            const restoring = client.multi().del(...keys);
+            for (const [at, dump] of dumps.entries())
+              if (dump !== null) restoring.restore(keys[at]!, 0, dump);
+            return restoring.exec();
+          };
+        },
+        async close() {
+          await client.del(...keys);
           client.disconnect();
           subscriber?.disconnect();
         },

@@ -1,0 +1,104 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { environmentLayer, type Layer, openConfig } from '@quorate/config-and-naming';
+import { fileLayer } from '@quorate/config-and-naming/file';
+import { memoryBackend } from '@quorate/config-and-naming/memory';
+import { afterAll, describe, expect, it } from 'vitest';
+import { parse as yaml } from 'yaml';
+import { z } from 'zod';
+
+const folder = await mkdtemp(join(tmpdir(), 'layers-'));
+afterAll(() => rm(folder, { recursive: true }));
+const schemas = {
+  maxItems: z.number().default(100),
+  banner: z.string().default('none'),
+  open: z.boolean().optional(),
+};
+const defaults = { maxItems: 100, banner: 'none', open: undefined };
+
+async function read(...layers: Layer[]) {
+  const errors: string[] = [];
+  const onError = ({ message }: Error) => errors.push(message);
+  await using config = await openConfig({
+    backend: memoryBackend(),
+    namespace: 'shop',
+    schemas,
+    layers,
+    onError,
+  });
+  return { values: Object.fromEntries(config.keys.map((key) => [key, config.get(key)])), errors };
+}
+
+async function file(content: string | Buffer, parse?: (text: string) => unknown): Promise<Layer> {
+  await writeFile(join(folder, 'shop.conf'), content);
+  return fileLayer(join(folder, 'shop.conf'), parse);
+}
+
+describe('a file', () => {
+  const json = '{\r\n  "maxItems": 20,\r\n  "banner": "Café // open"\r\n}\r\n';
+
+  it.each([
+    ['a byte order mark', `\ufeff${json}`],
+    ['UTF-16', Buffer.from(`\ufeff${json}`, 'utf16le')],
+    ['UTF-16 without a mark', Buffer.from(json, 'utf16le')],
+    ['UTF-16 in the other byte order', Buffer.from(`\ufeff${json}`, 'utf16le').swap16()],
+    ['comments and a trailing comma', '// shop\n{ /* few */ "maxItems": 20, "banner": "Café // open", }'],
+    ['keys in another letter case', '{ "$schema": "x", "max_items": "20", "BANNER": "Café // open" }'],
+  ])('with %s reads like a clean one', async (_, content) => {
+    expect(await read(await file(content))).toEqual({
+      values: { ...defaults, maxItems: 20, banner: 'Café // open' },
+      errors: [],
+    });
+  });
+
+  it.each([[''], ['// nothing yet\n'], ['# maxItems: 20\n', yaml]])(
+    '%j has no values',
+    async (content, parse?) => {
+      expect(await read(await file(content, parse))).toEqual({ values: defaults, errors: [] });
+    },
+  );
+
+  it.each([
+    [/shop\.conf, line 3: .*save it as UTF-8/, Buffer.from(json, 'latin1')],
+    [/shop\.conf, line 3: the syntax is wrong(?!.*sesame)/, '{\n"maxItems": 1\n"banner": "sesame"}'],
+    [/shop\.conf, line 2: the syntax is wrong(?!.*sesame)/, 'maxItems: 1\nbanner: sesame: x\n', yaml],
+    [/shop\.conf, line 2: maxItems: .*number/, '{\n"maxItems": "many"}'],
+    [/shop\.conf: it must hold an object/, '[]'],
+  ])('is refused with %s', async (message, content, parse?) => {
+    await expect(file(content, parse).then(read)).rejects.toThrow(message);
+  });
+
+  it('with a misspelt key says where, and what was meant', async () => {
+    const { errors } = await read(await file('open: yes\nmaxItmes: 20\n', yaml));
+    expect(errors).toEqual([
+      expect.stringMatching(/shop\.conf, line 2: maxItmes is no key; did you mean maxItems\?/),
+    ]);
+  });
+});
+
+describe('the environment', () => {
+  const env = (values: Record<string, string>) => environmentLayer('SHOP_', values);
+
+  it.each([
+    ...['True', '1', 'yes', 'ON\r'].map((text) => [text, true] as const),
+    ...['FALSE', '0', 'no', 'off'].map((text) => [text, false] as const),
+  ])('reads %j as a switch, and as text where text is wanted', async (text, open) => {
+    const { values } = await read(env({ SHOP_OPEN: text, SHOP_BANNER: text }));
+    expect(values).toEqual({ ...defaults, open, banner: text.trim() });
+  });
+
+  it('takes an empty value for none, unless the key takes text', async () => {
+    const layers = [
+      await file('{"maxItems":20}'),
+      env({ SHOP_MAX_ITEMS: '', SHOP_BANNER: '', SHOP_OPEN: '' }),
+    ];
+    expect(await read(...layers)).toEqual({ values: { ...defaults, maxItems: 20, banner: '' }, errors: [] });
+  });
+
+  it('names the variable that does not fit, or nearly names a key', async () => {
+    await expect(read(env({ SHOP_OPEN: 'perhaps' }))).rejects.toThrow(/SHOP_OPEN: open: .*boolean/);
+    const { errors } = await read(env({ SHOP_MAXITEMS: '1', SHOP_SERVICE_HOST: 'x' }));
+    expect(errors).toEqual([expect.stringMatching(/SHOP_MAXITEMS is no key; did you mean SHOP_MAX_ITEMS\?/)]);
+  });
+});

@@ -1,0 +1,99 @@
+import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
+import { etcdBackend } from '@quorate/config-and-naming/etcd';
+import { configSchema, postgresBackend } from '@quorate/config-and-naming/postgres';
+import { redisBackend } from '@quorate/config-and-naming/redis';
+import { retry, systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import { Etcd3 } from 'etcd3';
+import { Redis } from 'ioredis';
+import { z } from 'zod';
+import type { Row, Site } from '../../silence/row.js';
+
+const pollMs = 500;
+
+/** Each makes a backend through the relay, and one on the server itself. */
+const BACKENDS = {
+  async postgres({ db, directDb, timeoutMs }: Site): Promise<Backend[]> {
+    await migrate(directDb(), configSchema);
+    return [postgresBackend(db(), { timeoutMs, pollMs }), postgresBackend(directDb())];
+  },
+  redis: ({ url, directUrl, name, timeoutMs, defer }: Site): Backend[] =>
+    [url, directUrl].map((address) => {
+      const isOwn = address === url;
+      const client = new Redis(address, isOwn ? { socketTimeout: 2 * timeoutMs } : {}).on(
+        'error',
+        () => undefined,
+      );
+      defer(() => client.disconnect());
+      return redisBackend(client, { prefix: name, pollMs, ...(isOwn && { timeoutMs }) });
+    }),
+  etcd: ({ url, directUrl, name, timeoutMs, defer }: Site): Backend[] =>
+    [url, directUrl].map((hosts) => {
+      const client = new Etcd3({ hosts });
+      defer(() => client.close());
+      return etcdBackend(client, { prefix: `${name}/`, ...(hosts === url && { timeoutMs }) });
+    }),
+};
+
+export const rows: Row[] = (['postgres', 'redis', 'etcd'] as const).flatMap((server): Row[] => {
+  const open = async (site: Site) => {
+    const [backend, direct] = (await BACKENDS[server](site)) as [Backend, Backend];
+    const common = { startTimeoutMs: 60_000, onError: () => undefined };
+    return {
+      own: { ...common, backend, timeoutMs: site.timeoutMs, onError: site.tell },
+      outside: { ...common, backend: direct },
+    };
+  };
+  return [
+    {
+      parts: ['Config'],
+      backend: server,
+      server,
+      async start(site) {
+        const { own, outside } = await open(site);
+        const shop = { namespace: 'shop', schemas: { count: z.number().default(0) } };
+        const [config, publisher] = [
+          await openConfig({ ...shop, ...own }),
+          await openConfig({ ...shop, ...outside }),
+        ];
+        site.defer(() => publisher.close());
+        let last = 0;
+        return {
+          health: () => config.health(),
+          close: (options) => config.close(options),
+          async work() {
+            const count = ++last;
+            await publisher.publish({ count });
+            return () => config.get('count') === count;
+          },
+        };
+      },
+    },
+    {
+      parts: ['Naming', 'Registration'],
+      backend: server,
+      server,
+      // The process vanishes while it holds the row that every publish needs.
+      ...(server === 'postgres' && { takeover: { after: /config_revision for update/ } }),
+      async start(site) {
+        const { own, outside } = await open(site);
+        const naming = await openNaming(own);
+        const id = `copy-${String(site.copy)}`;
+        // A busy machine may miss the short deadline before any fault.
+        await retry(systemRuntime, () => naming.register('stock', { id, address: id, ttlMs: site.leaseMs }), {
+          attempts: 20,
+        });
+        const key = `naming/stock/${id}`;
+        return {
+          health: () => naming.health(),
+          close: (options) => naming.close(options),
+          // The registration has to notice that its entry is gone, and write it again.
+          async work() {
+            await outside.backend.publish([{ key, value: null }]);
+            return async () => (await outside.backend.get(key)).entries.length === 1;
+          },
+        };
+      },
+    },
+  ];
+});
