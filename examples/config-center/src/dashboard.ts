@@ -1,7 +1,7 @@
 // A table of what each service knows at this moment.
 import type { Service } from './service.js';
 
-const HEADS = ['service', 'version', 'greeting (strong)', 'notice (weak)', 'finds', 'last heard'];
+const HEADS = ['service', 'version', 'limit', 'greeting (strong)', 'notice (weak)', 'finds', 'last heard'];
 
 /** One row for each member. A question mark follows an instance that is in doubt. */
 export function dashboard(members: readonly string[], services: ReadonlyMap<string, Service>): string {
@@ -23,6 +23,7 @@ function cellsOf(service: Service | undefined): readonly string[] {
   const found = naming.lookup('greeter').map(({ id, confirmed }) => (confirmed ? id : `${id}?`));
   return [
     String(version),
+    String(config.get('limit')),
     config.get('greeting'),
     notices.get('notice'),
     found.sort().join(' '),

@@ -106,24 +106,36 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
     },
   ],
   [
-    'A release goes to one service first, then to all',
+    'Two trials run at once, each on one service',
     async () => {
-      const greeting = 'Good day';
       await release('a', 3, (config, options) =>
-        config.publish({ greeting }, { ...options, to: { labels: { id: 'b' } } }),
+        config.publish({ greeting: 'Good day' }, { ...options, to: { labels: { id: 'b' } } }),
       );
-      await everywhere(({ id, config }) => (config.get('greeting') === greeting) === (id === 'b'));
-      await release('a', 4, (config, options) => config.publish({}, options));
-      await everywhere(({ config }) => config.get('greeting') === greeting);
+      await release('b', 4, (config, options) =>
+        config.publish({ limit: 1 }, { ...options, to: { labels: { id: 'c' } } }),
+      );
+      await everywhere(({ config }) => config.status.version === 4);
+      await everywhere(({ id, config }) => (config.get('greeting') === 'Good day') === (id === 'b'));
+      await everywhere(({ id, config }) => (config.get('limit') === 1) === (id === 'c'));
+    },
+  ],
+  [
+    'One trial is promoted, and the other goes on until it is aborted',
+    async () => {
+      await release('a', 5, (config, options) => config.promote('greeting', options));
+      await everywhere(({ config }) => config.get('greeting') === 'Good day');
+      await everywhere(({ id, config }) => (config.get('limit') === 1) === (id === 'c'));
+      await release('b', 6, (config, options) => config.abort('limit', options));
+      await everywhere(({ config }) => config.status.version === 6 && config.get('limit') !== 1);
     },
   ],
   [
     'The first version comes back with one call',
     async () => {
-      await release('c', 5, (config, options) => config.publish({ greeting: 'Oops' }, options));
-      await release('c', 6, (config, options) => config.rollback(1, options));
+      await release('c', 7, (config, options) => config.publish({ greeting: 'Oops' }, options));
+      await release('c', 8, (config, options) => config.rollback(1, options));
       await everywhere(
-        ({ config }) => config.get('greeting') === 'Good morning' && config.status.version === 6,
+        ({ config }) => config.get('greeting') === 'Good morning' && config.status.version === 8,
       );
     },
   ],
@@ -138,7 +150,7 @@ const story: readonly (readonly [promise: string, step: () => Promise<void>])[] 
       must(refused !== 'published', 'it published alone');
       must(service('c').config.get('greeting') === 'Good morning', 'it forgot');
       must(service('c').naming.lookup('greeter').length === 3, 'it lost the others');
-      await release('a', 7, (config, options) => config.publish({ greeting: 'Good evening' }, options));
+      await release('a', 9, (config, options) => config.publish({ greeting: 'Good evening' }, options));
       await until(() => service('b').config.get('greeting') === 'Good evening');
     },
   ],

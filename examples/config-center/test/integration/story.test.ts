@@ -10,6 +10,7 @@ it('keeps every promise of its story, and shows who knows what', async () => {
     });
   });
   expect(failed, output).toBe(false);
-  expect(output).toMatch(/c +6 +Good morning +We are cut off/);
+  expect(output).toMatch(/b +4 +[12]0 +Good day.*\n +c +4 +1 +Good morning/);
+  expect(output).toMatch(/c +8 +100 +Good morning +We are cut off/);
   expect(output).toMatch(/b +down/);
 });
