@@ -15,7 +15,9 @@ afterAll(() => {
 const pages = [
   'README.md',
   'docs/start.md',
-  ...readdirSync(join(root, 'docs/guides')).map((name) => `docs/guides/${name}`),
+  ...['guides', ...readdirSync(join(root, 'packages'))]
+    .filter((topic) => existsSync(join(root, 'docs', topic)))
+    .flatMap((topic) => readdirSync(join(root, 'docs', topic)).map((name) => `docs/${topic}/${name}`)),
   ...readdirSync(join(root, 'packages')).map((name) => `packages/${name}/README.md`),
 ]
   .filter((page) => existsSync(join(root, page)))
