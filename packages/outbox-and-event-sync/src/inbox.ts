@@ -9,7 +9,7 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql';
-import { resultToJson } from './inbox-result.js';
+import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
 import { DIALECTS } from './plain-sql.js';
 import { sql } from './sql.gen.js';
@@ -33,7 +33,7 @@ export interface InboxOptions {
 /** Whether a message took effect now or had before, with the result of its work. */
 export interface OnceResult<R> {
   readonly outcome: 'executed' | 'duplicate';
-  /** The work's result; for a duplicate that of the first run, after a round trip through JSON. */
+  /** The work's result; for a duplicate a copy of that of the first run. */
   readonly result: R;
 }
 
@@ -46,7 +46,8 @@ export interface Inbox {
    * once.
    *
    * When `work` throws, the mark and its writes are undone, also if the caller goes on and commits, and the error is
-   * thrown on. A result other than `undefined` is stored as JSON and returned for duplicates. Two calls side by side in one
+   * thrown on. A result other than `undefined` is stored and returned for duplicates, with its Dates, bigints, Maps, Sets and
+   * bytes; an instance of another class comes back as its data. Two calls side by side in one
    * transaction are refused with `SAVEPOINT_BUSY`: wait for the first.
    *
    * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
@@ -126,7 +127,7 @@ export function createInbox(options: InboxOptions): Inbox {
         if (!isNew) {
           const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
           const stored = rows[0]?.result ?? null;
-          return { outcome: 'duplicate', result: (stored === null ? undefined : JSON.parse(stored)) as R };
+          return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
         }
         if (sequence !== undefined) {
           const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
@@ -134,7 +135,7 @@ export function createInbox(options: InboxOptions): Inbox {
           await tx.query(advance, [consumer, sequence.series, sequence.number]);
         }
         const result = await work();
-        if (result !== undefined) await tx.query(keep, [resultToJson(result), consumer, id]);
+        if (result !== undefined) await tx.query(keep, [resultCodec.stringify('result', result), consumer, id]);
         return { outcome: 'executed', result };
       });
     },

@@ -12,7 +12,7 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import { resultToJson } from './inbox-result.js';
+import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify } from './key-gaps.js';
 import { lua } from './lua.gen.js';
 
@@ -91,7 +91,7 @@ export function redisInbox(redis: InboxRedis, options: RedisInboxOptions): Redis
       const mark = await redis.call(
         'eval',
         ...[lua['inbox-once'], 2, markKey, seriesKey],
-        ...[`=${result === undefined ? '' : resultToJson(result)}`, keepMs],
+        ...[`=${result === undefined ? '' : resultCodec.stringify('result', result)}`, keepMs],
         ...[sequence?.series ?? '', sequence?.number ?? 0],
         ...words,
       );
@@ -107,5 +107,5 @@ function recall<R>(id: string, mark: string): OnceResult<R> {
       'PARTLY_APPLIED',
       `Redis refused a command of message ${describeValue(id)} after it ran earlier ones (${text}); repair the rest by hand`,
     );
-  return { outcome: 'duplicate', result: (text === '' ? undefined : JSON.parse(text)) as R };
+  return { outcome: 'duplicate', result: (text === '' ? undefined : resultCodec.parse(text)) as R };
 }

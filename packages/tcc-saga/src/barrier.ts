@@ -11,14 +11,14 @@ import {
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
 import { SuspendedError } from './errors.js';
-import { encodeJson } from './json.js';
 import { sql } from './sql.gen.js';
+import { codec, MAX_JSON_BYTES } from './values.js';
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {
   /** `executed`: the work ran now. `duplicate`: it had run before. */
   readonly outcome: 'executed' | 'duplicate';
-  /** The work's result; for a duplicate that of the first run, after a round trip through JSON. */
+  /** The work's result; for a duplicate a copy of that of the first run. */
   readonly result: T;
 }
 
@@ -125,7 +125,7 @@ async function readFirst(
   const first = rows[0];
   // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
   if (first === undefined) return { reason: op, result: undefined };
-  return { reason: first.reason, result: first.result === null ? undefined : JSON.parse(first.result) };
+  return { reason: first.reason, result: first.result === null ? undefined : codec.parse(first.result) };
 }
 
 async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | PromiseLike<T>): Promise<T> {
@@ -133,7 +133,7 @@ async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | 
   try {
     const result = await work();
     if (result !== undefined) {
-      const text = encodeJson(`the result of the ${op} of branch ${branch}`, result);
+      const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
       await tx.query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
     }
     return result;

@@ -25,8 +25,8 @@ import {
 } from '@quorate/sql';
 import { DIALECTS } from './barrier.js';
 import { BranchRefused } from './errors.js';
-import { isObject } from './json.js';
 import { decideOnce } from './participant.js';
+import { decodeFields, encodeFields, isObject } from './values.js';
 
 /** The payload of every event of a choreography. It carries the whole state of its saga, as JSON. */
 export interface ChoreographyEvent<Input = unknown> {
@@ -106,7 +106,10 @@ function join<Input, D extends Dialect>(
   step: string,
   options: ChoreographyStep<Input, D>,
 ): ChoreographyMember<Input> {
-  type Event = ChoreographyEvent<Input>;
+  /** An event as it travels. Each function of the user gets a copy of its own. */
+  type Event = ChoreographyEvent & Readonly<Record<string, unknown>>;
+  const encode = (event: ChoreographyEvent) => encodeFields(`an event of ${name}`, event) as Event;
+  const decode = (event: Event) => decodeFields(event) as unknown as ChoreographyEvent<Input>;
   optionNames('options', options, {
     db: true,
     publisher: true,
@@ -133,24 +136,26 @@ function join<Input, D extends Dialect>(
       db,
       { gid: event.gid, branch, op: 'run' },
       async (tx) => {
-        const outputs = { ...event.outputs, [step]: await run(tx, event) };
-        await publisher.publish(tx, { topic: `${branch}.done`, payload: { ...event, outputs } });
+        const output = await run(tx, decode(event));
+        const before = decode(event);
+        const outputs = { ...before.outputs, ...(output !== undefined && { [step]: output }) };
+        await publisher.publish(tx, { topic: `${branch}.done`, payload: encode({ ...before, outputs }) });
       },
       (tx, reason) => passBack(tx, { ...event, refusal: { step, reason } }),
     );
   const backward = (event: Event) =>
     decideOnce(db, { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
-      await compensate?.(tx, event);
+      await compensate?.(tx, decode(event));
       await passBack(tx, event);
     });
   const complete = (event: Event) =>
-    decideOnce(db, { gid: event.gid, branch, op: 'confirm' }, (tx) => onCompleted?.(tx, event));
+    decideOnce(db, { gid: event.gid, branch, op: 'confirm' }, (tx) => onCompleted?.(tx, decode(event)));
   const on =
     (react: (event: Event) => Promise<unknown>) =>
     async ({ payload }: { readonly payload: unknown }): Promise<void> => {
       if (!isObject(payload) || !isObject(payload['outputs']))
         throw new InvalidOptionError('payload', payload, 'an event with gid, input and outputs');
-      await react(payload as unknown as Event);
+      await react(payload as Event);
     };
 
   return {
@@ -161,7 +166,7 @@ function join<Input, D extends Dialect>(
     },
     async begin(gid, input) {
       if (at > 0) throw new InvalidOptionError('step', step, 'the first step, to begin a saga');
-      const { refused } = await forward({ gid, input, outputs: {} });
+      const { refused } = await forward(encode({ gid, input, outputs: {} }));
       if (refused !== undefined) throw new BranchRefused(refused);
     },
   };

@@ -40,7 +40,7 @@ import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaEr
 import { tccSagaEvents } from './events.js';
 import { Failures } from './failures.js';
 import { endOf, type Instance, instanceOf } from './instance.js';
-import { encodeJson } from './json.js';
+import { encodeJson } from './values.js';
 import type { SagaMessage } from './mail.js';
 import { MemoryStore } from './memory-store.js';
 import { PortableStore } from './portable-store.js';

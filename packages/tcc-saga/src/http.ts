@@ -7,7 +7,7 @@ import {
   traceHeaders,
 } from '@quorate/runtime';
 import type { TccBranch } from './definition.js';
-import { MAX_JSON_BYTES } from './json.js';
+import { MAX_JSON_BYTES } from './values.js';
 import type { Participant } from './participant.js';
 import { answerRequest, encodeCall, resultOf } from './wire.js';
 

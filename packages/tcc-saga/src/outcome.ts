@@ -2,6 +2,7 @@ import type { SagaRecord, StepRecord } from './core/saga.js';
 import type { BranchRecord, TccRecord, TccStatus } from './core/tcc.js';
 import type { TccOutcome } from './definition.js';
 import { type SagaOutcome, scopeOutputs } from './saga.js';
+import { inputOf, outputOf } from './values.js';
 
 /** The outcome of an instance that has ended, for hooks and waiters. */
 export function outcomeOf(instance: {
@@ -11,14 +12,14 @@ export function outcomeOf(instance: {
   readonly input: unknown;
   readonly record: TccRecord;
 }): TccOutcome {
-  const { id, definition, version, input, record } = instance;
+  const { id, definition, version, record } = instance;
   return {
     id,
     definition,
     version,
     status: record.status as Extract<TccStatus, 'confirmed' | 'cancelled'>,
     reason: record.reason,
-    input,
+    input: inputOf(instance),
     outputs: outputsOf(record),
     errors: errorsOf(record),
   };
@@ -36,8 +37,8 @@ export function sagaOutcomeOf(
     version,
     status: record.status as SagaOutcome['status'],
     reason: record.reason,
-    input,
-    outputs: scopeOutputs(stepValues(record, (step) => step.output)),
+    input: inputOf({ input, record }),
+    outputs: scopeOutputs(stepValues(record, outputOf)),
     errors: stepValues(record, (step) => step.error),
   };
 }
@@ -53,7 +54,7 @@ export function stepValues<T>(
 
 /** Results of the tries, by branch. */
 export function outputsOf(record: TccRecord): Record<string, unknown> {
-  return byBranch(record, (known) => known.output);
+  return byBranch(record, outputOf);
 }
 
 /** Errors of tries that refused or failed, by branch. */

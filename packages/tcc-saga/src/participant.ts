@@ -15,6 +15,7 @@ import { barrier, DIALECTS } from './barrier.js';
 import { type BarrierOp, undoOf } from './core/barrier.js';
 import type { TccBranch } from './definition.js';
 import { BranchRefused } from './errors.js';
+import { codec } from './values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
 export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
@@ -115,7 +116,10 @@ export async function decideOnce<D extends Dialect>(
   try {
     return await once(async (tx) => {
       const result = await work(tx);
-      return undo === undefined || result === undefined ? undefined : { result };
+      if (undo === undefined || result === undefined) return undefined;
+      // Inside the verdict a function would be left out instead of refused.
+      if (typeof result !== 'object') codec.encode(`the result of branch ${call.branch}`, result);
+      return { result };
     });
   } catch (error) {
     if (undo === undefined || !(error instanceof BranchRefused)) throw error;

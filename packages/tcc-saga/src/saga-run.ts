@@ -13,7 +13,7 @@ import {
   type StepResult,
 } from './core/saga.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
-import { encodeJson } from './json.js';
+import { encodeJson } from './values.js';
 import { readMail, type SagaMessage } from './mail.js';
 import { sagaOutcomeOf, stepValues } from './outcome.js';
 import { Run, type RunEnd, type RunHost } from './run.js';

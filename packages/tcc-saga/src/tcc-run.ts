@@ -13,7 +13,7 @@ import {
 import type { TccBranch, TccDefinition } from './definition.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
 import type { CoordinatorErrorEvent } from './events.js';
-import { encodeJson } from './json.js';
+import { encodeJson } from './values.js';
 import { readMail } from './mail.js';
 import { byBranch, outcomeOf, outputsOf } from './outcome.js';
 import { Run, type RunHost } from './run.js';

@@ -28,7 +28,7 @@ import {
 import { barrier, DIALECTS } from './barrier.js';
 import type { Coordinator } from './contract.js';
 import { BranchRefused, TccSagaError } from './errors.js';
-import { isObject } from './json.js';
+import { isObject } from './values.js';
 import { type AnySaga, saga } from './saga.js';
 import type { StepContext } from './step.js';
 import { MAX_MS } from './store.js';

@@ -1,14 +1,15 @@
 /** Calls and answers between a coordinator and a participant in another process, whatever carries them. */
 import { asError, describeError, functionOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
 import { callOption } from './barrier-call.js';
 import { type BarrierOp, undoOf } from './core/barrier.js';
 import { BranchRefused, SuspendedError } from './errors.js';
-import { isObject } from './json.js';
 import type { BranchRequest, Participant } from './participant.js';
+import { decodeFields, encodeFields, isObject } from './values.js';
 
 /** The answer of a participant: send `body` as JSON with this `status`. */
 export interface BranchResponse {
-  /** 200: done. 409: a definite refusal. 400: the request is not a call. */
+  /** 200: done. 409: a definite refusal. 400: the request is not a call, or the result cannot be sent. */
   readonly status: 200 | 400 | 409;
   readonly body: { readonly result?: unknown } | { readonly refused: string } | { readonly error: string };
 }
@@ -21,10 +22,14 @@ export interface BranchResponse {
 export async function answerBranch(work: () => unknown): Promise<BranchResponse> {
   functionOption('work', work);
   try {
-    return { status: 200, body: { result: await work() } };
+    return { status: 200, body: encodeFields('the result', { result: await work() }) };
   } catch (error) {
     if (error instanceof BranchRefused) return { status: 409, body: { refused: error.reason } };
     if (error instanceof SuspendedError) return { status: 409, body: { refused: error.message } };
+    if (error instanceof UnstorableValueError) {
+      const body = { error: error.message, unstorable: true };
+      return { status: 400, body };
+    }
     throw asError(error);
   }
 }
@@ -39,7 +44,7 @@ export async function answerRequest(
     const body = await read();
     if (!isObject(body))
       throw new InvalidOptionError('body', body, 'a JSON object, parsed before this handler');
-    const { input, outputs = {} } = body;
+    const { input, outputs = {} } = decodeFields(body);
     if (!isObject(outputs)) throw new InvalidOptionError('outputs', outputs, 'an object');
     call = { ...callOption(body as unknown as BranchRequest), input: input as never, outputs };
   } catch (error) {
@@ -57,27 +62,39 @@ export function encodeCall({
   input,
   outputs,
 }: BranchRequest<unknown, unknown>): string {
-  return JSON.stringify({ gid, branch, op, seq, input, outputs });
+  return JSON.stringify(encodeFields('the call', { gid, branch, op, seq, input, outputs }));
 }
 
 /** The result in an answer of `peer`. Throws for a refusal, and for an unknown outcome. */
 export function resultOf(peer: string, op: BarrierOp, status: number, text: string): unknown {
   // Express's `sendStatus` sends these words. Any other text may be the page of a proxy, and is no proof of the work.
-  if (status >= 200 && status < 300)
-    return ['', 'OK', 'Created'].includes(text)
-      ? undefined
-      : (JSON.parse(text) as { result?: unknown } | null)?.result;
-  if (status === 409 && undoOf(op) !== undefined) throw new BranchRefused(refusalIn(text));
-  throw new QuorateError('HTTP_STATUS', `${peer} answered ${status}: ${text.slice(0, 200)}`);
+  if (status >= 200 && status < 300) {
+    const body: unknown = ['', 'OK', 'Created'].includes(text) ? undefined : JSON.parse(text);
+    return isObject(body) ? resultIn(body) : undefined;
+  }
+  const { refused, error, unstorable } = fieldsIn(text);
+  if (status === 409 && undoOf(op) !== undefined) {
+    // A participant in another language may give any text as its reason.
+    const reason = text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
+    throw new BranchRefused(typeof refused === 'string' ? refused : reason);
+  }
+  if (status === 400 && unstorable === true)
+    throw new UnstorableValueError(`the result of ${peer}`, undefined, `storable (${String(error)})`);
+  const cure = status === 413 ? "; raise its limit for bodies, such as express.json({ limit: '16mb' })" : '';
+  throw new QuorateError('HTTP_STATUS', `${peer} answered ${status}: ${text.slice(0, 200)}${cure}`);
 }
 
-/** The reason of a participant that may be written in any language. */
-function refusalIn(text: string): string {
+function resultIn(body: Readonly<Record<string, unknown>>): unknown {
+  const { result, types } = body;
+  // A participant in another language may have a field `types` of its own.
+  const hasNotes = isObject(types) && Object.keys(types).every((path) => /^result(\.|$)/.test(path));
+  return hasNotes ? decodeFields({ result, types })['result'] : result;
+}
+
+function fieldsIn(text: string): Readonly<Record<string, unknown>> {
   try {
-    const { refused } = JSON.parse(text) as { refused?: unknown };
-    if (typeof refused === 'string') return refused;
+    return { ...(JSON.parse(text) as object) };
   } catch {
-    // Any text is a reason.
+    return {};
   }
-  return text === '' ? 'the participant answered 409' : text.slice(0, 1_000);
 }

@@ -21,5 +21,6 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
     if (step === undefined || name === rerun.from || !isPast(step)) continue;
     if (after.every((earlier) => earlier in steps)) steps[name] = { ...step, inherited: true };
   }
-  return { status: 'running', steps, rerun };
+  const { inputTypes, kinds } = ended;
+  return { status: 'running', steps, rerun, inputTypes, ...(kinds !== undefined && { kinds }) };
 }

@@ -25,7 +25,7 @@
  * multidatabase systems" (ICDCS 1992).
  */
 
-/** The status of a saga. `stuck`: compensations failed too often, and a person has to retry or skip them. */
+/** The status of a saga. `stuck`: a person has to help, because compensations failed too often or a result cannot be stored. */
 export type SagaStatus = 'running' | 'compensating' | 'stuck' | 'completed' | 'compensated';
 
 /** Why a saga is or was compensated. */
@@ -64,6 +64,10 @@ export interface StepRecord {
   /** For a step that waits: the time at which the wait ends by itself. */
   readonly untilMs?: number;
   readonly output?: unknown;
+  /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
+  readonly types?: unknown;
+  /** Whether its last attempt gave a result that cannot be stored. It is not repeated until a person says so. */
+  readonly unstorable?: true;
   /** Why it refused, or why its last attempt failed. */
   readonly error?: string;
   /** Why the last attempt at its compensation failed. */
@@ -92,11 +96,16 @@ export interface SagaRecord {
   /** The number of messages from outside that were dealt with. */
   readonly read?: number;
   readonly rerun?: SagaRerun;
+  /** Notes on the types in the input. */
+  readonly inputTypes?: unknown;
+  /** The kinds of the steps when it began, a letter each. */
+  readonly kinds?: string;
 }
 
 /** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits. */
 export type StepResult =
-  | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown }
+  | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
+  | { readonly outcome: 'unstorable'; readonly error: string }
   | { readonly outcome: 'refused' | 'failed'; readonly error: string; readonly retryMs: number }
   | { readonly outcome: 'later'; readonly untilMs: number };
 
@@ -194,7 +203,7 @@ export function resumeSaga(plan: readonly StepPlan[], stored: SagaRecord, claim:
     if (step.state !== 'running') return step;
     // A step that waits has no effect, and looks again at what it waits for.
     if (step.untilMs !== undefined) return without(step, 'dueMs');
-    if (deaths === 0) return step;
+    if (deaths === 0 || step.unstorable === true) return step;
     return { ...step, unsure: true, attempts: (step.attempts ?? 0) + deaths, error: 'its process died' };
   });
   const machine: SagaMachine = {
@@ -211,6 +220,17 @@ export function resumeSaga(plan: readonly StepPlan[], stored: SagaRecord, claim:
   });
   const why = late ? 'deadline' : failed ? 'failed' : undefined;
   return settle(orders.reduce(follow, why === undefined ? machine : turn(machine, why)), nowMs);
+}
+
+/**
+ * The state from which another coordinator goes on when this one stops on purpose. Steps in flight may have had their
+ * effect, but they have not failed, and lose no attempt.
+ */
+export function handOverSaga({ record, inFlight }: SagaMachine): SagaRecord {
+  if (isSagaOver(record.status))
+    return { ...record, status: record.status === 'completed' ? 'running' : 'compensating' };
+  if (record.status !== 'running') return record;
+  return mapSteps(record, (step, name) => (inFlight.has(name) ? { ...step, unsure: true } : step));
 }
 
 /** Applies an event. One that cannot be meant for the present state, such as a duplicate, does nothing. */
@@ -234,8 +254,7 @@ export function advanceSaga(machine: SagaMachine, event: SagaEvent, nowMs: numbe
       return settle({ ...machine, storing: undefined }, nowMs);
     case 'end-failed': {
       if (machine.storing !== 'end') return { machine, commands: [] };
-      const status = machine.record.status === 'completed' ? 'running' : 'compensating';
-      return store(machine, 'retry', { ...machine.record, status }, event.untilMs);
+      return store(machine, 'retry', handOverSaga(machine), event.untilMs);
     }
   }
 }
@@ -275,9 +294,12 @@ function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRec
     case 'succeeded':
     case 'skipped': {
       const state = result.outcome === 'succeeded' ? 'done' : 'skipped';
-      const { output } = result;
-      return { state, ...kept, endedMs: nowMs, ...(output !== undefined && { output }) };
+      const { output, types } = result;
+      const value = { ...(output !== undefined && { output }), ...(types !== undefined && { types }) };
+      return { state, ...kept, endedMs: nowMs, ...value };
     }
+    case 'unstorable':
+      return { state: 'running', begunMs, unsure: true, unstorable: true, error: result.error, dueMs: NEVER_MS };
     case 'refused':
       return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
     case 'failed': {
@@ -319,7 +341,7 @@ function follow(machine: SagaMachine, order: SagaOrder): SagaMachine {
       return turn(machine, 'cancelled');
     case 'retry': {
       const again = mapSteps(record, (step) => ({
-        ...without(step, 'attempts', 'dueMs'),
+        ...without(step, 'attempts', 'dueMs', 'unstorable'),
         // A stuck step was done, or may have been.
         state: step.state === 'stuck' ? 'done' : step.state,
       }));
@@ -334,7 +356,7 @@ function follow(machine: SagaMachine, order: SagaOrder): SagaMachine {
       const inFlight = new Set(machine.inFlight);
       const unsure = inFlight.delete(order.step) || step.unsure === true;
       const skipped: StepRecord = {
-        ...without(step, 'dueMs'),
+        ...without(step, 'dueMs', 'unstorable'),
         state: forward ? 'skipped' : 'compensated',
         ...(unsure && { unsure }),
       };
@@ -443,7 +465,7 @@ function withIntents(plan: readonly StepPlan[], record: SagaRecord, nowMs: numbe
 
 /** The record of a saga that begins to go back. */
 function turned(record: SagaRecord): SagaRecord {
-  return { ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs')), status: 'compensating' };
+  return { ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'unstorable')), status: 'compensating' };
 }
 
 /** Whether later steps may begin. */
@@ -455,10 +477,11 @@ function isPastPivot({ plan, record }: SagaMachine): boolean {
   return plan.some(({ name, pivot }) => pivot && isPast(record.steps[name]));
 }
 
-/** Whether a pivot that cannot be undone may have run. */
+/** Whether a pivot that cannot be undone may have run, or any pivot has answered with a result that was not stored. */
 function isPivotInDoubt({ plan, record, inFlight }: SagaMachine): boolean {
   return plan.some(({ name, pivot, compensable }) => {
     const step = record.steps[name];
+    if (pivot && step?.unstorable === true) return true;
     return pivot && !compensable && step?.state === 'running' && (step.unsure === true || inFlight.has(name));
   });
 }
@@ -473,8 +496,8 @@ function askAgain(step: StepRecord): StepRecord {
   return step.state === 'running' && step.untilMs !== undefined ? without(step, 'dueMs') : step;
 }
 
-function mapSteps(record: SagaRecord, change: (step: StepRecord) => StepRecord): SagaRecord {
-  const steps = Object.entries(record.steps).map(([name, step]) => [name, change(step)] as const);
+function mapSteps(record: SagaRecord, change: (step: StepRecord, name: string) => StepRecord): SagaRecord {
+  const steps = Object.entries(record.steps).map(([name, step]) => [name, change(step, name)] as const);
   return { ...record, steps: Object.fromEntries(steps) };
 }
 

@@ -37,6 +37,8 @@ export interface BranchRecord {
   readonly second: 'pending' | 'done';
   /** The result of the try. */
   readonly output?: unknown;
+  /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
+  readonly types?: unknown;
   /** Why the try refused, or why its last attempt failed. */
   readonly tryError?: string;
   /** Why the last attempt at the confirm or cancel failed. */
@@ -48,11 +50,13 @@ export interface TccRecord {
   readonly status: TccStatus;
   readonly reason?: CancelReason;
   readonly branches: Readonly<Record<string, BranchRecord>>;
+  /** Notes on the types in the input. */
+  readonly inputTypes?: unknown;
 }
 
 /** The outcome of an invocation. `failed` means that its effect is unknown. */
 export type InvocationResult =
-  | { readonly outcome: 'succeeded'; readonly output?: unknown }
+  | { readonly outcome: 'succeeded'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'refused' | 'failed'; readonly error: string };
 
 export type TccEvent =
@@ -114,9 +118,16 @@ export function isTerminal(status: TccStatus): status is 'confirmed' | 'cancelle
 export function resume(record: TccRecord, deadlinePassed: boolean): TccStep {
   const machine: TccMachine = { record, inFlight: new Set(), deadlinePassed, storing: undefined };
   if (isTerminal(record.status)) return { machine, commands: [] };
-  // Once the deadline has passed no further try begins.
-  if (record.status === 'trying' && deadlinePassed) return settle(machine);
+  // After the deadline or a refusal no further try begins.
+  const isDecided = deadlinePassed || Object.values(record.branches).some((one) => one.try === 'refused');
+  if (record.status === 'trying' && isDecided) return settle(machine);
   return invokePending(machine);
+}
+
+/** The state from which another coordinator goes on when this one stops in the middle of a round. */
+export function handOverTcc({ record }: TccMachine): TccRecord {
+  if (!isTerminal(record.status)) return record;
+  return { ...record, status: record.status === 'confirmed' ? 'confirming' : 'cancelling' };
 }
 
 /** Applies an event. One that cannot be meant for the present state, such as a duplicate, does nothing. */
@@ -136,8 +147,7 @@ export function advance(machine: TccMachine, event: TccEvent): TccStep {
     }
     case 'end-failed': {
       if (machine.storing !== 'end') return { machine, commands: [] };
-      const status = machine.record.status === 'confirmed' ? 'confirming' : 'cancelling';
-      return store(machine, 'retry', { ...machine.record, status });
+      return store(machine, 'retry', handOverTcc(machine));
     }
   }
 }
@@ -166,9 +176,9 @@ function returned(machine: TccMachine, event: Extract<TccEvent, { type: 'returne
 
 function after(known: BranchRecord, result: InvocationResult, trying: boolean): BranchRecord {
   if (result.outcome === 'succeeded') {
-    const { try: tried, second, output, tryError } = known;
-    if (!trying) return branchRecord({ try: tried, second: 'done', output, tryError });
-    return branchRecord({ try: 'succeeded', second, output: result.output });
+    const { try: tried, second, output, types, tryError } = known;
+    if (!trying) return branchRecord({ try: tried, second: 'done', output, types, tryError });
+    return branchRecord({ try: 'succeeded', second, output: result.output, types: result.types });
   }
   // Only a try may refuse: a confirm or a cancel has to succeed in the end, so there a refusal is a failure.
   if (!trying) return { ...known, secondError: result.error };

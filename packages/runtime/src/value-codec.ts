@@ -1,0 +1,243 @@
+/**
+ * The codec of every value that is stored for later: inputs, results and signals.
+ *
+ * A value becomes plain JSON, and beside it notes on the types that JSON lacks. Plain JSON needs no notes, and a reader that
+ * ignores them still sees ordinary JSON: an earlier release, a search by content, a service in another language.
+ *
+ *     { at: new Date(0), id: 1n }  ──▶  {"at":"1970-01-01T00:00:00.000Z","id":"1"}  and  {"at":["Date"],"id":["bigint"]}
+ *
+ * superjson writes and applies the notes. It is passed in, so that only packages that store values install it.
+ */
+import { InvalidOptionError } from './errors.js';
+import { describeError } from './thrown-values.js';
+
+/** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
+export class UnstorableValueError extends InvalidOptionError {
+  static override readonly brand: string = '@quorate/runtime#UnstorableValueError';
+}
+
+/** A value as it is stored. */
+export interface EncodedValue {
+  /** JSON. */
+  readonly text: string;
+  /** The notes, themselves a JSON value; undefined for plain JSON. */
+  readonly types: unknown;
+}
+
+/** The part of an instance of `SuperJSON` that the codec calls. */
+export interface SuperJson {
+  serialize(value: never): { json: unknown; meta?: { values?: unknown } };
+  deserialize(payload: never): unknown;
+  registerCustom(transformer: never, name: string): void;
+}
+
+/**
+ * Keeps JSON, undefined, bigint, NaN, the infinities, -0, Date, Map, Set, URL, RegExp, Buffer, ArrayBuffer and typed arrays.
+ * An instance of another class becomes the result of its `toJSON`, or else its own enumerable fields. As in JSON, nested
+ * functions and symbols are left out, and an object that occurs twice becomes two.
+ */
+export class ValueCodec {
+  readonly #superjson: SuperJson;
+
+  constructor(superjson: SuperJson) {
+    this.#superjson = superjson;
+    for (const [name, rule] of Object.entries(rules())) superjson.registerCustom(rule as never, name);
+  }
+
+  /**
+   * `what` names the value in errors.
+   * @throws UnstorableValueError for a function, a symbol, a cycle, or more than `maxBytes` of JSON
+   */
+  encode(what: string, value: unknown, maxBytes = Infinity): EncodedValue {
+    let encoded: EncodedValue;
+    try {
+      encoded = this.#encode(value);
+    } catch (error) {
+      throw new UnstorableValueError(what, value, `data that JSON can hold (${describeError(error)})`);
+    }
+    // A character takes at most three bytes.
+    const bytes = encoded.text.length * 3 > maxBytes ? new TextEncoder().encode(encoded.text).length : 0;
+    if (bytes <= maxBytes) return encoded;
+    const expected = `at most ${maxBytes} bytes of JSON, not ${bytes}: store a reference to it instead`;
+    throw new UnstorableValueError(what, value, expected);
+  }
+
+  /** A new copy of the value, from its parsed JSON and its notes. Throws if the notes do not fit. */
+  decode(json: unknown, types: unknown): unknown {
+    if (types === undefined) return new Copier().copy(json);
+    // We never write this note, and with a number for its value it would allocate that many elements.
+    if (JSON.stringify(types).includes('["typed-array",'))
+      throw new InvalidOptionError('types', types, 'notes that this toolkit wrote');
+    const payload = { json: new Copier(escapeKey).copy(json), meta: { values: types } };
+    return new Copier(unescapeKey).copy(this.#superjson.deserialize(payload as never));
+  }
+
+  /**
+   * The value as one text, for a column that has no room beside it. JSON has no comments, so the notes follow as white space,
+   * two bits a character: the text stays valid JSON of the same meaning for readers that do not know them.
+   */
+  stringify(what: string, value: unknown, maxBytes?: number): string {
+    const { text, types } = this.encode(what, value, maxBytes);
+    if (types === undefined) return text;
+    const blanksOf = (byte: number): string => [6, 4, 2, 0].map((bit) => BLANKS[(byte >> bit) & 3]).join('');
+    return text + Array.from(new TextEncoder().encode(JSON.stringify(types)), blanksOf).join('');
+  }
+
+  /** The reverse of {@link ValueCodec.stringify}. */
+  parse(text: string): unknown {
+    const json: unknown = JSON.parse(text);
+    const blanks = text.slice(text.trimEnd().length);
+    // Less than a byte is no note, but the end of a line that somebody wrote by hand.
+    if (blanks.length < 4) return json;
+    const bytes = Uint8Array.from({ length: blanks.length / 4 }, (_, at) =>
+      [0, 1, 2, 3].reduce((byte, part) => byte * 4 + BLANKS.indexOf(blanks.charAt(at * 4 + part)), 0),
+    );
+    return this.decode(json, JSON.parse(new TextDecoder().decode(bytes)));
+  }
+
+  #encode(value: unknown): EncodedValue {
+    if (isLeftOut(value)) throw new TypeError(`a ${typeof value} is no data`);
+    const copier = new Copier();
+    const data = copier.copy(value);
+    if (copier.isPlain) return { text: JSON.stringify(data), types: undefined };
+    const { json, meta } = this.#superjson.serialize(new Copier(escapeKey).copy(data) as never);
+    return { text: JSON.stringify(new Copier(unescapeKey).copy(json) ?? null), types: meta?.values };
+  }
+}
+
+const BLANKS = ' \t\n\r';
+
+/** Copies a value into a tree of the types that are kept, and renames its keys. */
+class Copier {
+  /** Whether all that it copied was JSON. */
+  isPlain = true;
+  readonly #rename: (key: string) => string;
+  readonly #ancestors: object[] = [];
+
+  constructor(rename = (key: string) => key) {
+    this.#rename = rename;
+  }
+
+  copy(value: unknown, callsToJson = true): unknown {
+    if (isLeftOut(value)) return null;
+    if (typeof value !== 'object' || value === null) {
+      if (value === undefined || typeof value === 'bigint' || isOddNumber(value)) this.isPlain = false;
+      return value;
+    }
+    const leaf = leafOf(value);
+    if (leaf !== undefined) {
+      this.isPlain = false;
+      return leaf;
+    }
+    if (callsToJson && 'toJSON' in value && typeof value.toJSON === 'function')
+      return this.copy((value as { toJSON(): unknown }).toJSON(), false);
+    if (this.#ancestors.includes(value)) throw new TypeError('it contains itself');
+    this.#ancestors.push(value);
+    const copied = this.#copyMembers(value);
+    this.#ancestors.pop();
+    return copied;
+  }
+
+  #copyMembers(value: object): unknown {
+    const copyAll = (members: object): unknown[] =>
+      Array.from(members as Iterable<unknown>, (member) => this.copy(member));
+    if (Array.isArray(value)) return copyAll(value);
+    const tag = tagOf(value);
+    if (tag === 'Number' || tag === 'String' || tag === 'Boolean') return this.copy(value.valueOf());
+    if (tag === 'Map' || tag === 'Set') {
+      this.isPlain = false;
+      return tag === 'Set' ? new Set(copyAll(value)) : new Map(copyAll(value) as [unknown, unknown][]);
+    }
+    const fields = Object.entries(value).filter(([, field]) => !isLeftOut(field));
+    return Object.fromEntries(fields.map(([key, field]) => [this.#rename(key), this.copy(field)]));
+  }
+}
+
+/** An object that is kept and has no members to walk through, as an instance of this realm; otherwise undefined. */
+function leafOf(value: object): object | undefined {
+  if (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype) return undefined;
+  const tag = tagOf(value);
+  if (tag === 'Date') return new Date((value as Date).getTime());
+  if (tag === 'RegExp') return new RegExp(value as RegExp);
+  if (value instanceof URL) return new URL(value);
+  return tag === 'ArrayBuffer' || (ArrayBuffer.isView(value) && tag !== 'DataView') ? value : undefined;
+}
+
+function tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice(8, -1);
+}
+
+function isLeftOut(value: unknown): boolean {
+  return typeof value === 'function' || typeof value === 'symbol';
+}
+
+function isOddNumber(value: unknown): boolean {
+  return typeof value === 'number' && (!Number.isFinite(value) || Object.is(value, -0));
+}
+
+/** superjson refuses three names in the path of a note, and misreads backslashes there. */
+function escapeKey(key: string): string {
+  const escaped = key.replaceAll('%', '%25').replaceAll('\\', '%5c');
+  return ['__proto__', 'constructor', 'prototype'].includes(key) ? `%00${key}` : escaped;
+}
+
+function unescapeKey(key: string): string {
+  return key.replace(/^%00/, '').replaceAll('%5c', '\\').replaceAll('%25', '%');
+}
+
+interface Rule {
+  isApplicable(value: unknown): boolean;
+  serialize(value: never): unknown;
+  deserialize(json: never): unknown;
+}
+
+/** Rules for the types that superjson lacks, and for those whose JSON it would write otherwise than `JSON.stringify`. */
+function rules(): Record<string, Rule> {
+  const constant = (value: unknown): Rule => ({
+    isApplicable: (one) => Object.is(one, value),
+    serialize: () => value,
+    deserialize: () => value,
+  });
+  const listOf = (json: unknown): number[] => {
+    if (!Array.isArray(json)) throw new TypeError('bytes are stored as an array');
+    return json as number[];
+  };
+  const arrays = [
+    ...[Int8Array, Uint8Array, Uint8ClampedArray, Int16Array, Uint16Array, Int32Array, Uint32Array],
+    ...[Float32Array, Float64Array, BigInt64Array, BigUint64Array],
+  ].map((type): [string, Rule] => [
+    type.name,
+    {
+      isApplicable: (value) => tagOf(value) === type.name,
+      // `from` converts the texts back.
+      serialize: (value: Iterable<number | bigint>) =>
+        Array.from(value, (one) =>
+          Object.is(one, -0) ? '-0' : typeof one === 'bigint' || isOddNumber(one) ? String(one) : one,
+        ),
+      deserialize: (json) => (type as Uint8ArrayConstructor).from(listOf(json)),
+    },
+  ]);
+  return {
+    undefined: constant(undefined),
+    NaN: constant(NaN),
+    Infinity: constant(Infinity),
+    '-Infinity': constant(-Infinity),
+    '-0': constant(-0),
+    'Invalid Date': {
+      isApplicable: (value) => value instanceof Date && Number.isNaN(value.getTime()),
+      serialize: () => null,
+      deserialize: () => new Date(NaN),
+    },
+    Buffer: {
+      isApplicable: (value) => value instanceof Uint8Array && Buffer.isBuffer(value),
+      serialize: (value: Buffer) => value.toJSON(),
+      deserialize: (json: { data?: unknown }) => Buffer.from(listOf(json.data)),
+    },
+    ArrayBuffer: {
+      isApplicable: (value) => tagOf(value) === 'ArrayBuffer',
+      serialize: (value: ArrayBuffer) => [...new Uint8Array(value)],
+      deserialize: (json) => Uint8Array.from(listOf(json)).buffer,
+    },
+    ...Object.fromEntries(arrays),
+  };
+}

@@ -1,0 +1,50 @@
+/** Inputs, results and signals as they are stored and sent: JSON, with notes on other types beside it. */
+import { ValueCodec } from '@quorate/runtime/internal';
+import { SuperJSON } from 'superjson';
+
+/** The most bytes of JSON that an input or an output may take. */
+export const MAX_JSON_BYTES = 1_048_576;
+
+export const codec = /* @__PURE__ */ new ValueCodec(/* @__PURE__ */ new SuperJSON());
+
+/** A result as the record of a step or branch holds it. */
+export interface StoredOutput {
+  readonly output?: unknown;
+  readonly types?: unknown;
+}
+
+/** Encodes a result. Throws `UnstorableValueError` if it is no data, or too much of it. */
+export function storedOutput(what: string, value: unknown): StoredOutput {
+  if (value === undefined) return {};
+  const { text, types } = codec.encode(what, value, MAX_JSON_BYTES);
+  return { output: JSON.parse(text), ...(types !== undefined && { types }) };
+}
+
+/** A new copy of a stored result. */
+export function outputOf(stored: StoredOutput | undefined): unknown {
+  return codec.decode(stored?.output, stored?.types);
+}
+
+/** A new copy of an instance's input. */
+export function inputOf(instance: { readonly input: unknown; readonly record: object }): unknown {
+  return codec.decode(instance.input, (instance.record as { inputTypes?: unknown }).inputTypes);
+}
+
+/** The fields as JSON, and their notes in a further field `types` if they need any. */
+export function encodeFields(what: string, fields: object): Record<string, unknown> {
+  const present = Object.entries(fields).filter(([, value]) => value !== undefined);
+  // One by one, so that a field that is a function is refused and not left out.
+  for (const [, value] of present) if (typeof value !== 'object') codec.encode(what, value);
+  const { text, types } = codec.encode(what, Object.fromEntries(present));
+  return { ...(JSON.parse(text) as object), ...(types !== undefined && { types }) };
+}
+
+/** The reverse of {@link encodeFields}, as a new copy. */
+export function decodeFields({ types, ...fields }: Readonly<Record<string, unknown>>): Record<string, unknown> {
+  return codec.decode(fields, types ?? undefined) as Record<string, unknown>;
+}
+
+/** Whether a parsed value is a JSON object. */
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
