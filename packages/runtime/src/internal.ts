@@ -18,3 +18,4 @@ export {
   type Validated,
   type Validator,
 } from './standard-schema.js';
+export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';

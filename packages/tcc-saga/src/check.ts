@@ -1,12 +1,14 @@
 import { describeError } from '@quorate/runtime';
+import { isPast, NEVER_MS } from './core/saga.js';
 import type { Instance } from './instance.js';
 import type { AnyDefinition } from './definition.js';
-import { scopeOutputs } from './saga.js';
+import { type AnySaga, isNeeded, scopeOutputs } from './saga.js';
+import { kindOf, type StepKind } from './step-kinds.js';
 
 /** An instance that is under way, as `coordinator.list` returns it or `quorate-saga export` writes it. */
 export type CheckedInstance = Pick<
   Instance,
-  'id' | 'definition' | 'version' | 'shape' | 'input' | 'steps' | 'branches'
+  'id' | 'definition' | 'version' | 'shape' | 'stepKinds' | 'input' | 'steps' | 'branches'
 >;
 
 /** A saga that would not go on as it began. */
@@ -18,7 +20,8 @@ export interface DefinitionProblem {
 
 /**
  * Replays the histories of sagas that are under way against definitions that are about to be deployed, and returns those that
- * would not go on as they began: their version is missing, its steps have changed, or a step that was skipped would now run, or
+ * would not go on as they began: their version is missing, its steps have changed, a wait has become something else, a compensation that they may need is
+ * gone, or a step that was skipped would now run, or
  * the other way round. Steps are not run; conditions and inputs of nested sagas are asked again. It cannot see what a step does
  * inside.
  */
@@ -48,6 +51,8 @@ function problemOf(definition: AnyDefinition, instance: CheckedInstance): string
   }
   if (definition.shape !== instance.shape)
     return `${what} had the steps "${instance.shape}", now "${definition.shape}": give it a new version`;
+  const changed = changedKind(definition, instance);
+  if (changed !== undefined) return `${what}: ${changed}: give it a new version`;
   /** The results that were there when the step began: those of all earlier ones in its line. */
   const outputs: Record<string, unknown> = {};
   for (const step of definition.steps) {
@@ -56,7 +61,7 @@ function problemOf(definition: AnyDefinition, instance: CheckedInstance): string
     const scope = { input: instance.input, outputs: scopeOutputs(outputs) };
     if (known.output !== undefined) outputs[step.name] = known.output;
     try {
-      const needed = step.when?.(scope) !== false;
+      const needed = step.when === undefined || isNeeded(step.name, step.when(scope));
       // The input of a nested saga may not be made from the results of this one any more.
       if (needed) step.scopeOf(scope);
       // A step that a person skipped has no time of its end, and says nothing about its condition.
@@ -68,6 +73,31 @@ function problemOf(definition: AnyDefinition, instance: CheckedInstance): string
     } catch (error) {
       return `${what}: the step ${step.name} cannot begin with the results that are stored: ${describeError(error)}`;
     }
+  }
+  return undefined;
+}
+
+const KIND_NAMES: Readonly<Record<StepKind, string>> = {
+  compensable: 'a step',
+  plain: 'a step',
+  sleep: 'a sleep',
+  signal: 'a wait for a signal',
+};
+
+/** The first change of a step's kind that this saga can still meet. */
+function changedKind({ steps }: AnySaga, instance: CheckedInstance): string | undefined {
+  const isPastPivot = steps.some(({ name, pivot }) => pivot && isPast(instance.steps[name]));
+  for (const step of steps) {
+    const known = instance.steps[step.name];
+    // Without stored kinds, a wait that has no end still tells its own.
+    const was = instance.stepKinds?.[step.name] ?? (known?.untilMs === NEVER_MS ? 'signal' : undefined);
+    const now = kindOf(step);
+    if (was === undefined || was === now) continue;
+    if (KIND_NAMES[was] !== KIND_NAMES[now] && !isPast(known))
+      return `${step.name} was ${KIND_NAMES[was]}, and is now ${KIND_NAMES[now]}`;
+    const isSettled = known?.state === 'compensated' || (known?.state === 'skipped' && known.unsure !== true);
+    if (was === 'compensable' && !isPastPivot && !isSettled)
+      return `the step ${step.name} has lost its compensation`;
   }
   return undefined;
 }

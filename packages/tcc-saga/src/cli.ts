@@ -19,7 +19,7 @@ import {
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import { openDatabase } from './cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 
 const database: CliOption = {
   value: 'URL',

@@ -1,5 +1,5 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
-import type { ErrorReportOptions, Runtime } from '@quorate/runtime';
+import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf } from './definition.js';
 import type { Instance } from './instance.js';
@@ -36,8 +36,15 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    */
   readonly pollMs?: number;
   /**
-   * The number of instances in work at a time; the others wait in the database. One that takes longer than a second goes on
-   * and gives its place to the next, up to 16 times this number, so that participants that hang do not stop the rest.
+   * The deadline of each statement on the store, and of each wait for a connection, in milliseconds. Past it the connection is
+   * dropped, the failure is reported, and the work goes on with a new one.
+   * @defaultValue 10_000; for a renewal a third of `leaseMs` if that is less, but at least 1000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * The number of instances in work at a time; the others wait in the database, and each definition gets a fair share. One that
+   * takes longer than a second goes on and frees its slot, up to 16 times this number for each definition. So a healthy
+   * definition starts within a second, however many instances of others hang.
    * @defaultValue 64
    */
   readonly concurrency?: number;
@@ -57,7 +64,10 @@ export interface CoordinatorOptions extends ErrorReportOptions {
 
 /** Options for beginning an instance. */
 export interface BeginOptions<Input> {
-  /** Travels as JSON, of at most 1 MiB. */
+  /**
+   * Stored as at most 1 MiB of JSON. Date, bigint, Map, Set, bytes and undefined keep their types; an instance of another class
+   * becomes its data.
+   */
   readonly input: Input;
   /**
    * The global transaction id, at most 255 bytes. Beginning with an id that exists begins nothing.
@@ -126,8 +136,18 @@ export interface Coordinator extends AsyncDisposable {
   /**
    * Begins to work on instances, also on those that others began, until {@link Coordinator.close}. Keeps the process alive.
    * A coordinator that was not started can still begin instances, look and wait.
+   *
+   * Awaiting the result is optional. It settles after the first poll, and rejects only with `SCHEMA_MISSING`, if the tables are
+   * missing. The coordinator goes on trying in any case.
    */
-  start(): void;
+  start(): PromiseLike<void>;
+  /**
+   * Works on the instances that are due, and resolves when none is due and none runs here: for tests, scheduled jobs and
+   * functions. It needs no {@link Coordinator.start}. Sagas that sleep, wait for a signal or pause before another attempt stay.
+   */
+  drain(): Promise<void>;
+  /** Whether it can claim sagas and renew their leases. `stalled` before `start` and after `close`. */
+  health(): Health;
   /**
    * Adds a definition, and returns it: for participants that are made after the coordinator, as by a container.
    * @throws InvalidOptionError if the coordinator has one of that name and version
@@ -149,7 +169,8 @@ export interface Coordinator extends AsyncDisposable {
   list(filter?: ListFilter): Promise<Instance[]>;
   /**
    * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`. It keeps waiting
-   * while no coordinator has been started, and while a saga is stuck: give a request that waits a `timeoutMs`.
+   * while a saga is stuck, and while no coordinator takes it up, which it reports after five seconds as `NO_COORDINATOR`: give
+   * a request that waits a `timeoutMs`.
    * @throws SagaNotFoundError if there is no such instance
    * @throws DeadlineError after `timeoutMs`; the instance goes on
    */
@@ -159,7 +180,8 @@ export interface Coordinator extends AsyncDisposable {
   ): Promise<OutcomeOf<Definition>>;
   /**
    * Sends a signal to a saga, for the step of this name that waits for it, now or later. The first signal counts. With `tx`, it is
-   * sent when that transaction commits.
+   * sent when that transaction commits, and until then this one saga cannot move. A saga may still be compensated after it.
+   * @throws TccSagaError with the code `UNKNOWN_SIGNAL` if no step waits for this name, and `SIGNAL_TOO_LATE` if the saga compensates
    * @throws SagaNotFoundError if there is no such saga, it has ended, or it has 1000 messages
    */
   signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void>;
@@ -176,6 +198,7 @@ export interface Coordinator extends AsyncDisposable {
   retry(id: string, options?: MessageOptions): Promise<void>;
   /**
    * Takes a step that fails for done, or its compensation while the saga goes back: somebody saw to it by hand.
+   * @throws TccSagaError with the code `UNKNOWN_STEP`, or `NOTHING_TO_SKIP` if the step has not begun or is done
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
   skip(id: string, step: string, options?: MessageOptions): Promise<void>;
@@ -195,7 +218,8 @@ export interface Coordinator extends AsyncDisposable {
   prune(options: PruneOptions): Promise<number>;
   /**
    * Claims nothing more, lets running instances go on for up to `drainMs` (5_000 by default), then aborts them and
-   * gives them back, so that others take them up at once. Idempotent.
+   * gives them back, so that others take them up at once; that costs a step none of its attempts. Returns within `drainMs`
+   * and a second, even if the database is silent. Idempotent.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }

@@ -5,6 +5,7 @@ import {
   describeValue,
   drainOption,
   errorReporter,
+  type Health,
   identifierOption,
   integerOption,
   InvalidOptionError,
@@ -23,6 +24,7 @@ import {
   type SqlTransaction,
   transactionOption,
 } from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
 import type {
   BeginOptions,
   BeginResult,
@@ -35,17 +37,19 @@ import type {
 import { graphOf, rerunRecord } from './core/rerun.js';
 import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from './core/saga.js';
 import { initialRecord } from './core/tcc.js';
-import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from './definition.js';
+import type { AnyDefinition, InputOf, OutcomeOf } from './definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from './errors.js';
 import { tccSagaEvents } from './events.js';
 import { Failures } from './failures.js';
-import { endOf, type Instance, instanceOf } from './instance.js';
-import { encodeJson } from './values.js';
-import type { SagaMessage } from './mail.js';
+import { type Instance, instanceOf } from './instance.js';
+import { type StoredMessage, storedSignal } from './mail.js';
 import { MemoryStore } from './memory-store.js';
+import { checkSignal, checkSkip } from './message-checks.js';
 import { PortableStore } from './portable-store.js';
 import { PostgresStore } from './postgres-store.js';
-import { type BeginRow, type ClaimedInstance, MAX_MS, type Store } from './store.js';
+import { writeKinds } from './step-kinds.js';
+import { type BeginRow, type ClaimedInstance, MAX_MS, type Store, type StoredInstance, type StoreOptions } from './store.js';
+import { codec, MAX_JSON_BYTES } from './values.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -65,7 +69,8 @@ class TccCoordinator implements Coordinator {
   readonly #leaseMs: number;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
-  readonly #failures: Failures;
+  /** Drops the connections of the worker and the waiters when `close` runs out of time. */
+  readonly #abandon = new AbortController();
   #closing: Promise<void> | undefined;
 
   constructor(options: CoordinatorOptions) {
@@ -76,6 +81,7 @@ class TccCoordinator implements Coordinator {
       owner: true,
       leaseMs: true,
       pollMs: true,
+      timeoutMs: true,
       concurrency: true,
       stuckAfter: true,
       hooksPerCommit: true,
@@ -87,32 +93,52 @@ class TccCoordinator implements Coordinator {
     this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
-    this.#failures = new Failures(this.owner, errorReporter(this.#runtime, options));
-    this.#store = storeOf(
-      options.db,
-      integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
-    );
-    this.#waiters = new Waiters(this.#runtime, pollMs, (ids) => this.#findEnded(ids));
-    this.#worker = new Worker({
-      store: this.#store,
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
+    const limits: StoreOptions = {
       runtime: this.#runtime,
-      failures: this.#failures,
+      hooksPerCommit: integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
+      timeoutMs,
+      idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
+    };
+    // The calls of users go on working after `close`.
+    this.#store = storeOf(options.db, limits);
+    const background = {
+      store: storeOf(options.db, limits, this.#abandon.signal),
+      runtime: this.#runtime,
+      failures: new Failures(this.owner, errorReporter(this.#runtime, options)),
+      pollMs,
+      timeoutMs,
+    };
+    this.#waiters = new Waiters({
+      ...background,
+      runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
+    });
+    this.#worker = new Worker({
+      ...background,
       owner: this.owner,
       leaseMs: this.#leaseMs,
-      pollMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       definitions: () => [...this.#definitions.values()],
       definitionOf: (name, version) => this.#definitions.get(keyOf({ name, version })),
-      onEnded: (outcome) => {
-        this.#waiters.notify(outcome);
+      onEnded: (id, outcome) => {
+        this.#waiters.notify(id, outcome);
       },
     });
   }
 
-  start(): void {
+  start(): PromiseLike<void> {
     this.#refuseWhenClosed('start');
-    this.#worker.start();
+    return this.#worker.start();
+  }
+
+  async drain(): Promise<void> {
+    this.#refuseWhenClosed('drain');
+    await this.#worker.drain();
+  }
+
+  health(): Health {
+    return this.#worker.health();
   }
 
   register<Definition extends AnyDefinition>(definition: Definition): Definition {
@@ -138,21 +164,28 @@ class TccCoordinator implements Coordinator {
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
+    const { text: input, types: inputTypes } = codec.encode('input', options.input, MAX_JSON_BYTES);
+    const initial =
+      'steps' in definition
+        ? { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps) }
+        : initialRecord(definition.branchNames);
+    const record = { ...initial, inputTypes };
+    // A key that the caller chose may have to wait for somebody else's commit, and no other call should wait with it.
+    const alone = options.id !== undefined || dedupeKey !== undefined;
     const row: Omit<BeginRow, 'lease'> = {
       id: options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id),
       definition: definition.name,
       version: definition.version,
-      input: encodeJson('input', options.input),
-      ...('steps' in definition
-        ? { record: initialSaga(definition.steps), shape: definition.shape }
-        : { record: initialRecord(definition.branchNames), shape: '' }),
+      input,
+      record,
+      shape: 'steps' in definition ? definition.shape : '',
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
       deadlineMs: definition.deadlineMs,
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
     };
     for (;;) {
-      const created = tx === undefined ? await this.#insert(row) : await this.#enlist(row, tx);
+      const created = tx === undefined ? await this.#insert(row, alone) : await this.#enlist(row, tx);
       if (created) return { id: row.id, created };
       const existing = await this.#store.findBegun(tx, row);
       // Undefined when the one that stood in the way was pruned between the two statements.
@@ -192,15 +225,18 @@ class TccCoordinator implements Coordinator {
     options.signal?.throwIfAborted();
     // Registered before the look, so that an end in between is not missed.
     const outcome = this.#waiters.wait(id, options);
-    if (!this.#worker.holds(id)) void this.#look(id);
+    if (!this.#worker.holds(id))
+      void this.#waiters.pollOne(id).then((isUnderWay) => {
+        if (isUnderWay) this.wake();
+      });
     return outcome as Promise<OutcomeOf<Definition>>;
   }
 
   async signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void> {
     identifierOption('name', name);
-    // A signal without a payload is one with null.
-    encodeJson('payload', payload ?? null);
-    await this.#post(id, { signal: { name, payload: payload ?? null } }, options);
+    await this.#post(id, { signal: storedSignal(name, payload) }, options, (found) => {
+      checkSignal(found, name, this.#definitionOf(found));
+    });
   }
 
   cancel(id: string, options?: MessageOptions): Promise<void> {
@@ -211,8 +247,10 @@ class TccCoordinator implements Coordinator {
     return this.#order(id, { type: 'retry' }, options);
   }
 
-  skip(id: string, step: string, options?: MessageOptions): Promise<void> {
-    return this.#order(id, { type: 'skip', step: identifierOption('step', step) }, options);
+  async skip(id: string, step: string, options?: MessageOptions): Promise<void> {
+    await this.#post(id, { order: { type: 'skip', step: identifierOption('step', step) } }, options, (found) => {
+      checkSkip(found, step);
+    });
   }
 
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
@@ -243,7 +281,7 @@ class TccCoordinator implements Coordinator {
       delayMs: 0,
       deferred: false,
     };
-    return { id: row.id, created: await this.#insert(row) };
+    return { id: row.id, created: await this.#insert(row, true) };
   }
 
   wake(): void {
@@ -256,9 +294,7 @@ class TccCoordinator implements Coordinator {
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
     const drainMs = drainOption(options.drainMs);
-    this.#closing ??= this.#worker.close(drainMs).finally(() => {
-      this.#waiters.close();
-    });
+    this.#closing ??= this.#close(drainMs);
     await this.#closing;
   }
 
@@ -266,16 +302,32 @@ class TccCoordinator implements Coordinator {
     await this.close();
   }
 
+  async #close(drainMs: number): Promise<void> {
+    const answered = await this.#worker.close(drainMs, () => this.#waiters.stopPolls());
+    this.#waiters.close();
+    if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
+  }
+
+  #definitionOf({ definition, version }: Pick<BeginRow, 'definition' | 'version'>): AnyDefinition | undefined {
+    return this.#definitions.get(keyOf({ name: definition, version }));
+  }
+
   #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
     return this.#post(id, { order }, options);
   }
 
-  async #post(id: string, content: Omit<SagaMessage, 'atMs'>, options: MessageOptions = {}): Promise<void> {
+  async #post(id: string, content: Omit<StoredMessage, 'atMs'>, options: MessageOptions = {}, check?: (found: StoredInstance) => void): Promise<void> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     if (by !== undefined) identifierOption('by', by);
+    identifierOption('id', id);
+    if (check !== undefined) {
+      const [found] = await this.#store.find({ ids: [id], unfinished: true, limit: 1 }, tx);
+      if (found === undefined) throw new SagaNotFoundError(id);
+      check(found);
+    }
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
-    const posted = await this.#store.post(tx, identifierOption('id', id), JSON.stringify(message));
+    const posted = await this.#store.post(tx, id, JSON.stringify(message));
     if (!posted) throw new SagaNotFoundError(id);
     if (tx === undefined) void this.#worker.deliver(id);
     else this.#worker.expect();
@@ -285,15 +337,15 @@ class TccCoordinator implements Coordinator {
     if (this.#closing !== undefined) throw new CoordinatorClosedError(what);
   }
 
-  async #insert(row: Omit<BeginRow, 'lease'>): Promise<boolean> {
+  async #insert(row: Omit<BeginRow, 'lease'>, alone: boolean): Promise<boolean> {
     const sentAt = this.#runtime.monotonic();
     const startsHere =
-      row.delayMs === 0 && this.#definitions.has(keyOf({ name: row.definition, version: row.version }));
+      row.delayMs === 0 && this.#definitionOf(row) !== undefined;
     const lease =
-      startsHere && this.#worker.reserve() ? { owner: this.owner, leaseMs: this.#leaseMs } : undefined;
+      startsHere && this.#worker.reserve(row.definition) ? { owner: this.owner, leaseMs: this.#leaseMs } : undefined;
     let nowMs: number | undefined;
     try {
-      nowMs = await this.#store.begin({ ...row, lease });
+      nowMs = await (alone ? this.#store.beginIn(undefined, { ...row, lease }) : this.#store.begin({ ...row, lease }));
       if (nowMs !== undefined) this.#begun(row);
       return nowMs !== undefined;
     } finally {
@@ -316,37 +368,16 @@ class TccCoordinator implements Coordinator {
     if (!tccSagaEvents.step.active) return;
     tccSagaEvents.step.publish({ point: 'begun', id: row.id, definition: row.definition, owner: this.owner });
   }
-
-  /** Looks once when a wait begins. */
-  async #look(id: string): Promise<void> {
-    try {
-      const [found] = await this.#store.find({ ids: [id], limit: 1 });
-      if (found === undefined) this.#waiters.fail(id, new SagaNotFoundError(id));
-      else if (found.endedMs !== undefined) this.#waiters.notify(endOf(found));
-      else this.wake();
-    } catch (error) {
-      this.#waiters.fail(id, error);
-    }
-  }
-
-  async #findEnded(ids: readonly string[]): Promise<readonly Outcome[]> {
-    try {
-      const found = await this.#store.find({ ids, limit: ids.length });
-      return found.filter((one) => one.endedMs !== undefined).map(endOf);
-    } catch (error) {
-      // Waiters have their own deadlines; the next poll may do better.
-      this.#failures.error('wait', error);
-      return [];
-    }
-  }
 }
 
-function storeOf(db: SqlDatabase<Dialect> | MemoryStore, hooksPerCommit: number): Store {
+function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
   if (db instanceof MemoryStore) return db;
-  const { dialect } = databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  return dialect === 'postgres'
-    ? new PostgresStore(databaseOption('db', db, 'postgres'), hooksPerCommit)
-    : new PortableStore(db, hooksPerCommit);
+  const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
+  const bounded = boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
+  return bounded.dialect === 'postgres'
+    ? new PostgresStore(bounded as SqlDatabase, options)
+    : new PortableStore(bounded, options);
 }
 
 function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {

@@ -19,7 +19,7 @@ export interface TccContext<Input, Outputs, Op extends TccOp = TccOp> {
   readonly gid: string;
   readonly branch: string;
   readonly op: Op;
-  /** The input of the saga, after a round trip through JSON. */
+  /** The input of the saga, in a copy for this call alone. */
   readonly input: Input;
   /** Results of the tries, by branch: all of them in a confirm, those known to have succeeded in a cancel, none in a try. */
   readonly outputs: Outputs;

@@ -29,8 +29,7 @@ export class Failures {
 
   /** Something in the background failed. */
   error(during: CoordinatorErrorEvent['during'], error: unknown, id?: string): void {
-    if (tccSagaEvents.error.active)
-      tccSagaEvents.error.publish({ owner: this.#owner, during, error, ...(id !== undefined && { id }) });
+    this.#publish(during, error, id);
     this.#report(error, FAILED[during]);
   }
 
@@ -46,6 +45,18 @@ export class Failures {
     );
   }
 
+  /** A step or try answered with a result that cannot be stored. */
+  unstorable(id: string, definition: string, branch: string, error: unknown): void {
+    this.#publish('store', error, id);
+    this.#report(error, `${describeValue(branch)} of ${describeValue(definition)} is not repeated`);
+  }
+
+  /** Somebody waits for an instance that no coordinator takes up. */
+  unclaimed(id: string, error: unknown): void {
+    this.#publish('wait', error, id);
+    this.#report(error, 'a wait for the end of a saga goes on');
+  }
+
   /** A saga makes no progress. */
   stuck(event: StuckEvent): void {
     if (tccSagaEvents.stuck.active) tccSagaEvents.stuck.publish(event);
@@ -57,5 +68,10 @@ export class Failures {
       reasons.join('; ') || 'unknown',
       `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`,
     );
+  }
+
+  #publish(during: CoordinatorErrorEvent['during'], error: unknown, id: string | undefined): void {
+    if (tccSagaEvents.error.active)
+      tccSagaEvents.error.publish({ owner: this.#owner, during, error, ...(id !== undefined && { id }) });
   }
 }

@@ -84,6 +84,7 @@ export type {
   StepRetryOptions,
   WaitForOptions,
 } from './step.js';
+export type { StepKind } from './step-kinds.js';
 export type { DiagramFormat } from './diagram.js';
 export { describeInstance, drawInstance } from './timeline.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';

@@ -8,9 +8,11 @@ import {
 } from './core/saga.js';
 import type { BranchRecord, CancelReason, TccRecord, TccStatus } from './core/tcc.js';
 import type { Outcome } from './definition.js';
-import { readMail, type SagaMessage } from './mail.js';
+import { messageOf, readMail, type SagaMessage } from './mail.js';
 import { outcomeOf, sagaOutcomeOf } from './outcome.js';
-import type { StoredInstance } from './store.js';
+import { readKinds, type StepKind } from './step-kinds.js';
+import { shownStatus, type StoredInstance } from './store.js';
+import { inputOf, outputOf, type StoredOutput } from './values.js';
 
 /** A TCC or a saga as it stands in the database. */
 export interface Instance {
@@ -19,6 +21,8 @@ export interface Instance {
   readonly version: number;
   /** The graph of a saga's steps when it began, such as `reserve pay! ship`; empty for a TCC. */
   readonly shape: string;
+  /** The kind of each step when the saga began; empty for a TCC, and for a saga that an earlier release began. */
+  readonly stepKinds?: Readonly<Record<string, StepKind>>;
   readonly status: TccStatus | SagaStatus;
   /** Why it turned back. */
   readonly reason: CancelReason | SagaReason | undefined;
@@ -56,7 +60,7 @@ export function endOf(found: StoredInstance): Outcome {
 
 /** An instance as users see it. */
 export function instanceOf(found: StoredInstance): Instance {
-  const { id, definition, version, shape, input, error, attempts, owner, dedupeKey } = found;
+  const { id, definition, version, shape, error, attempts, owner, dedupeKey } = found;
   const { deadlineMs, endedMs } = found;
   const {
     status,
@@ -71,14 +75,15 @@ export function instanceOf(found: StoredInstance): Instance {
     definition,
     version,
     shape,
-    status,
+    stepKinds: readKinds(shape, (found.record as SagaRecord).kinds),
+    status: shownStatus(status, error) as Instance['status'],
     reason,
-    input,
-    branches,
-    steps,
+    input: inputOf(found),
+    branches: withOutputs(branches),
+    steps: withOutputs(steps),
     dedupeKey,
     rerun,
-    messages: readMail(found.mail),
+    messages: readMail(found.mail).map(messageOf),
     error,
     attempts,
     owner,
@@ -87,4 +92,13 @@ export function instanceOf(found: StoredInstance): Instance {
     nextRunAt: endedMs === undefined ? new Date(found.nextRunMs) : undefined,
     endedAt: endedMs === undefined ? undefined : new Date(endedMs),
   };
+}
+
+/** The records of steps or branches, with their results as they were given. */
+function withOutputs<Known extends StoredOutput>(records: Readonly<Record<string, Known>>): Record<string, Known> {
+  const decoded = Object.entries(records).map(([name, { types, ...known }]) => [
+    name,
+    types === undefined ? known : { ...known, output: outputOf({ ...known, types }) },
+  ]);
+  return Object.fromEntries(decoded) as Record<string, Known>;
 }

@@ -9,6 +9,7 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
+  shownStatus,
   stateOf,
   type Store,
   type Stored,
@@ -189,7 +190,8 @@ export class MemoryStore implements Store {
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
     for (const { id, fence } of held) {
       const row = this.#rows.get(id);
-      if (row?.fence !== fence || row.endedMs !== undefined) continue;
+      if (row?.fence !== fence || row.endedMs !== undefined || row.owner === undefined) continue;
+      row.attempts--;
       row.nextRunMs = this.#runtime.now();
       row.owner = undefined;
     }
@@ -212,12 +214,12 @@ export class MemoryStore implements Store {
     const found = [...this.#rows.values()]
       .filter((row) => ids?.includes(row.id) ?? true)
       .filter((row) => definition === undefined || row.definition === definition)
-      .filter((row) => statuses?.includes(row.status) ?? true)
+      .filter((row) => statuses?.includes(shownStatus(row.status, row.error)) ?? true)
       .filter((row) => dedupeKey === undefined || row.dedupeKey === dedupeKey)
       .filter((row) => row.createdMs <= before && (unfinished !== true || row.endedMs === undefined))
       .filter((row) => text === undefined || row.input.includes(text) || row.state.includes(text))
       .slice(0, limit);
-    return Promise.resolve(found.map((row) => ({ ...row, ...read(row) })));
+    return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
   }
 
   prune(olderThanMs: number, limit: number): Promise<number> {

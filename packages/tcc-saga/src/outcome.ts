@@ -46,9 +46,9 @@ export function sagaOutcomeOf(
 /** The values that `pick` finds in the steps, without undefined ones. */
 export function stepValues<T>(
   record: SagaRecord,
-  pick: (step: StepRecord) => T | undefined,
+  pick: (step: StepRecord, name: string) => T | undefined,
 ): Record<string, T> {
-  const picked = Object.entries(record.steps).map(([name, step]) => [name, pick(step)] as const);
+  const picked = Object.entries(record.steps).map(([name, step]) => [name, pick(step, name)] as const);
   return Object.fromEntries(picked.filter((one): one is readonly [string, T & {}] => one[1] !== undefined));
 }
 

@@ -4,9 +4,9 @@ import {
   isDataError,
   type SqlConnection,
   type SqlDatabase,
-  type SqlTransaction,
   withSchema,
 } from '@quorate/sql';
+import { NOW_MS, textOf } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,
@@ -16,11 +16,14 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
+  renewalTimeoutMs,
   stateOf,
   type Store,
   type Stored,
   type StoredInstance,
+  type StoreOptions,
   type StoreRow,
+  UNSTORABLE,
 } from './store.js';
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
@@ -29,7 +32,7 @@ const BATCHES = { maxItems: 64, oneToBlame: isDataError };
 /** The differences between the dialects. */
 const DIALECTS = {
   mysql: {
-    now: "(timestampdiff(microsecond, '1970-01-01', utc_timestamp(3)) div 1000)",
+    now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
@@ -38,7 +41,7 @@ const DIALECTS = {
     latest: 'lock in share mode',
   },
   sqlite: {
-    now: "cast(round(unixepoch('subsec') * 1000) as integer)",
+    now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
     lock: '',
@@ -73,28 +76,24 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly #db: SqlDatabase<Dialect>;
+  readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
 
-  constructor(db: SqlDatabase<Dialect>, hooksPerCommit: number) {
+  constructor(db: SqlDatabase<Dialect>, options: StoreOptions) {
+    this.#options = options;
     this.#db = db;
     this.dialects = [db.dialect];
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
-    const begin = coalesce(
+    this.begin = coalesce(
       (rows: readonly BeginRow[]) => this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    // A dedupe key may have to wait for somebody else's commit, and no other call should wait with it.
-    this.begin = (row) => (row.dedupeKey === undefined ? begin(row) : this.#insert(db, row));
-    this.store = coalesce((rows) => this.#each(rows, (tx, row) => this.#write(tx, row)), BATCHES);
-    this.storeWith = storeWithHooks(
-      hooksPerCommit,
-      (work) => this.#transaction((tx) => work(tx as SqlTransaction)),
-      (tx, rows) => inOrder(rows, (row) => this.#write(tx, row)),
-    );
+    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
+    this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
 
-  beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
-    return this.#insert(connection, row);
+  beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
+    return this.#insert(connection ?? this.#db, row);
   }
 
   async findBegun(
@@ -185,17 +184,19 @@ export class PortableStore implements Store {
           [leaseMs, ...ours.map(({ id }) => id)],
         );
       return renewals;
-    });
+    }, renewalTimeoutMs(this.#options, leaseMs));
   }
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
-    await this.#each(held, (tx, { id, fence }) =>
-      tx.query(
-        `update saga_instance set next_run_ms = ${this.#sql.now}, lease_owner = null
-         where id = ? and fence = ? and ended_ms is null`,
-        [id, fence],
-      ),
-    );
+    await this.#transaction(async (tx) => {
+      const locked = await this.#lockedByOthers(tx, held);
+      for (const { id, fence } of held.filter((one) => !locked.has(one.id)))
+        await tx.query(
+          `update saga_instance set next_run_ms = ${this.#sql.now}, lease_owner = null, attempts = attempts - 1
+           where id = ? and fence = ? and ended_ms is null and lease_owner is not null`,
+          [id, fence],
+        );
+    });
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
@@ -209,7 +210,7 @@ export class PortableStore implements Store {
     return rowCount > 0;
   }
 
-  async find(filter: InstanceFilter): Promise<StoredInstance[]> {
+  async find(filter: InstanceFilter, tx?: SqlConnection<Dialect>): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
     const conditions: string[] = ['1 = 1'];
     const values: unknown[] = [];
@@ -219,13 +220,15 @@ export class PortableStore implements Store {
     };
     if (ids !== undefined) add(`id in (${marks(ids)})`, ...ids);
     if (definition !== undefined) add('definition = ?', definition);
-    if (statuses !== undefined) add(`status in (${marks(statuses)})`, ...statuses);
+    if (statuses !== undefined) add(`${SHOWN_STATUS} in (${marks(statuses)})`, ...statuses);
     if (dedupeKey !== undefined) add('dedupe_key = ?', dedupeKey);
     if (olderThanMs !== undefined) add(`created_ms <= ${this.#sql.now} - ?`, olderThanMs);
     if (unfinished === true) add('ended_ms is null');
     if (text !== undefined) add('(instr(input, ?) > 0 or instr(state, ?) > 0)', text, text);
+    // A locking read sees past the snapshot of the caller's transaction, which writes the row next.
+    const lock = tx?.dialect === 'mysql' ? 'for update' : '';
     const { rows } = await withSchema('tccSagaSchema', () =>
-      this.#db.query<
+      (tx ?? this.#db).query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
@@ -234,10 +237,11 @@ export class PortableStore implements Store {
           readonly deadline_ms: Big | null;
           readonly next_run_ms: Big;
           readonly ended_ms: Big | null;
+          readonly now_ms: Big;
         }
       >(
-        `select ${COLUMNS}, error, lease_owner, dedupe_key, created_ms, deadline_ms, next_run_ms, ended_ms
-         from saga_instance where ${conditions.join(' and ')} order by created_ms, id limit ${String(limit)}`,
+        `select ${COLUMNS}, error, lease_owner, dedupe_key, created_ms, deadline_ms, next_run_ms, ended_ms,
+         ${this.#sql.now} as now_ms from saga_instance where ${conditions.join(' and ')} order by created_ms, id limit ${String(limit)} ${lock}`,
         values,
       ),
     );
@@ -249,6 +253,7 @@ export class PortableStore implements Store {
       createdMs: Number(row.created_ms),
       deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
       nextRunMs: Number(row.next_run_ms),
+      nowMs: Number(row.now_ms),
       endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
     }));
   }
@@ -292,6 +297,30 @@ export class PortableStore implements Store {
     return Number(rows[0]?.now_ms);
   }
 
+  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly StoreRow[]): Promise<(Stored | undefined)[]> {
+    const locked = await this.#lockedByOthers(tx, rows);
+    return inOrder(rows, async (row) =>
+      locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
+    );
+  }
+
+  /**
+   * Locks the rows that are free, and returns the ids of the others. Waiting for one, as for a signal in a transaction that
+   * is still open, would hold up the whole batch.
+   */
+  async #lockedByOthers(tx: SqlConnection<Dialect>, rows: readonly { readonly id: string }[]): Promise<Set<string>> {
+    if (this.#sql.lock === '') return new Set();
+    const select = async (ids: readonly string[], lock: string): Promise<Set<string>> => {
+      const text = `select id from saga_instance where id in (${marks(ids)}) ${lock}`;
+      return new Set((await tx.query<Pick<InstanceRow, 'id'>>(text, ids)).rows.map(({ id }) => textOf(id)));
+    };
+    const ids = rows.map(({ id }) => id);
+    const ours = await select(ids, this.#sql.lock);
+    const others = ids.filter((id) => !ours.has(id));
+    // A row that is gone is not locked.
+    return others.length === 0 ? new Set() : select(others, '');
+  }
+
   async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
     const { why, record } = row;
@@ -318,13 +347,17 @@ export class PortableStore implements Store {
     return this.#transaction((tx) => inOrder(rows, (row) => work(tx, row)));
   }
 
-  #transaction<T>(work: (tx: SqlConnection<Dialect>) => Promise<T>): Promise<T> {
+  #transaction<T>(work: (tx: SqlConnection<Dialect>) => Promise<T>, statementTimeoutMs = this.#options.timeoutMs): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
-    return this.#db.transaction(work, this.#db.dialect === 'mysql' ? { isolation: 'read committed' } : {});
+    const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
+    return this.#db.transaction(work, { statementTimeoutMs, ...isolation });
   }
 }
 
 const COLUMNS = 'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count';
+
+/** See `shownStatus`. */
+const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
 
 /** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
 async function inOrder<Row extends { readonly id: string }, Result>(
@@ -339,11 +372,6 @@ async function inOrder<Row extends { readonly id: string }, Result>(
 
 function marks(values: readonly unknown[]): string {
   return values.map(() => '?').join(', ') || 'null';
-}
-
-/** Columns that compare byte by byte come as bytes. */
-function textOf(value: string | Uint8Array): string {
-  return typeof value === 'string' ? value : Buffer.from(value).toString();
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {

@@ -10,28 +10,33 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
+  renewalTimeoutMs,
   stateOf,
   type Store,
   type Stored,
   type StoredInstance,
+  type StoreOptions,
   type StoreRow,
 } from './store.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
+/** A number, as text if the user's pool does not parse it. */
+type Numeric = number | string;
+
 interface InstanceRow {
   readonly id: string;
   readonly definition: string;
-  readonly version: number;
+  readonly version: Numeric;
   readonly shape: string;
   readonly status: string;
   readonly reason: string | null;
   readonly input: string;
   readonly state: string;
-  readonly attempts: number;
+  readonly attempts: Numeric;
   readonly mail: string;
-  readonly mail_count: number;
+  readonly mail_count: Numeric;
 }
 
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
@@ -41,18 +46,18 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly #db: SqlDatabase;
+  readonly #options: StoreOptions;
 
-  constructor(db: SqlDatabase, hooksPerCommit: number) {
+  constructor(db: SqlDatabase, options: StoreOptions) {
+    this.#options = options;
     this.#db = db;
-    const begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
-    // A dedupe key may have to wait for somebody else's commit, and no other call should wait with it.
-    this.begin = (row) => (row.dedupeKey === undefined ? begin(row) : this.beginIn(db, row));
+    this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
     this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
-    this.storeWith = storeWithHooks(hooksPerCommit, (work) => db.transaction(work), storeRows);
+    this.storeWith = storeWithHooks(db, options, storeRows);
   }
 
-  async beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await insertRows(connection, [row]);
+  async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
+    const [inserted] = await insertRows(connection ?? this.#db, [row]);
     return inserted;
   }
 
@@ -78,8 +83,8 @@ export class PostgresStore implements Store {
       this.#db.query<
         InstanceRow & {
           readonly fence: number | string;
-          readonly now_ms: number;
-          readonly remaining_ms: number;
+          readonly now_ms: Numeric;
+          readonly remaining_ms: Numeric;
         }
       >(sql.claim, [
         owner,
@@ -93,17 +98,23 @@ export class PostgresStore implements Store {
     return rows.map((row) => ({
       ...instanceOf(row),
       fence: Number(row.fence),
-      nowMs: row.now_ms,
-      remainingMs: row.remaining_ms,
+      nowMs: Number(row.now_ms),
+      remainingMs: Number(row.remaining_ms),
     }));
   }
 
   async renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
-    const { rows } = await this.#db.query<Omit<Renewal, 'mail'> & { readonly mail: string | null }>(
+    const { rows } = await this.#db.query<{ id: string; renewed: Numeric; lost: Numeric; mail: string | null }>(
       sql.renew,
       [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
+      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
     );
-    return rows.map((row) => ({ ...row, mail: row.mail ?? undefined }));
+    return rows.map(({ id, renewed, lost, mail }) => ({
+      id,
+      renewed: Number(renewed) === 1,
+      lost: Number(lost) === 1,
+      mail: mail ?? undefined,
+    }));
   }
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
@@ -115,17 +126,18 @@ export class PostgresStore implements Store {
     return rows.length > 0;
   }
 
-  async find(filter: InstanceFilter): Promise<StoredInstance[]> {
+  async find(filter: InstanceFilter, connection: SqlConnection<Dialect> = this.#db): Promise<StoredInstance[]> {
     const { rows } = await withSchema('tccSagaSchema', () =>
-      this.#db.query<
+      connection.query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
           readonly dedupe_key: string | null;
-          readonly created_ms: number;
-          readonly deadline_ms: number | null;
-          readonly next_run_ms: number;
-          readonly ended_ms: number | null;
+          readonly created_ms: Numeric;
+          readonly deadline_ms: Numeric | null;
+          readonly next_run_ms: Numeric;
+          readonly ended_ms: Numeric | null;
+          readonly now_ms: Numeric;
         }
       >(sql.find, [
         filter.ids ?? null,
@@ -143,10 +155,11 @@ export class PostgresStore implements Store {
       error: row.error ?? undefined,
       owner: row.lease_owner ?? undefined,
       dedupeKey: row.dedupe_key ?? undefined,
-      createdMs: row.created_ms,
-      deadlineMs: row.deadline_ms ?? undefined,
-      nextRunMs: row.next_run_ms,
-      endedMs: row.ended_ms ?? undefined,
+      createdMs: Number(row.created_ms),
+      deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
+      nextRunMs: Number(row.next_run_ms),
+      nowMs: Number(row.now_ms),
+      endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
     }));
   }
 
@@ -156,10 +169,11 @@ export class PostgresStore implements Store {
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { id, definition, version, shape, attempts, mail } = row;
+  const { id, definition, shape, mail } = row;
+  const [version, attempts] = [Number(row.version), Number(row.attempts)];
   const input = JSON.parse(row.input) as unknown;
   const record = recordOf(row.status, row.reason, row.state);
-  return { id, definition, version, shape, attempts, input, record, mail, mailCount: row.mail_count };
+  return { id, definition, version, shape, attempts, input, record, mail, mailCount: Number(row.mail_count) };
 }
 
 async function insertRows(
@@ -181,9 +195,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
   ];
   const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: number }>(sql.begin, values),
+    connection.query<{ id: string; now_ms: Numeric }>(sql.begin, values),
   );
-  const inserted = new Map(result.rows.map((row) => [row.id, row.now_ms]));
+  const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => {
     const nowMs = inserted.get(id);
     // Of two rows with one id in a batch, the first went in.
@@ -196,7 +210,7 @@ async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly StoreRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: number; mail: string | null }>(sql.store, [
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(sql.store, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
@@ -208,6 +222,6 @@ async function storeRows(
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
   ]);
-  const stored = new Map(result.rows.map((row) => [row.at, { mail: row.mail ?? undefined }]));
+  const stored = new Map(result.rows.map((row) => [Number(row.at), { mail: row.mail ?? undefined, ...(Number(row.locked) === 1 && { locked: true as const }) }]));
   return rows.map((_, at) => stored.get(at + 1));
 }

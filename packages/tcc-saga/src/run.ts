@@ -7,10 +7,11 @@ import {
   type BackoffOptions,
   retry,
   type Runtime,
+  sleep,
   type Timer,
-  validUntilMs,
   withSpan,
 } from '@quorate/runtime';
+import { Lease } from '@quorate/runtime/internal';
 import type { BarrierOp } from './core/barrier.js';
 import type { Outcome } from './definition.js';
 import { LeaseLostError } from './errors.js';
@@ -33,14 +34,18 @@ export interface RunHost {
 
 /** The way in which a run ended. */
 export type RunEnd =
-  | { readonly how: 'ended'; readonly outcome: Outcome }
+  | { readonly how: 'ended'; readonly outcome: () => Outcome }
   /** Given up until its next attempt. */
   | { readonly how: 'paused'; readonly delayMs: number }
   /** The lease is gone, or was given back on closing. */
   | { readonly how: 'stopped' };
 
-/** The result of a write: its effect, or why it has none. */
-export type Saved = Stored | 'fenced' | 'hook-failed';
+/** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
+export type Saved = Stored | 'stopped' | 'hook-failed';
+
+/** The pauses before a write is repeated: after a failure, and while another transaction has locked the row. */
+const AFTER_FAILURE = { minMs: 50, maxMs: 2_000 };
+const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
 
 /**
  * One instance in the hands of one coordinator, from claim to end, pause or loss of the lease. This is what TCCs and sagas have in
@@ -64,8 +69,9 @@ export abstract class Run {
   protected writing: Promise<void> | undefined;
   readonly #claimedAt: number;
   #storing = false;
-  #leaseEnd: number;
-  #leaseTimer: Timer | undefined;
+  /** Whether it invokes nothing more. It may still be handing the instance over. */
+  #halted = false;
+  #lease: Lease;
   #deadlineTimer: Timer | undefined;
   readonly #outcome = deferred<RunEnd>();
 
@@ -76,7 +82,7 @@ export abstract class Run {
     this.id = instance.id;
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
-    this.#leaseEnd = validUntilMs(claimedAt, host.leaseMs);
+    this.#lease = this.#hold(claimedAt);
     this.finished = this.#outcome.promise;
   }
 
@@ -85,9 +91,12 @@ export abstract class Run {
   /** Messages came in since the last claim or write. */
   abstract receive(mail: string): void;
 
+  /** The write with which the next coordinator goes on at once; undefined if this run has learned nothing. */
+  protected abstract handOverRow(): StoreRow | undefined;
+
   /** Whether a renewal makes sense: a write under way renews the lease itself. */
   get renewable(): boolean {
-    return !this.#storing && !this.#stopped.signal.aborted;
+    return !this.#storing && !this.#halted;
   }
 
   /** The number of messages that this run knows. */
@@ -97,15 +106,26 @@ export abstract class Run {
 
   /** The lease was renewed by a request that was sent at `sentAt`. */
   renewed(sentAt: number): void {
-    this.#leaseEnd = Math.max(this.#leaseEnd, validUntilMs(sentAt, this.host.leaseMs));
+    this.#lease.renewed(sentAt);
   }
 
-  /** Stops at once: operations in flight are aborted and no longer waited for, and nothing more is written. */
-  stop(reason: Error): void {
+  /** Stops at once, and gives the instance back with all that is known of it. Never rejects. */
+  async handOver(reason: Error): Promise<void> {
     if (this.#stopped.signal.aborted) return;
-    this.#stopped.abort(reason);
-    for (const abandon of this.#attempts.values()) abandon(reason);
-    this.end({ how: 'stopped' });
+    this.#stop(reason);
+    // A write in flight would otherwise take back the lease that is given up here.
+    await this.writing;
+    const row = this.handOverRow();
+    try {
+      // A renewal may hold the row for a moment.
+      for (let tries = 1; row !== undefined && tries <= 5; tries++) {
+        if ((await this.host.store.store(row))?.locked !== true) return;
+        await sleep(this.host.runtime, 10 * tries);
+      }
+    } catch (error) {
+      // The lease runs out by itself.
+      this.report('release', error);
+    }
   }
 
   /** Stops because somebody else holds the lease, or may. */
@@ -113,17 +133,12 @@ export abstract class Run {
     if (this.#stopped.signal.aborted) return;
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
-    this.stop(new LeaseLostError(this.id));
-  }
-
-  /** Resolves when no write is under way, after a stop too. */
-  async quiet(): Promise<void> {
-    await this.writing;
+    this.#stop(new LeaseLostError(this.id));
   }
 
   /** Whether this run was stopped. A call, because that can change during every await. */
   protected isStopped(): boolean {
-    return this.#stopped.signal.aborted;
+    return this.#halted;
   }
 
   /** The time in the database's clock. */
@@ -140,27 +155,18 @@ export abstract class Run {
     this.#deadlineTimer = this.host.runtime.setTimer(this.untilDeadlineMs(), run);
   }
 
-  protected watchLease(): void {
-    const { runtime } = this.host;
-    this.#leaseTimer?.cancel();
-    this.#leaseTimer = runtime.setTimer(this.#leaseEnd - runtime.monotonic(), () => {
-      if (this.#leaseEnd > runtime.monotonic()) this.watchLease();
-      // Whether a write under way still counts is decided by its fence; nothing is being invoked meanwhile.
-      else if (!this.#storing) this.lose();
-    });
-  }
-
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
   protected async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
     this.#storing = true;
     const result = hook === undefined ? await this.#saveAlone(row) : await this.#saveWith(row, hook);
     this.#storing = false;
-    if (result === 'fenced') this.lose();
-    return result;
+    if (result !== undefined) return result;
+    this.lose();
+    return 'stopped';
   }
 
   protected end(end: RunEnd): void {
-    this.#leaseTimer?.cancel();
+    this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
   }
@@ -237,47 +243,96 @@ export abstract class Run {
     tccSagaEvents.step.publish(branch === undefined || op === undefined ? event : { ...event, branch, op });
   }
 
-  /** Writes until it is known whether the fence held: repeating the write gives the same answer. */
-  async #saveAlone(row: StoreRow): Promise<Stored | 'fenced'> {
+  #hold(sentAtMs: number): Lease {
+    const { runtime, leaseMs } = this.host;
+    const lease = new Lease({ runtime, what: 'the lease of a saga', leaseMs, sentAtMs });
+    lease.signal.addEventListener('abort', () => {
+      // Whether a write in flight still counts is decided by its fence.
+      if (!this.#storing) this.lose();
+    });
+    return lease;
+  }
+
+  /** Aborts the operations in flight, and no longer waits for them. */
+  #halt(reason: Error): void {
+    this.#halted = true;
+    for (const abandon of this.#attempts.values()) abandon(reason);
+  }
+
+  #stop(reason: Error): void {
+    this.#halt(reason);
+    this.#stopped.abort(reason);
+    this.end({ how: 'stopped' });
+  }
+
+  /**
+   * Writes until it is known whether the fence held; undefined if it did not.
+   *
+   * A write that got no answer may still arrive, at any time, and would undo later writes with the same fence. So it is
+   * this run's last: a decision becomes a hand-over, and the next claim goes on with a new fence.
+   */
+  async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
     const { runtime, store } = this.host;
-    const write = async (): Promise<Stored | 'fenced'> => {
-      const sentAt = runtime.monotonic();
-      const stored = await store.store(row);
-      if (stored === undefined) return 'fenced';
-      this.renewed(sentAt);
-      return stored;
-    };
+    const write = (one: StoreRow) => this.#whenUnlocked(() => store.store(one));
     try {
-      return await retry(runtime, write, {
-        attempts: Number.POSITIVE_INFINITY,
-        minMs: 50,
-        maxMs: 2_000,
+      return await write(row);
+    } catch (error) {
+      if (this.#stopped.signal.aborted) return 'stopped';
+      this.report('store', error);
+    }
+    const isDecision = row.why === 'decision';
+    if (isDecision) this.#halt(new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} is handed over`));
+    const last = (isDecision ? this.handOverRow() : undefined) ?? row;
+    try {
+      const stored = await retry(runtime, () => write(last), {
+        ...AFTER_FAILURE,
+        attempts: Infinity,
         signal: this.#stopped.signal,
         onRetry: (error) => {
           this.report('store', error);
         },
       });
+      if (stored === undefined || !isDecision) return stored;
+      this.end({ how: 'paused', delayMs: 0 });
     } catch {
       // The run was stopped meanwhile, and others decide what is stored.
-      return 'fenced';
     }
+    return 'stopped';
   }
 
   /**
    * The last write and the hook, in one transaction. The write comes first: its row lock keeps everybody else away
    * for as long as the hook takes, and a lease that is gone is noticed before the hook runs.
    */
-  async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved> {
+  async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved | undefined> {
     try {
-      const stored = await this.host.store.storeWith(row, async (tx) => {
-        await hook(tx);
-        this.point('hooked');
-      });
-      return stored ?? 'fenced';
+      return await this.#whenUnlocked(() =>
+        this.host.store.storeWith(row, async (tx) => {
+          await hook(tx);
+          this.point('hooked');
+        }),
+      );
     } catch (error) {
+      if (this.#stopped.signal.aborted) return 'stopped';
       this.report('hook', error);
       this.instanceError = describeError(error);
       return 'hook-failed';
+    }
+  }
+
+  /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
+  async #whenUnlocked(write: () => Promise<Stored | undefined>): Promise<Stored | undefined> {
+    const { runtime } = this.host;
+    for (let tries = 1; ; tries++) {
+      const sentAt = runtime.monotonic();
+      const stored = await write();
+      if (stored?.locked !== true) {
+        if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
+        // The fence held, so nobody has taken the instance while the lease was out.
+        else if (stored !== undefined && !this.#halted) this.#lease = this.#hold(sentAt);
+        return stored;
+      }
+      await sleep(runtime, this.retryMs(tries, WHILE_LOCKED), { signal: this.#stopped.signal });
     }
   }
 }

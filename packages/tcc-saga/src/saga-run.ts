@@ -1,6 +1,8 @@
 import { describeError, numberOption, type Timer } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
 import {
   advanceSaga,
+  handOverSaga,
   isSagaOver,
   NEVER_MS,
   resumeSaga,
@@ -13,18 +15,18 @@ import {
   type StepResult,
 } from './core/saga.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
-import { encodeJson } from './values.js';
-import { readMail, type SagaMessage } from './mail.js';
+import { messageOf, readMail, type StoredMessage } from './mail.js';
 import { sagaOutcomeOf, stepValues } from './outcome.js';
 import { Run, type RunEnd, type RunHost } from './run.js';
-import { type AnySaga, type SagaStep, scopeOutputs } from './saga.js';
-import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow } from './store.js';
+import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from './saga.js';
+import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow, UNSTORABLE } from './store.js';
+import { inputOf, outputOf, storedOutput } from './values.js';
 
 /** A saga in the hands of one coordinator. It executes what the core commands: the only place where steps are invoked. */
 export class SagaRun extends Run {
   readonly #definition: AnySaga;
   readonly #steps: ReadonlyMap<string, SagaStep>;
-  readonly #mail: SagaMessage[];
+  readonly #mail: StoredMessage[];
   #machine: SagaMachine | undefined;
   #dueTimer: Timer | undefined;
 
@@ -41,7 +43,6 @@ export class SagaRun extends Run {
 
   override start(): void {
     this.point('claimed');
-    this.watchLease();
     const { name, version, shape, steps } = this.#definition;
     const { claims = 0, ...record } = this.instance.record as SagaRecord;
     if (this.instance.shape !== shape) {
@@ -91,6 +92,10 @@ export class SagaRun extends Run {
     super.end(end);
   }
 
+  protected override handOverRow(): StoreRow | undefined {
+    return this.#machine === undefined ? undefined : this.#row('retry', handOverSaga(this.#machine), 0);
+  }
+
   #tell(event: SagaEvent): void {
     if (this.#machine !== undefined) this.#apply(advanceSaga(this.#machine, event, this.nowMs()));
   }
@@ -132,7 +137,7 @@ export class SagaRun extends Run {
 
   async #invoke(op: SagaOp, step: SagaStep): Promise<StepResult> {
     const known = this.#machine?.record.steps[step.name];
-    const attempt = (known?.attempts ?? 0) + 1;
+    const attempt = (known?.attempts ?? 0) + (known?.handOvers ?? 0) + 1;
     try {
       return await this.attempt(op, step.name, step.timeoutMs, (signal) =>
         this.#call(op, step, attempt, signal),
@@ -140,6 +145,10 @@ export class SagaRun extends Run {
     } catch (error) {
       const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
       const { name: definition } = this.#definition;
+      if (op === 'run' && error instanceof UnstorableValueError) {
+        this.host.failures.unstorable(this.id, definition, step.name, error);
+        return { outcome: 'unstorable', error: describeError(error) };
+      }
       if (!refused && !this.isStopped())
         this.host.failures.attempt({ id: this.id, definition, branch: step.name, op, attempt, error });
       const retryMs = this.retryMs(attempt, step.retry);
@@ -150,34 +159,36 @@ export class SagaRun extends Run {
   // Async, so that what a step throws synchronously becomes a rejection.
   async #call(op: SagaOp, step: SagaStep, attempt: number, signal: AbortSignal): Promise<StepResult> {
     const record = this.#machine?.record ?? (this.instance.record as SagaRecord);
-    const saga = {
-      input: this.instance.input,
-      outputs: scopeOutputs(stepValues(record, (known) => known.output)),
-    };
-    if (op === 'run' && step.when?.(saga) === false) return { outcome: 'skipped' };
-    if (op === 'compensate' && record.steps[step.name]?.state !== 'done' && isNotNeeded(step, saga))
-      return { outcome: 'succeeded' };
-    const scope = step.scopeOf(saga);
-    const context = { gid: this.id, branch: step.name, ...scope, attempt, signal };
+    const whole = (): Scope => this.#scope(record);
+    if (op === 'run' && step.when !== undefined && !isNeeded(step.name, step.when(whole())))
+      return { outcome: 'skipped' };
+    const known = record.steps[step.name];
+    const context = { gid: this.id, branch: step.name, attempt, signal };
     if (op === 'compensate') {
-      const { output } = record.steps[step.name] ?? {};
-      if (typeof step.compensate === 'function') await step.compensate({ ...context, op, output });
+      if (typeof step.compensate !== 'function' || (known?.state !== 'done' && isNotNeeded(step, whole)))
+        return { outcome: 'succeeded' };
+      // Results of other steps could make the request larger than the participant takes, when it has taken the run.
+      const scope = step.scopeOf(this.#scope(record, lineOf(step, this.#definition.steps)));
+      await step.compensate({ ...context, ...scope, op, output: outputOf(known) });
       return { outcome: 'succeeded' };
     }
+    const scope = step.scopeOf(whole());
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
-    const answer = await step.run({ ...context, op });
-    if (answer === undefined) return { outcome: 'succeeded' };
-    return {
-      outcome: 'succeeded',
-      output: JSON.parse(encodeJson(`the result of step ${step.name}`, answer)),
-    };
+    const answer = await step.run({ ...context, ...scope, op });
+    return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
+  }
+
+  /** New copies of the input and of the results: of all steps, or `only` of these. */
+  #scope(record: SagaRecord, only?: ReadonlySet<string>): Scope {
+    const outputs = stepValues(record, (known, name) => (only?.has(name) === false ? undefined : outputOf(known)));
+    return { input: inputOf(this.instance), outputs: scopeOutputs(outputs) };
   }
 
   /** Whether a wait is over. */
   #look(
     name: string,
     wait: NonNullable<SagaStep['wait']>,
-    scope: Parameters<Extract<typeof wait, { for: 'delay' }>['delayMs']>[0],
+    scope: Scope,
   ): StepResult {
     const nowMs = this.nowMs();
     const { untilMs } = this.#machine?.record.steps[name] ?? {};
@@ -185,10 +196,14 @@ export class SagaRun extends Run {
       const end = untilMs ?? nowMs + numberOption(`${name}.delayMs`, wait.delayMs(scope), { max: MAX_MS });
       return end <= nowMs ? { outcome: 'succeeded' } : { outcome: 'later', untilMs: end };
     }
-    for (const { signal } of this.#mail) {
-      if (signal?.name !== name) continue;
+    for (const message of this.#mail) {
+      if (message.signal?.name !== name) continue;
       try {
-        return { outcome: 'succeeded', output: wait.parse?.(signal.payload) ?? signal.payload };
+        const payload = messageOf(message).signal?.payload;
+        const parsed = wait.parse?.(payload);
+        // A `parse` that only asserts returns nothing.
+        const output = parsed === undefined ? payload : parsed;
+        return { outcome: 'succeeded', ...storedOutput(`the result of ${name}.parse`, output) };
       } catch (error) {
         this.report('signal', error);
       }
@@ -207,14 +222,13 @@ export class SagaRun extends Run {
     const row = this.#row(why, record, untilMs);
     this.point(why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending');
     const result = await this.save(row, why === 'end' ? this.#hook(record) : undefined);
-    if (this.isStopped() || result === 'fenced') return;
+    if (this.isStopped() || result === 'stopped') return;
     if (result === 'hook-failed') {
       this.#tell({ type: 'end-failed', untilMs: this.#retryAtMs() });
       return;
     }
     switch (why) {
       case 'decision': {
-        this.watchLease();
         this.point('decided');
         // The mail comes first: the saga may pause next, and its row then says that all mail is known.
         if (result.mail !== undefined) this.receive(result.mail);
@@ -228,7 +242,7 @@ export class SagaRun extends Run {
         return;
       case 'end':
         this.point('ended');
-        this.end({ how: 'ended', outcome: sagaOutcomeOf(this.instance, record) });
+        this.end({ how: 'ended', outcome: () => sagaOutcomeOf(this.instance, record) });
     }
   }
 
@@ -237,7 +251,7 @@ export class SagaRun extends Run {
       id: this.id,
       fence: this.fence,
       why,
-      error: this.instanceError,
+      error: this.instanceError ?? unstorableIn(record),
       mailCount: this.#mail.length,
     };
     if (why !== 'retry')
@@ -272,18 +286,36 @@ export class SagaRun extends Run {
 
   #reportStuck(record: SagaRecord): void {
     const attempts = Math.max(0, ...Object.values(record.steps).map((step) => step.attempts ?? 0));
-    if (isSagaOver(record.status) || (attempts < this.host.stuckAfter && record.status !== 'stuck')) return;
+    const status = unstorableIn(record) === undefined ? record.status : 'stuck';
+    if (isSagaOver(status) || (attempts < this.host.stuckAfter && status !== 'stuck')) return;
     const errors = stepValues(record, (step) => step.compensationError ?? step.error);
     if (this.instanceError !== undefined) errors[''] = this.instanceError;
     const { name: definition } = this.#definition;
-    this.host.failures.stuck({ id: this.id, definition, status: record.status, attempts, errors });
+    this.host.failures.stuck({ id: this.id, definition, status, attempts, errors });
   }
 }
 
-/** Whether its condition kept a step from running, although its outcome counts as unknown because a process died at it. */
-function isNotNeeded(step: SagaStep, saga: Parameters<SagaStep['scopeOf']>[0]): boolean {
+/** The error of a saga that is stuck because a result cannot be stored. */
+function unstorableIn(record: SagaRecord): string | undefined {
+  const [name] = Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
+  if (name === undefined) return undefined;
+  return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
+}
+
+/** The names of a step and of all that it comes after. */
+function lineOf(step: SagaStep, steps: readonly SagaStep[]): Set<string> {
+  const line = new Set([step.name]);
+  for (const { name, after } of steps.toReversed()) if (line.has(name)) for (const one of after) line.add(one);
+  return line;
+}
+
+/**
+ * Whether its condition kept a step from running, although its outcome counts as unknown because a process died at it. Only
+ * `false` is proof: an earlier release ran the step for any other answer.
+ */
+function isNotNeeded(step: SagaStep, saga: () => Scope): boolean {
   try {
-    return step.when?.(saga) === false;
+    return step.when?.(saga()) === false;
   } catch {
     // Compensating is safe in any case, and a broken condition must not wedge the saga.
     return false;

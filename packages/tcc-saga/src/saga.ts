@@ -59,7 +59,8 @@ export interface SagaStep extends StepPlan {
   readonly wait: SagaWait | undefined;
 }
 
-interface Scope {
+/** The input and the results that a step sees. */
+export interface Scope {
   readonly input: unknown;
   readonly outputs: Readonly<Record<string, unknown>>;
 }
@@ -329,7 +330,10 @@ class Definition implements AnySaga {
         when:
           when === undefined && step.when === undefined
             ? undefined
-            : (outer) => (when?.(outer) ?? true) && (step.when?.(scopeOf(outer)) ?? true),
+            : (outer) => {
+                const answer = when === undefined || when(outer);
+                return isNeeded(name, answer) && step.when !== undefined ? step.when(scopeOf(outer)) : answer;
+              },
       };
     });
     return this.#with({
@@ -396,6 +400,13 @@ function shapeOf(steps: readonly SagaStep[]): string {
       return `${name}${pivot ? '!' : ''}${usual ? '' : `<${after.join('+')}`}`;
     })
     .join(' ');
+}
+
+/** Reads the answer of a step's `when` as `if` would. A promise would always count as yes, so it is refused. */
+export function isNeeded(step: string, answer: unknown): boolean {
+  if (typeof (answer as Partial<PromiseLike<unknown>> | undefined)?.then === 'function')
+    throw new InvalidOptionError(`${step}.when`, answer, 'a function that answers at once, not an async one');
+  return Boolean(answer);
 }
 
 /** The results of steps, those of nested sagas under their names. */

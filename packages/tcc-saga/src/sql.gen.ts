@@ -325,11 +325,14 @@ limit 1`,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
-  (extract(epoch from ended_at) * 1000)::float8 as ended_ms
+  (extract(epoch from ended_at) * 1000)::float8 as ended_ms,
+  (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms
 from saga_instance
 where ($1::text[] is null or id = any ($1::text[]))
   and ($2::text is null or definition = $2)
-  and ($3::text[] is null or status = any ($3::text[]))
+  -- See \`shownStatus\`.
+  and ($3::text[] is null
+    or case when status = 'running' and error like 'RESULT_NOT_STORABLE%' then 'stuck' else status end = any ($3::text[]))
   and ($4::text is null or dedupe_key = $4)
   and ($5::float8 is null or created_at <= clock_timestamp() - $5::float8 * interval '1 millisecond')
   and (not $6::boolean or ended_at is null)
@@ -357,11 +360,11 @@ where id in (
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
   -- See store.sql for the coalesce.
-  where coalesce(s.ended_at is null, false)
+  where coalesce(s.ended_at is null, false) and s.lease_owner is not null
   for update of s skip locked
 )
 update saga_instance s
-set next_run_at = clock_timestamp(), lease_owner = null
+set next_run_at = clock_timestamp(), lease_owner = null, attempts = s.attempts - 1
 from held
 where s.id = held.id`,
   'renew': `-- Rows that are locked are being written, by a write that renews their lease itself: never wait for them, or two
@@ -379,30 +382,47 @@ with held as materialized (
   where s.id = held.id
   returning s.id
 )
-select u.id, renewed.id is not null as renewed, s.fence is distinct from u.fence or s.ended_at is not null as lost,
+select u.id, (renewed.id is not null)::int as renewed,
+  (s.fence is distinct from u.fence or s.ended_at is not null)::int as lost,
   case when s.fence = u.fence and s.mail_count > u.mail_count then s.mail end as mail
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id`,
-  'store': `update saga_instance s
-set status = u.status,
-  reason = u.reason,
-  state = u.state::json,
-  error = u.error,
-  attempts = u.attempts,
-  next_run_at = clock_timestamp()
-    -- A message that the writer does not know yet ends the pause before it begins.
-    + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
-  lease_owner = case when u.why = 'decision' then s.lease_owner end,
-  decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
-  ended_at = case when u.why = 'end' then clock_timestamp() end
-from unnest(
-  $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-  $10::integer[]
-) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
--- The rows must be found by primary key. A plain \`ended_at is null\` lets the planner scan all of saga_instance_due, which
--- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
-where s.id = any ($1::text[]) and s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false)
--- The position and not the id: a batch may also hold the write of a former run of the same instance.
-returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail`,
+  'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
+-- hold up the whole batch.
+with given as (
+  select *
+  from unnest(
+    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
+    $10::integer[]
+  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
+), held as materialized (
+  select id from saga_instance where id = any ($1::text[]) for no key update skip locked
+), stored as (
+  update saga_instance s
+  set status = u.status,
+    reason = u.reason,
+    state = u.state::json,
+    error = u.error,
+    attempts = u.attempts,
+    next_run_at = clock_timestamp()
+      -- A message that the writer does not know yet ends the pause before it begins.
+      + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
+    lease_owner = case when u.why = 'decision' then s.lease_owner end,
+    decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
+    ended_at = case when u.why = 'end' then clock_timestamp() end
+  from given u
+  -- The rows must be found by primary key. A plain \`ended_at is null\` lets the planner scan all of saga_instance_due, which
+  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+  where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
+    and coalesce(s.ended_at is null, false)
+  -- The position and not the id: a batch may also hold the write of a former run of the same instance.
+  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail
+)
+select at::integer as at, mail, 0 as locked from stored
+union all
+select u.at::integer, null, 1
+from given u
+where u.id not in (select id from held)
+  and (select s.fence = u.fence and s.ended_at is null from saga_instance s where s.id = u.id)`,
 } as const;

@@ -8,9 +8,9 @@ export interface StepContext<Input, Outputs, Op extends SagaOp = SagaOp> {
   /** The name of the step; inside a nested saga with that one's name before it, such as `delivery.pack`. */
   readonly branch: string;
   readonly op: Op;
-  /** The input of the saga, after a round trip through JSON. */
+  /** The input of the saga, in a copy for this call alone. */
   readonly input: Input;
-  /** The results of the steps before this one. A skipped step has none. */
+  /** The results of the steps before this one. A skipped step has none. They are copies, too. */
   readonly outputs: Outputs;
   /** Counts the attempts from 1. */
   readonly attempt: number;
@@ -50,7 +50,7 @@ export interface StepOptions<Input, Outputs, Output> {
   /**
    * Does the work. Throw `BranchRefused` for a definite no: it left no effect, and no copy of the call will have one. The saga turns back
    * at once. After any other error the effect is unknown; the step is repeated, so it must tolerate that, for example by `barrier`. The result
-   * travels as JSON of at most 1 MiB.
+   * is stored as at most 1 MiB of JSON, with its types. One that cannot be stored makes the saga stuck, and the step is not repeated.
    */
   readonly run: (context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
   /**
@@ -64,7 +64,7 @@ export interface StepOptions<Input, Outputs, Output> {
    * @defaultValue false
    */
   readonly pivot?: boolean;
-  /** Whether the step is needed. It only looks at its arguments, because it may be asked again. */
+  /** Whether the step is needed: any falsy answer skips it. It only looks at its arguments, because it may be asked again. */
   readonly when?: (context: { readonly input: Input; readonly outputs: Outputs }) => boolean;
   /**
    * How long one attempt may take, in milliseconds, before it counts as failed.

@@ -1,3 +1,5 @@
+import type { Runtime } from '@quorate/runtime';
+import { renewalSchedule } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 
 /**
@@ -67,6 +69,23 @@ export interface StoreRow {
 export interface Stored {
   /** All messages from outside, if there are more than the writer knew. */
   readonly mail: string | undefined;
+  /** Set if nothing was written, because another transaction has locked the row. */
+  readonly locked?: true;
+}
+
+/** The settings of a store in a database. */
+export interface StoreOptions {
+  readonly runtime: Runtime;
+  readonly hooksPerCommit: number;
+  /** The deadline of a statement. */
+  readonly timeoutMs: number;
+  /** The server ends a transaction of ours that is idle for this long. */
+  readonly idleTimeoutMs: number;
+}
+
+/** The deadline of a renewal, which leaves time for another on a new connection. */
+export function renewalTimeoutMs({ timeoutMs }: StoreOptions, leaseMs: number): number {
+  return Math.min(timeoutMs, renewalSchedule(leaseMs).turnTimeoutMs);
 }
 
 /** Runs in the transaction of an instance's last write. */
@@ -81,6 +100,8 @@ export interface StoredInstance extends Omit<ClaimedInstance, 'fence' | 'nowMs' 
   readonly deadlineMs: number | undefined;
   readonly nextRunMs: number;
   readonly endedMs: number | undefined;
+  /** The time of the reading, in the store's clock. */
+  readonly nowMs?: number;
 }
 
 /** A lease in the hands of a run. */
@@ -122,8 +143,8 @@ export interface Store {
   readonly dialects: readonly Dialect[];
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
-  /** Like `begin`, in a transaction of the caller's. */
-  beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined>;
+  /** Like `begin`, but alone: in a transaction of the caller's, or without one in a statement of its own. */
+  beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined>;
   /** Writes an instance's state; undefined when the fence has moved on. */
   readonly store: (row: StoreRow) => Promise<Stored | undefined>;
   /** Like `store`, in one transaction with `hook`, which runs after the write. Rejects if the hook does. */
@@ -143,15 +164,15 @@ export interface Store {
   ): Promise<ClaimedInstance[]>;
   /** Prolongs the leases whose fence still holds, and tells of new messages. */
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]>;
-  /** Gives leases back, so that others may claim at once. */
+  /** Undoes claims of which nothing has run, so that others may claim at once. */
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;
   /**
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
    * too many.
    */
   post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean>;
-  /** The oldest first. */
-  find(filter: InstanceFilter): Promise<StoredInstance[]>;
+  /** The oldest first. In a caller's transaction, it finds what that has begun. */
+  find(filter: InstanceFilter, connection?: SqlConnection<Dialect>): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. */
   prune(olderThanMs: number, limit: number): Promise<number>;
 }
@@ -161,6 +182,17 @@ export const MAX_MS = 100 * 365 * 86_400_000;
 
 /** The most messages that an instance takes. */
 export const MAX_MESSAGES = 1_000;
+
+/**
+ * Begins the error of a saga that is stuck because a result cannot be stored. Its status stays `running` in the table: from
+ * `stuck` a coordinator of an earlier release would compensate, even after the pivot.
+ */
+export const UNSTORABLE = 'RESULT_NOT_STORABLE';
+
+/** The status that users see. */
+export function shownStatus(status: string, error: string | undefined): string {
+  return status === 'running' && error?.startsWith(UNSTORABLE) === true ? 'stuck' : status;
+}
 
 /** The part of a record that is stored as JSON. */
 export function stateOf(record: InstanceRecord): string {

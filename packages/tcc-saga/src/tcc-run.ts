@@ -1,6 +1,8 @@
 import { describeError } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
 import {
   advance,
+  handOverTcc,
   type InvocationResult,
   isTerminal,
   resume,
@@ -13,11 +15,11 @@ import {
 import type { TccBranch, TccDefinition } from './definition.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
 import type { CoordinatorErrorEvent } from './events.js';
-import { encodeJson } from './values.js';
 import { readMail } from './mail.js';
 import { byBranch, outcomeOf, outputsOf } from './outcome.js';
 import { Run, type RunHost } from './run.js';
 import type { ClaimedInstance, EndHook, StoreRow } from './store.js';
+import { inputOf, storedOutput } from './values.js';
 
 /** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
 export class TccRun extends Run {
@@ -35,7 +37,6 @@ export class TccRun extends Run {
 
   override start(): void {
     this.point('claimed');
-    this.watchLease();
     const stored = Object.keys(this.#stored.branches);
     const { branchNames, name, version } = this.#definition;
     if (stored.length !== branchNames.length || stored.some((branch) => !branchNames.includes(branch))) {
@@ -55,6 +56,13 @@ export class TccRun extends Run {
   override receive(mail: string): void {
     if (this.#machine !== undefined && asksToCancel(mail))
       this.#apply(advance(this.#machine, { type: 'deadline' }));
+  }
+
+  protected override handOverRow(): StoreRow | undefined {
+    if (this.#machine === undefined) return undefined;
+    // A TCC has no limit of attempts, so a round that was cut short may count.
+    const attempts = this.#machine.storing === 'decision' ? 0 : this.#attempt;
+    return { ...this.#row('retry', handOverTcc(this.#machine)), attempts, delayMs: 0 };
   }
 
   #apply(step: TccStep): void {
@@ -85,12 +93,14 @@ export class TccRun extends Run {
     const { timeoutMs, name: definition } = this.#definition;
     try {
       const answer = await this.attempt(op, branch, timeoutMs, (signal) => this.#call(op, branch, signal));
-      if (op !== 'try' || answer === undefined) return { outcome: 'succeeded' };
-      return {
-        outcome: 'succeeded',
-        output: JSON.parse(encodeJson(`the output of branch ${branch}`, answer)),
-      };
+      if (op !== 'try') return { outcome: 'succeeded' };
+      return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
     } catch (error) {
+      // Another try would do no better, and every branch is cancelled whatever its try did.
+      if (op === 'try' && error instanceof UnstorableValueError) {
+        this.host.failures.unstorable(this.id, definition, branch, error);
+        return { outcome: 'refused', error: describeError(error) };
+      }
       const refused = op === 'try' && (error instanceof BranchRefused || error instanceof SuspendedError);
       if (!refused && !this.isStopped())
         this.host.failures.attempt({ id: this.id, definition, branch, op, attempt: this.#attempt, error });
@@ -107,7 +117,7 @@ export class TccRun extends Run {
     const context = {
       gid: this.id,
       branch,
-      input: this.instance.input,
+      input: inputOf(this.instance),
       outputs,
       attempt: this.#attempt,
       signal,
@@ -129,14 +139,13 @@ export class TccRun extends Run {
     const before = why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending';
     this.point(before);
     const result = await this.save(row, why === 'end' ? this.#hook(record) : undefined);
-    if (this.isStopped() || result === 'fenced') return;
+    if (this.isStopped() || result === 'stopped') return;
     if (result === 'hook-failed') {
       this.#apply(advance(this.#machine, { type: 'end-failed' }));
       return;
     }
     switch (why) {
       case 'decision':
-        this.watchLease();
         this.#attempt = 1;
         this.instanceError = undefined;
         this.point('decided');
@@ -149,7 +158,7 @@ export class TccRun extends Run {
         return;
       case 'end':
         this.point('ended');
-        this.end({ how: 'ended', outcome: outcomeOf({ ...this.instance, record }) });
+        this.end({ how: 'ended', outcome: () => outcomeOf({ ...this.instance, record }) });
     }
   }
 

@@ -1,26 +1,34 @@
-import { abortable, deadline, type Deferred, deferred, type Runtime, type Timer } from '@quorate/runtime';
+import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime } from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Outcome } from './definition.js';
-import { CoordinatorClosedError } from './errors.js';
+import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from './errors.js';
+import type { Failures } from './failures.js';
+import { endOf } from './instance.js';
+import type { Store, StoredInstance } from './store.js';
 
-/** The calls of this process that wait for the end of an instance. */
+/** The parts and settings of {@link Waiters}, all checked. */
+export interface WaitersOptions {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly pollMs: number;
+  readonly timeoutMs: number;
+  /** Whether this process would take the instance up. */
+  readonly runsHere: (instance: StoredInstance) => boolean;
+}
+
+/** An instance that is due for this long, and for three polls, seems to have no coordinator. */
+const UNCLAIMED_MS = 5_000;
+
+/** The calls of this process that wait for the end of an instance. One query polls for all of them. */
 export class Waiters {
-  readonly #runtime: Runtime;
-  readonly #pollMs: number;
-  /** Returns the instances that have ended, with one query for all that are waited for. Never rejects. */
-  readonly #poll: (ids: readonly string[]) => Promise<readonly Outcome[]>;
-  readonly #waiting = new Map<string, Set<Deferred<Outcome>>>();
-  #timer: Timer | undefined;
-  #polling = false;
-  #closed = false;
+  readonly #options: WaitersOptions;
+  readonly #waiting = new Map<string, { readonly calls: Set<Deferred<Outcome>>; warned: boolean }>();
+  /** Runs while somebody waits, and keeps the process alive. */
+  #polls: Loop | undefined;
 
-  constructor(
-    runtime: Runtime,
-    pollMs: number,
-    poll: (ids: readonly string[]) => Promise<readonly Outcome[]>,
-  ) {
-    this.#runtime = runtime;
-    this.#pollMs = pollMs;
-    this.#poll = poll;
+  constructor(options: WaitersOptions) {
+    this.#options = options;
   }
 
   /** Resolves when the instance has ended, as far as this process learns it or the poll finds it. */
@@ -28,64 +36,93 @@ export class Waiters {
     id: string,
     { timeoutMs, signal }: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
   ): Promise<Outcome> {
-    const waiter = deferred<Outcome>();
+    const call = deferred<Outcome>();
     // A caller that has given up does not handle the rejection on closing.
-    waiter.promise.catch(() => undefined);
-    const waiters = this.#waiting.get(id) ?? new Set();
-    this.#waiting.set(id, waiters.add(waiter));
+    call.promise.catch(() => undefined);
+    const entry = this.#waiting.get(id) ?? { calls: new Set(), warned: false };
+    entry.calls.add(call);
+    this.#waiting.set(id, entry);
+    this.#polls ??= this.#startPolls();
     const limit =
       timeoutMs === undefined
         ? undefined
-        : deadline(this.#runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
-    this.#schedule();
+        : deadline(this.#options.runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
     try {
-      return await abortable(waiter.promise, limit?.signal ?? signal);
+      return await abortable(call.promise, limit?.signal ?? signal);
     } finally {
       limit?.[Symbol.dispose]();
-      waiters.delete(waiter);
-      if (waiters.size === 0 && this.#waiting.get(id) === waiters) this.#waiting.delete(id);
-      if (this.#waiting.size === 0) {
-        this.#timer?.cancel();
-        this.#timer = undefined;
-      }
+      entry.calls.delete(call);
+      if (entry.calls.size === 0) this.#waiting.delete(id);
+      if (this.#waiting.size === 0) void this.stopPolls();
     }
   }
 
-  /** Resolves the waits for an instance that has ended. */
-  notify(outcome: Outcome): void {
-    for (const waiter of this.#waiting.get(outcome.id) ?? []) waiter.resolve(outcome);
+  /** Polls once when a wait begins. Returns whether the instance is under way. Never rejects. */
+  async pollOne(id: string): Promise<boolean> {
+    try {
+      await this.#poll([id]);
+    } catch (error) {
+      // The next poll has a new connection.
+      if (errorCode(error) === 'DEADLINE_EXCEEDED') this.#options.failures.error('wait', error, id);
+      else this.#reject(id, error);
+    }
+    return this.#waiting.has(id);
   }
 
-  /** Ends the waits for an instance with an error. */
-  fail(id: string, error: unknown): void {
-    for (const waiter of this.#waiting.get(id) ?? []) waiter.reject(error);
+  /** Resolves the waits for an instance that has ended, each with a copy of its own. */
+  notify(id: string, outcome: () => Outcome): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.resolve(outcome());
+  }
+
+  /** Resolves when no poll is in flight. */
+  async stopPolls(): Promise<void> {
+    const polls = this.#polls;
+    this.#polls = undefined;
+    await polls?.stop(Infinity);
   }
 
   close(): void {
-    this.#closed = true;
-    this.#timer?.cancel();
-    for (const waiters of this.#waiting.values()) {
-      for (const waiter of waiters) waiter.reject(new CoordinatorClosedError('the wait was given up'));
-    }
+    for (const id of this.#waiting.keys()) this.#reject(id, new CoordinatorClosedError('the wait was given up'));
   }
 
-  #schedule(): void {
-    if (this.#timer !== undefined || this.#polling || this.#closed || this.#waiting.size === 0) return;
-    this.#timer = this.#runtime.setTimer(
-      this.#pollMs,
-      () => {
-        this.#timer = undefined;
-        void this.#pollOnce();
+  #reject(id: string, error: unknown): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.reject(error);
+  }
+
+  #startPolls(): Loop {
+    const { runtime, pollMs, timeoutMs, failures } = this.#options;
+    return startLoop({
+      runtime,
+      what: 'asking for the end of sagas',
+      firstDelayMs: pollMs,
+      turnTimeoutMs: 2 * timeoutMs,
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('wait', error);
       },
-      // A caller waits, so the process stays alive.
-      { keepAlive: true },
-    );
+      turn: () => this.#poll([...this.#waiting.keys()]).then(() => pollMs),
+    });
   }
 
-  async #pollOnce(): Promise<void> {
-    this.#polling = true;
-    for (const outcome of await this.#poll([...this.#waiting.keys()])) this.notify(outcome);
-    this.#polling = false;
-    this.#schedule();
+  async #poll(ids: readonly string[]): Promise<void> {
+    const found = await this.#options.store.find({ ids, limit: ids.length });
+    const missing = new Set(ids);
+    for (const instance of found) {
+      missing.delete(instance.id);
+      if (instance.endedMs === undefined) this.#warnIfUnclaimed(instance);
+      else this.notify(instance.id, () => endOf(instance));
+    }
+    for (const id of missing) this.#reject(id, new SagaNotFoundError(id));
+  }
+
+  #warnIfUnclaimed(instance: StoredInstance): void {
+    const { pollMs, failures, runsHere } = this.#options;
+    const { id, definition, version, nextRunMs, nowMs = nextRunMs } = instance;
+    const entry = this.#waiting.get(id);
+    if (entry?.warned !== false || nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) || runsHere(instance))
+      return;
+    entry.warned = true;
+    const message = `no coordinator takes up sagas of ${definition} version ${version}, or all are busy; list the definition in one, and call its start()`;
+    failures.unclaimed(id, new TccSagaError('NO_COORDINATOR', message));
   }
 }

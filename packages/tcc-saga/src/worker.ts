@@ -1,77 +1,129 @@
+import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
 import {
-  Alarm,
-  backoff,
-  deferred,
-  linkSignals,
-  Places,
-  type Runtime,
-  sleep,
-  type Timer,
-} from '@quorate/runtime';
+  CLOSE_GRACE_MS,
+  FairShare,
+  HealthTracker,
+  type Loop,
+  renewalSchedule,
+  settleWithin,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import { FairClaims } from './claims.js';
 import type { AnyDefinition, Outcome } from './definition.js';
 import { CoordinatorClosedError } from './errors.js';
-import type { Failures } from './failures.js';
-import type { Run } from './run.js';
+import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
-import type { ClaimedInstance, Store } from './store.js';
+import type { ClaimedInstance } from './store.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
-export interface WorkerOptions {
-  readonly store: Store;
-  readonly runtime: Runtime;
-  readonly failures: Failures;
-  readonly owner: string;
-  readonly leaseMs: number;
+export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
+  readonly timeoutMs: number;
   readonly concurrency: number;
-  readonly stuckAfter: number;
   readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
   readonly definitions: () => readonly AnyDefinition[];
-  readonly onEnded: (outcome: Outcome) => void;
+  readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
-/** The first delay before the worker looks for the commit of an enlisted begin; it doubles up to the poll interval. */
+/** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
 const EXPECT_MS = 10;
 
 /**
  * Claims instances that are due, holds their leases and runs them.
  *
- * One loop claims as many as there are places and looks again at once while claims find something. Then it sleeps until the
- * next poll, or until it is woken: an instance may be due.
- *
- * Participants that hang must not keep healthy instances waiting: see {@link Places}. While many are slow, only instances
- * that were never tried are claimed.
+ * One loop claims as many as there are slots, a fair share for each definition. Then it sleeps until the next poll, or until it
+ * is woken: an instance may be due. Another loop renews all leases with one request.
  */
 export class Worker {
   readonly #options: WorkerOptions;
   readonly #runs = new Map<string, Run>();
-  readonly #places: Places;
-  /** Places kept for the claim under way, and for inserts under way that come with a lease. */
+  readonly #slots: FairShare;
+  readonly #claims: FairClaims;
+  readonly #notStarted: HealthTracker;
+  readonly #firstPoll = deferred();
+  /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
   #reserved = 0;
-  #state: 'new' | 'started' | 'closing' | 'closed' = 'new';
-  readonly #alarm: Alarm;
-  #loop: Promise<void> | undefined;
-  /** Whether the loop stopped claiming for want of a place. */
+  /** The number of calls of `drain` in flight. */
+  #drains = 0;
+  #closing = false;
+  #polls: Loop | undefined;
+  #renewals: Loop | undefined;
+  /** Whether the last poll stopped for want of a slot. */
   #full = false;
-  #expectMs = Number.POSITIVE_INFINITY;
-  #renewTimer: Timer | undefined;
-  #renewing: Promise<void> | undefined;
-  readonly #drained = deferred();
+  #expectMs = Infinity;
+  /** Resolves when a slot is freed next. */
+  #freed: Deferred<void> | undefined;
 
   constructor(options: WorkerOptions) {
+    const { runtime, concurrency } = options;
     this.#options = options;
-    this.#alarm = new Alarm(options.runtime);
-    this.#places = new Places(options.runtime, { limit: options.concurrency }, () => {
+    this.#slots = new FairShare(runtime, { limit: concurrency }, () => {
       this.#roomMade();
     });
+    this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
+    this.#notStarted = new HealthTracker(runtime);
+    this.#notStarted.stopped();
+    // Nobody has to wait for the start.
+    this.#firstPoll.promise.catch(() => undefined);
   }
 
-  start(): void {
-    if (this.#state !== 'new') return;
-    this.#state = 'started';
-    this.#scheduleRenewal();
-    this.#loop = this.#run();
+  /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
+  start(): Promise<void> {
+    const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    this.#renewals ??= this.#startRenewals();
+    this.#polls ??= startLoop({
+      runtime,
+      what: 'claiming sagas',
+      // Each statement has its own deadline, and a claim has up to four.
+      turnTimeoutMs: Math.max(leaseMs, 4 * timeoutMs),
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('claim', error);
+        if (errorCode(error) === 'SCHEMA_MISSING') this.#firstPoll.reject(error);
+        else this.#firstPoll.resolve();
+      },
+      turn: async (turn) => {
+        const claimed = await this.#claimDue(turn);
+        this.#firstPoll.resolve();
+        // More may have become due meanwhile.
+        if (claimed > 0) return 0;
+        const delayMs = Math.min(this.#expectMs, pollMs);
+        this.#expectMs *= 2;
+        return delayMs;
+      },
+    });
+    return this.#firstPoll.promise;
+  }
+
+  /** Works until nothing is due and nothing runs. */
+  async drain(): Promise<void> {
+    this.#renewals ??= this.#startRenewals();
+    this.#drains++;
+    try {
+      for (;;) {
+        const wasIdle = this.#isIdle();
+        const claimed = await this.#claimDue();
+        if (this.#closing) throw new CoordinatorClosedError('drain');
+        if (wasIdle && claimed === 0 && this.#isIdle()) return;
+        if (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+      }
+    } finally {
+      this.#drains--;
+      this.#stopUnusedRenewals();
+    }
+  }
+
+  health(): Health {
+    const polls = this.#polls ?? this.#notStarted;
+    return worstHealth(polls.health(), this.#renewals?.health());
+  }
+
+  /** Whether this worker takes up instances. */
+  isWorking(): boolean {
+    return !this.#closing && (this.#polls !== undefined || this.#drains > 0);
   }
 
   /** Whether this process works on the instance. */
@@ -81,140 +133,114 @@ export class Worker {
 
   /** A message was posted: a run of this process need not wait for its next renewal to learn of it. */
   async deliver(id: string): Promise<void> {
-    if (this.#runs.get(id)?.renewable === true) await this.#renew([id]);
-    else this.wake();
+    const run = this.#runs.get(id);
+    if (run?.renewable !== true) {
+      this.wake();
+      return;
+    }
+    await this.#renew([run]).catch((error: unknown) => {
+      this.#options.failures.error('renew', error);
+    });
   }
 
-  /** Keeps room for an instance that is being inserted with a lease; false when there is none. */
-  reserve(): boolean {
-    if (this.#state !== 'started' || this.#room() <= 0) return false;
+  /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
+  reserve(name: string): boolean {
+    if (this.#polls === undefined || this.#closing || this.#full || this.#room(name) <= 0) return false;
     this.#reserved++;
     return true;
   }
 
-  /** Gives reserved room back: to the instance itself, when it was inserted. `sentAt` is from before the insert. */
+  /** Gives a reserved slot back: to the instance itself, when it was inserted. `sentAt` is from before the insert. */
   async unreserve(instance: ClaimedInstance | undefined, sentAt: number): Promise<void> {
-    if (instance !== undefined && this.#isStarted()) {
-      this.#reserved--;
-      this.#adopt(instance, sentAt);
-      return;
-    }
-    // A worker that closes begins nothing new.
-    if (instance !== undefined) await this.#giveBack([instance]);
-    this.#reserved--;
+    await this.#takeUp(instance === undefined ? [] : [instance], 1, sentAt);
     this.#roomMade();
   }
 
-  /** An instance was inserted in a transaction that may commit at any time: look again soon, then less and less often. */
+  /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
   expect(): void {
     this.#expectMs = EXPECT_MS;
-    this.#alarm.ringWithin(EXPECT_MS);
+    this.#polls?.wake(EXPECT_MS);
   }
 
-  /** Something may be due: looks now. */
+  /** Something may be due: polls now. */
   wake(): void {
-    this.#alarm.ring();
+    this.#polls?.wake();
   }
 
-  async close(drainMs: number): Promise<void> {
-    this.#state = 'closing';
-    this.#alarm.ring();
-    await this.#loop;
-    if (this.#runs.size + this.#reserved > 0 && drainMs > 0) {
-      const limit = linkSignals();
-      const late = sleep(this.#options.runtime, drainMs, { signal: limit.signal }).catch(() => undefined);
-      await Promise.race([this.#drained.promise, late]);
-      limit.abort();
-    }
-    this.#state = 'closed';
-    const left = [...this.#runs.values()];
-    for (const run of left) run.stop(new CoordinatorClosedError(`saga ${run.id} was given back`));
-    this.#renewTimer?.cancel();
-    // A write that is under way would otherwise take back the lease that is given up here.
-    await Promise.allSettled([this.#renewing, ...left.map((run) => run.quiet())]);
-    await this.#giveBack(left);
+  /** Lets runs go on for `drainMs`, and hands the rest over. Resolves with whether the store answered in time. */
+  async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
+    const { runtime } = this.#options;
+    this.#closing = true;
+    this.#firstPoll.resolve();
+    const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
+    if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
+    const handOvers = [...this.#runs.values()].map((run) =>
+      run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`)),
+    );
+    const rest = [polled, this.#renewals?.stop(CLOSE_GRACE_MS), this.#idle(), alsoAwaited()];
+    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([...handOvers, ...rest]));
   }
 
-  /** Lets others take instances up at once. */
-  async #giveBack(held: readonly { readonly id: string; readonly fence: number }[]): Promise<void> {
-    if (held.length === 0) return;
-    try {
-      await this.#options.store.release(held);
-    } catch (error) {
-      // The leases run out by themselves.
-      this.#options.failures.error('release', error);
-    }
+  #room(name: string): number {
+    return this.isWorking() ? this.#slots.freeFor(name) - this.#reserved : 0;
   }
 
-  /** Whether this worker takes up instances. A call, because that can change during every await. */
-  #isStarted(): boolean {
-    return this.#state === 'started';
+  #isIdle(): boolean {
+    return this.#runs.size + this.#reserved === 0;
   }
 
-  #room(): number {
-    return this.#places.free - this.#reserved;
+  async #idle(): Promise<void> {
+    while (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
   }
 
   #roomMade(): void {
-    if (this.#full && this.#room() > 0) {
-      this.#full = false;
-      this.#alarm.ring();
-    }
-    if (this.#state === 'closing' && this.#runs.size + this.#reserved === 0) this.#drained.resolve();
+    if (this.#full) this.wake();
+    this.#freed?.resolve();
+    this.#freed = undefined;
+    this.#stopUnusedRenewals();
   }
 
-  /** Keeps the process alive: a started worker is there to work until it is closed. */
-  async #run(): Promise<void> {
-    const { runtime, pollMs } = this.#options;
-    const pauses = backoff(runtime, { minMs: Math.min(100, pollMs), maxMs: pollMs });
-    while (this.#state === 'started') {
-      let delayMs: number;
-      try {
-        delayMs = await this.#claimDue();
-        pauses.reset();
-      } catch (error) {
-        this.#options.failures.error('claim', error);
-        delayMs = pauses.nextMs();
-      }
-      await this.#alarm.wait(delayMs);
-    }
-  }
-
-  /** Claims due instances as long as there are places. Returns when to look again. */
-  async #claimDue(): Promise<number> {
-    const { store, runtime, owner, definitions, leaseMs, pollMs } = this.#options;
-    let backlog = false;
-    while (this.#state === 'started') {
-      const room = this.#room();
-      this.#full = room <= 0;
-      if (this.#full) break;
+  /** Claims due instances as long as there are slots, and returns how many. */
+  async #claimDue(turn?: Turn): Promise<number> {
+    const { store, runtime, owner, leaseMs } = this.#options;
+    const definitions = this.#options.definitions();
+    const names = [...new Set(definitions.map(({ name }) => name))];
+    let count = 0;
+    this.#full = await this.#claims.claimDue(names, async (group, limit, retries) => {
+      const wanted = definitions.filter(({ name }) => group.includes(name));
       const sentAt = runtime.monotonic();
-      // Most claims find nothing, so they leave half of the room to instances that begin meanwhile.
-      const limit: number = backlog ? room : Math.ceil(room / 2);
-      let claimed: readonly ClaimedInstance[];
+      let claimed: readonly ClaimedInstance[] = [];
       this.#reserved += limit;
       try {
-        claimed = await store.claim(owner, definitions(), limit, leaseMs, !this.#places.crowded);
+        claimed = await abortable(store.claim(owner, wanted, limit, leaseMs, retries), turn?.signal);
+        turn?.progress();
       } finally {
-        this.#reserved -= limit;
+        await this.#takeUp(claimed, limit, sentAt);
       }
-      backlog = claimed.length === limit;
-      if (!this.#isStarted()) {
-        await this.#giveBack(claimed);
-        break;
-      }
-      for (const instance of claimed) this.#adopt(instance, sentAt);
-      if (claimed.length > 0) continue;
-      const delayMs = Math.min(this.#expectMs, pollMs);
-      this.#expectMs *= 2;
-      return delayMs;
-    }
-    return pollMs;
+      count += claimed.length;
+      return claimed.length;
+    });
+    // A slot that was freed while the loop was on its way out woke nobody.
+    if (this.#full && names.every((name) => this.#room(name) > 0)) this.wake();
+    return count;
+  }
+
+  /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
+  async #takeUp(claimed: readonly ClaimedInstance[], reserved: number, sentAt: number): Promise<void> {
+    const { store, failures } = this.#options;
+    if (!this.#closing) for (const instance of claimed) this.#adopt(instance, sentAt);
+    else if (claimed.length > 0)
+      await store.release(claimed).catch((error: unknown) => {
+        // The leases run out by themselves.
+        failures.error('release', error);
+      });
+    this.#reserved -= reserved;
+    this.#freed?.resolve();
+    this.#freed = undefined;
   }
 
   #adopt(instance: ClaimedInstance, sentAt: number): void {
-    const { definitionOf } = this.#options;
-    const definition = definitionOf(instance.definition, instance.version);
+    const definition = this.#options.definitionOf(instance.definition, instance.version);
     // Claims name the versions that are held, so there always is one.
     if (definition === undefined) return;
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
@@ -224,43 +250,53 @@ export class Worker {
         ? new SagaRun(this.#options, instance, definition, sentAt)
         : new TccRun(this.#options, instance, definition, sentAt);
     this.#runs.set(instance.id, run);
-    const place = this.#places.take();
+    this.#claims.served(definition.name);
+    const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
-      if (end.how === 'ended') this.#options.onEnded(end.outcome);
-      else if (end.how === 'paused') this.#alarm.ringWithin(end.delayMs);
-      place.leave();
+      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
+      else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
+      slot.leave();
     });
     run.start();
   }
 
-  #scheduleRenewal(): void {
-    if (this.#state === 'closed') return;
-    const { runtime, leaseMs } = this.#options;
-    this.#renewTimer = runtime.setTimer(leaseMs / 3, () => {
-      this.#renewing = this.#renew().finally(() => {
-        this.#scheduleRenewal();
-      });
+  #startRenewals(): Loop {
+    const { runtime, leaseMs, failures } = this.#options;
+    return startLoop({
+      ...renewalSchedule(leaseMs),
+      runtime,
+      what: 'renewing the leases of sagas',
+      // Each run watches its own lease, and stops when it runs out.
+      report: (error) => {
+        failures.error('renew', error);
+      },
+      turn: async () => {
+        const dueAt = runtime.monotonic() + leaseMs / 3;
+        await this.#renew([...this.#runs.values()].filter((run) => run.renewable));
+        return dueAt - runtime.monotonic();
+      },
     });
   }
 
-  async #renew(ids: Iterable<string> = this.#runs.keys()): Promise<void> {
+  /** A worker that only drains must not keep the process alive afterwards. */
+  #stopUnusedRenewals(): void {
+    if (this.#polls !== undefined || this.#drains > 0 || !this.#isIdle()) return;
+    void this.#renewals?.stop(Infinity);
+    this.#renewals = undefined;
+  }
+
+  async #renew(held: readonly Run[]): Promise<void> {
     const { runtime, store, leaseMs } = this.#options;
-    const held = [...ids].flatMap((id) => this.#runs.get(id) ?? []).filter((run) => run.renewable);
     if (held.length === 0) return;
     const sentAt = runtime.monotonic();
-    try {
-      const runs = new Map(held.map((run) => [run.id, run]));
-      for (const { id, renewed, lost, mail } of await store.renew(held, leaseMs)) {
-        const run = runs.get(id);
-        if (renewed) run?.renewed(sentAt);
-        if (mail !== undefined && run?.renewable === true) run.receive(mail);
-        // A run that ended meanwhile did not lose its lease.
-        else if (lost && run?.renewable === true) run.lose();
-      }
-    } catch (error) {
-      // Each run watches its own lease, and stops when it runs out.
-      this.#options.failures.error('renew', error);
+    const runs = new Map(held.map((run) => [run.id, run]));
+    for (const { id, renewed, lost, mail } of await store.renew(held, leaseMs)) {
+      const run = runs.get(id);
+      if (renewed) run?.renewed(sentAt);
+      if (mail !== undefined && run?.renewable === true) run.receive(mail);
+      // A run that ended meanwhile did not lose its lease.
+      else if (lost && run?.renewable === true) run.lose();
     }
   }
 }

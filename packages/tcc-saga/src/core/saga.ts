@@ -59,6 +59,8 @@ export interface StepRecord {
   readonly inherited?: true;
   /** Failed attempts at the present operation. */
   readonly attempts?: number;
+  /** Attempts at the run that a coordinator cut short to hand the saga over. They count against no limit. */
+  readonly handOvers?: number;
   /** The time of the next attempt, in the database's clock. */
   readonly dueMs?: number;
   /** For a step that waits: the time at which the wait ends by itself. */
@@ -230,7 +232,7 @@ export function handOverSaga({ record, inFlight }: SagaMachine): SagaRecord {
   if (isSagaOver(record.status))
     return { ...record, status: record.status === 'completed' ? 'running' : 'compensating' };
   if (record.status !== 'running') return record;
-  return mapSteps(record, (step, name) => (inFlight.has(name) ? { ...step, unsure: true } : step));
+  return mapSteps(record, (step, name) => inFlight.has(name) ? { ...step, unsure: true, handOvers: (step.handOvers ?? 0) + 1 } : step);
 }
 
 /** Applies an event. One that cannot be meant for the present state, such as a duplicate, does nothing. */
@@ -465,7 +467,7 @@ function withIntents(plan: readonly StepPlan[], record: SagaRecord, nowMs: numbe
 
 /** The record of a saga that begins to go back. */
 function turned(record: SagaRecord): SagaRecord {
-  return { ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'unstorable')), status: 'compensating' };
+  return { ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'handOvers', 'unstorable')), status: 'compensating' };
 }
 
 /** Whether later steps may begin. */

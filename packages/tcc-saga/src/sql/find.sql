@@ -3,11 +3,14 @@ select id, definition, version, shape, status, reason, input::text as input, sta
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
-  (extract(epoch from ended_at) * 1000)::float8 as ended_ms
+  (extract(epoch from ended_at) * 1000)::float8 as ended_ms,
+  (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms
 from saga_instance
 where ($1::text[] is null or id = any ($1::text[]))
   and ($2::text is null or definition = $2)
-  and ($3::text[] is null or status = any ($3::text[]))
+  -- See `shownStatus`.
+  and ($3::text[] is null
+    or case when status = 'running' and error like 'RESULT_NOT_STORABLE%' then 'stuck' else status end = any ($3::text[]))
   and ($4::text is null or dedupe_key = $4)
   and ($5::float8 is null or created_at <= clock_timestamp() - $5::float8 * interval '1 millisecond')
   and (not $6::boolean or ended_at is null)

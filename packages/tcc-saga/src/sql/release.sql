@@ -3,10 +3,10 @@ with held as materialized (
   from saga_instance s
   join unnest($1::text[], $2::bigint[]) as u (id, fence) on s.id = u.id and s.fence = u.fence
   -- See store.sql for the coalesce.
-  where coalesce(s.ended_at is null, false)
+  where coalesce(s.ended_at is null, false) and s.lease_owner is not null
   for update of s skip locked
 )
 update saga_instance s
-set next_run_at = clock_timestamp(), lease_owner = null
+set next_run_at = clock_timestamp(), lease_owner = null, attempts = s.attempts - 1
 from held
 where s.id = held.id

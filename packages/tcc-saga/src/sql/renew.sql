@@ -13,7 +13,8 @@ with held as materialized (
   where s.id = held.id
   returning s.id
 )
-select u.id, renewed.id is not null as renewed, s.fence is distinct from u.fence or s.ended_at is not null as lost,
+select u.id, (renewed.id is not null)::int as renewed,
+  (s.fence is distinct from u.fence or s.ended_at is not null)::int as lost,
   case when s.fence = u.fence and s.mail_count > u.mail_count then s.mail end as mail
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id

@@ -1,21 +1,37 @@
-update saga_instance s
-set status = u.status,
-  reason = u.reason,
-  state = u.state::json,
-  error = u.error,
-  attempts = u.attempts,
-  next_run_at = clock_timestamp()
-    -- A message that the writer does not know yet ends the pause before it begins.
-    + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
-  lease_owner = case when u.why = 'decision' then s.lease_owner end,
-  decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
-  ended_at = case when u.why = 'end' then clock_timestamp() end
-from unnest(
-  $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-  $10::integer[]
-) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
--- The rows must be found by primary key. A plain `ended_at is null` lets the planner scan all of saga_instance_due, which
--- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
-where s.id = any ($1::text[]) and s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false)
--- The position and not the id: a batch may also hold the write of a former run of the same instance.
-returning u.at::integer as at, case when s.mail_count > u.mail_count then s.mail end as mail
+-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
+-- hold up the whole batch.
+with given as (
+  select *
+  from unnest(
+    $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
+    $10::integer[]
+  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
+), held as materialized (
+  select id from saga_instance where id = any ($1::text[]) for no key update skip locked
+), stored as (
+  update saga_instance s
+  set status = u.status,
+    reason = u.reason,
+    state = u.state::json,
+    error = u.error,
+    attempts = u.attempts,
+    next_run_at = clock_timestamp()
+      -- A message that the writer does not know yet ends the pause before it begins.
+      + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
+    lease_owner = case when u.why = 'decision' then s.lease_owner end,
+    decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
+    ended_at = case when u.why = 'end' then clock_timestamp() end
+  from given u
+  -- The rows must be found by primary key. A plain `ended_at is null` lets the planner scan all of saga_instance_due, which
+  -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
+  where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
+    and coalesce(s.ended_at is null, false)
+  -- The position and not the id: a batch may also hold the write of a former run of the same instance.
+  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail
+)
+select at::integer as at, mail, 0 as locked from stored
+union all
+select u.at::integer, null, 1
+from given u
+where u.id not in (select id from held)
+  and (select s.fence = u.fence and s.ended_at is null from saga_instance s where s.id = u.id)

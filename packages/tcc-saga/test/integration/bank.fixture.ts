@@ -2,7 +2,7 @@
 import { BranchRefused, type Operation, participant, routeHandler } from '@quorate/tcc-saga';
 import type { Dialect } from '@quorate/sql';
 import fastify from 'fastify';
-import { openDatabase } from '../../src/cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 
 const [url = '', dies] = process.argv.slice(2);
 let left = 25;

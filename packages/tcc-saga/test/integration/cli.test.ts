@@ -5,7 +5,7 @@ import { checkDefinitions, createCoordinator, saga } from '@quorate/tcc-saga';
 import { main } from '@quorate/tcc-saga/cli';
 import { freshDatabase } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
-import { openDatabase } from '../../src/cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import { orderSaga } from './next-deploy.fixture.js';
 
 async function cli(...args: string[]): Promise<string> {

@@ -3,7 +3,7 @@
 import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator, tccSagaEvents } from '@quorate/tcc-saga';
 import { endWithParent } from '@quorate/testing/child';
-import { openDatabase } from '../../src/cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import { type Trip, tripSaga } from './travel.fixture.js';
 
 /** The first argument of the process, as JSON. */

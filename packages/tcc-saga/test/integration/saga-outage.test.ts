@@ -12,7 +12,7 @@ import {
 } from '@quorate/tcc-saga';
 import { claimPorts, compiled, isolated } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
-import { openDatabase } from '../../src/cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import { nextEvent } from './support.js';
 
 it.each(['postgres', 'mysql'] as const)(

@@ -13,7 +13,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { barrierSchema, tccSagaSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import { Pool } from 'pg';
-import { openDatabase } from '../../src/cli-database.js';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 
 /** A database with the tables of this package. */
 export interface TestDatabase {
