@@ -55,10 +55,16 @@ function rowOf(instance: Instance): PanelRow {
       begun: createdAt,
       error,
     },
-    detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, null, 2)}`,
+    detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, readable, 2)}`,
     timeline: timelineOf(instance),
     alert: error !== undefined,
   };
+}
+
+/** Shows the values that `JSON.stringify` refuses or empties. */
+function readable(_key: string, value: unknown): unknown {
+  if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];
+  return typeof value === 'bigint' ? `${value}n` : value;
 }
 
 /** The whole, and each step. The branches of a TCC have no times of their own. */

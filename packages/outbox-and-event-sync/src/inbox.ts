@@ -1,17 +1,20 @@
 import { identifierOption, optionNames } from '@quorate/runtime';
 import {
   connectionOption,
+  databaseOption,
   type Dialect,
   pruneInBatches,
   type PruneOptions,
   type SqlConnection,
+  type SqlDatabase,
   type SqlTransaction,
   transactionOption,
+  type TransactionOptions,
   withSchema,
 } from '@quorate/sql';
+import { DIALECTS, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
-import { DIALECTS } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 
 /** Options of {@link createInbox}. */
@@ -57,6 +60,16 @@ export interface Inbox {
     tx: SqlTransaction<Dialect>,
     message: string | InboxMessage,
     work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>>;
+  /**
+   * Like {@link Inbox.once}, in a transaction of its own, which needs no savepoint and so saves two round trips. Unless `options`
+   * say otherwise, each statement has 30 seconds, and the server ends the transaction of a process that is silent for as long.
+   */
+  transaction<R, D extends Dialect>(
+    db: SqlDatabase<D>,
+    message: string | InboxMessage,
+    work: (tx: SqlTransaction<D>) => R | PromiseLike<R>,
+    options?: TransactionOptions,
   ): Promise<OnceResult<R>>;
   /**
    * Whether a committed transaction of this consumer took `messageId`. For consumers whose work is not in a transaction;
@@ -112,32 +125,45 @@ export function createInbox(options: InboxOptions): Inbox {
   optionNames('options', options, { consumer: true, onGap: true });
   const checkGap = gapCheck(options.onGap);
   const consumer = identifierOption('consumer', options.consumer);
+  /** Marks the message and runs `work`. The caller undoes both if this throws. */
+  async function take<R>(
+    tx: SqlTransaction<Dialect>,
+    { id, sequence }: ReturnType<typeof identify>,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>> {
+    const { dialect } = tx;
+    const { mark, keep, recall, last, advance } = SQL[dialect];
+    const marked = await withSchema('inboxSchema', () => tx.query(mark, [consumer, id]));
+    const isNew = (dialect === 'postgres' ? marked.rows.length : marked.rowCount) > 0;
+    if (!isNew) {
+      const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
+      const stored = rows[0]?.result ?? null;
+      return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
+    }
+    if (sequence !== undefined) {
+      const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
+      await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
+      await tx.query(advance, [consumer, sequence.series, sequence.number]);
+    }
+    const result = await work();
+    if (result !== undefined) await tx.query(keep, [resultCodec.stringify('result', result), consumer, id]);
+    return { outcome: 'executed', result };
+  }
   return {
     async once<R>(
       tx: SqlTransaction<Dialect>,
       message: string | InboxMessage,
       work: () => R | PromiseLike<R>,
     ): Promise<OnceResult<R>> {
-      const { dialect } = transactionOption('tx', tx, ...DIALECTS);
-      const { id, sequence } = identify(message);
-      const { mark, keep, recall, last, advance } = SQL[dialect];
-      return tx.savepoint(async () => {
-        const marked = await withSchema('inboxSchema', () => tx.query(mark, [consumer, id]));
-        const isNew = (dialect === 'postgres' ? marked.rows.length : marked.rowCount) > 0;
-        if (!isNew) {
-          const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
-          const stored = rows[0]?.result ?? null;
-          return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
-        }
-        if (sequence !== undefined) {
-          const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
-          await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
-          await tx.query(advance, [consumer, sequence.series, sequence.number]);
-        }
-        const result = await work();
-        if (result !== undefined) await tx.query(keep, [resultCodec.stringify('result', result), consumer, id]);
-        return { outcome: 'executed', result };
-      });
+      transactionOption('tx', tx, ...DIALECTS);
+      const identity = identify(message);
+      return tx.savepoint(() => take(tx, identity, work));
+    },
+    async transaction(db, message, work, transactionOptions = {}) {
+      databaseOption('db', db, ...DIALECTS);
+      const identity = identify(message);
+      const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
+      return workTransaction(db, limits, (tx) => take(tx, identity, () => work(tx)));
     },
     async has(db, messageId) {
       const { dialect } = connectionOption('db', db, ...DIALECTS);

@@ -12,6 +12,7 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
+import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify } from './key-gaps.js';
 import { lua } from './lua.gen.js';
@@ -19,6 +20,11 @@ import { lua } from './lua.gen.js';
 /** The method of an `ioredis` client that the inbox calls. */
 export interface InboxRedis {
   call(command: string, ...args: (string | number | Buffer)[]): Promise<unknown>;
+}
+
+/** The method of a client or cluster of `redis` (node-redis) by which the inbox knows it. */
+export interface InboxNodeRedis {
+  readonly evalSha: unknown;
 }
 
 /** Options of {@link redisInbox}. */
@@ -33,6 +39,12 @@ export interface RedisInboxOptions extends InboxOptions {
    * @defaultValue 'quorate-inbox'
    */
   readonly prefix?: string;
+  /**
+   * The deadline of each call to Redis, in milliseconds. Past it `once` rejects with `REDIS_SILENT`, and the commands may still
+   * run: take the message again.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
 }
 
 /** Queues a command with at most 4,000 arguments: `write('hincrby', 'stock', sku, -1)`. A client's `keyPrefix` is not added. */
@@ -60,10 +72,16 @@ const WEEK_MS = 7 * 24 * 3_600_000;
 const MAX_ARGUMENTS = 4_000;
 
 /** An inbox in Redis for one consumer. Marks expire by themselves. */
-export function redisInbox(redis: InboxRedis, options: RedisInboxOptions): RedisInbox {
-  optionNames('options', options, { consumer: true, onGap: true, keepMs: true, prefix: true });
-  if (typeof (redis as Partial<InboxRedis> | undefined)?.call !== 'function')
-    throw new InvalidOptionError('redis', redis, 'a client of ioredis');
+export function redisInbox(client: InboxRedis | InboxNodeRedis, options: RedisInboxOptions): RedisInbox {
+  optionNames('options', options, {
+    consumer: true,
+    onGap: true,
+    keepMs: true,
+    prefix: true,
+    timeoutMs: true,
+  });
+  const redis = openRedis(client, { option: 'redis', timeoutMs: options.timeoutMs });
+  const script = redisScript(lua['inbox-once']);
   const consumer = encodeURIComponent(identifierOption('consumer', options.consumer));
   const prefix = `${identifierOption('prefix', options.prefix ?? 'quorate-inbox')}:${consumer}`;
   const keepMs = integerOption('keepMs', options.keepMs ?? WEEK_MS, { min: 1 });
@@ -72,10 +90,11 @@ export function redisInbox(redis: InboxRedis, options: RedisInboxOptions): Redis
     async once(message, work) {
       const { id, sequence } = identify(message);
       const [markKey, seriesKey] = [`${prefix}:seen:${id}`, `${prefix}:series`];
-      const earlier = await redis.call('get', markKey);
+      const earlier = await redis.command(['get', markKey]);
+      void redis.warnOfEviction({ code: 'INBOX_EVICTABLE', what: 'the marks of an inbox', keysExpire: true });
       if (typeof earlier === 'string') return recall(id, earlier);
       if (sequence !== undefined)
-        await checkGap(sequence, Number(await redis.call('hget', seriesKey, sequence.series)));
+        await checkGap(sequence, Number(await redis.command(['hget', seriesKey, sequence.series])));
 
       const words: (string | number | Buffer)[] = [];
       let sent = false;
@@ -88,12 +107,14 @@ export function redisInbox(redis: InboxRedis, options: RedisInboxOptions): Redis
         words.push(1 + args.length, command, ...args);
       });
       sent = true;
-      const mark = await redis.call(
-        'eval',
-        ...[lua['inbox-once'], 2, markKey, seriesKey],
-        ...[`=${result === undefined ? '' : resultCodec.stringify('result', result)}`, keepMs],
-        ...[sequence?.series ?? '', sequence?.number ?? 0],
-        ...words,
+      const mark = await redis.run(
+        script,
+        [markKey, seriesKey],
+        [
+          ...[`=${result === undefined ? '' : resultCodec.stringify('result', result)}`, keepMs],
+          ...[sequence?.series ?? '', sequence?.number ?? 0],
+          ...words,
+        ],
       );
       return typeof mark === 'string' ? recall(id, mark) : { outcome: 'executed', result };
     },

@@ -2,3 +2,4 @@
 export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
 export { DIALECTS, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
+export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';

@@ -8,6 +8,7 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql';
+import { DIALECTS } from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
 import { SuspendedError } from './errors.js';
@@ -95,9 +96,6 @@ export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOpt
 }
 
 type Key = Required<BarrierCall>;
-
-/** The dialects that have the barrier's table. */
-export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
 
 /** Inserts those rows of the call that are missing, and returns how many. */
 async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {

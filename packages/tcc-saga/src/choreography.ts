@@ -23,7 +23,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { DIALECTS } from './barrier.js';
+import { DIALECTS, workLimits } from '@quorate/sql/internal';
 import { BranchRefused } from './errors.js';
 import { decideOnce } from './participant.js';
 import { decodeFields, encodeFields, isObject } from './values.js';
@@ -53,6 +53,12 @@ export interface ChoreographyStep<Input, D extends Dialect = ServerDialect> {
   /** The service's own database, with `barrierSchema`. */
   readonly db: SqlDatabase<D>;
   readonly publisher: EventPublisher;
+  /**
+   * The deadline of each statement of its transactions, in milliseconds. The server ends the transaction of a process that is
+   * silent for this long; work that is merely slow goes on.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
   /** Does the work. `BranchRefused` rolls it back and turns the saga back; after other errors the event must come again. */
   readonly run: (tx: SqlTransaction<D>, event: ChoreographyEvent<Input>) => unknown;
   /** Undoes the work after a later step refused. Required, except for the last step. */
@@ -113,11 +119,13 @@ function join<Input, D extends Dialect>(
   optionNames('options', options, {
     db: true,
     publisher: true,
+    timeoutMs: true,
     run: true,
     compensate: true,
     onCompleted: true,
   });
   const { db, publisher, run, compensate, onCompleted } = options;
+  const limits = workLimits(options.timeoutMs);
   const at = steps.indexOf(step);
   const next = steps[at + 1];
   databaseOption('db', db, ...DIALECTS);
@@ -134,6 +142,7 @@ function join<Input, D extends Dialect>(
   const forward = (event: Event) =>
     decideOnce(
       db,
+      limits,
       { gid: event.gid, branch, op: 'run' },
       async (tx) => {
         const output = await run(tx, decode(event));
@@ -144,12 +153,14 @@ function join<Input, D extends Dialect>(
       (tx, reason) => passBack(tx, { ...event, refusal: { step, reason } }),
     );
   const backward = (event: Event) =>
-    decideOnce(db, { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
+    decideOnce(db, limits, { gid: event.gid, branch, op: 'compensate' }, async (tx) => {
       await compensate?.(tx, decode(event));
       await passBack(tx, event);
     });
   const complete = (event: Event) =>
-    decideOnce(db, { gid: event.gid, branch, op: 'confirm' }, (tx) => onCompleted?.(tx, decode(event)));
+    decideOnce(db, limits, { gid: event.gid, branch, op: 'confirm' }, (tx) =>
+      onCompleted?.(tx, decode(event)),
+    );
   const on =
     (react: (event: Event) => Promise<unknown>) =>
     async ({ payload }: { readonly payload: unknown }): Promise<void> => {

@@ -4,6 +4,7 @@ import { pathToFileURL } from 'node:url';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 import { migrate } from '@quorate/sql';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import {
   type AnyDefinition,
   barrierSchema,
@@ -19,7 +20,7 @@ import {
   TccSagaError,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { decodeFields, encodeFields } from './values.js';
 
 const database: CliOption = {
   value: 'URL',
@@ -41,14 +42,22 @@ const filters: Readonly<Record<string, CliOption>> = {
   limit: { value: 'COUNT', help: 'at most so many, 100 by default' },
 };
 
+const ENDED = ['completed', 'compensated', 'confirmed', 'cancelled'] as const;
+const UNDER_WAY = ['running', 'compensating', 'stuck', 'trying', 'confirming', 'cancelling'] as const;
+
 const list: CliCommand = {
   summary:
     'Lists sagas and TCCs, the oldest first: those that have not ended, unless --status says otherwise.',
-  options: { database, ...filters },
+  options: {
+    database,
+    ...filters,
+    fields: { help: 'named fields for each saga instead of a sentence, as for --json' },
+  },
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
       const found = await coordinator.list(filterOf(values));
-      return Object.fromEntries(found.map((one) => [one.id, summaryOf(one)]));
+      const describe = values['fields'] === undefined ? summaryOf : fieldsOf;
+      return Object.fromEntries(found.map((one) => [one.id, describe(one)]));
     }),
 };
 
@@ -94,13 +103,17 @@ const rerun: CliCommand = {
     'Runs sagas that have ended again from a step on, each once, as new sagas. Filters need --status or --key.',
   options: { database, id, ...filters, step, by },
   run: (values) =>
-    order(values, async (coordinator, saga, options) => {
-      // Otherwise the same command, given twice, would rerun its own reruns.
-      if (values['id'] === undefined && (await coordinator.status(saga))?.rerun !== undefined)
-        return 'is a rerun itself: name it with --id';
-      const begun = await coordinator.rerun(saga, values['step'] ?? '', options);
-      return `${begun.created ? 'runs again' : 'was rerun before'} as ${begun.id}`;
-    }),
+    order(
+      values,
+      async (coordinator, saga, options) => {
+        // Otherwise the same command, given twice, would rerun its own reruns.
+        if (values['id'] === undefined && (await coordinator.status(saga))?.rerun !== undefined)
+          return 'is a rerun itself: name it with --id';
+        const begun = await coordinator.rerun(saga, values['step'] ?? '', options);
+        return `${begun.created ? 'runs again' : 'was rerun before'} as ${begun.id}`;
+      },
+      ['completed', 'compensated'],
+    ),
 };
 
 const check: CliCommand = {
@@ -136,7 +149,9 @@ const exportHistories: CliCommand = {
   summary: 'Prints the histories of all sagas that have not ended, as JSON, for check --histories.',
   options: { database },
   run: (values) =>
-    withCoordinator(values, async (coordinator) => JSON.stringify(await underWay(coordinator))),
+    withCoordinator(values, async (coordinator) =>
+      JSON.stringify((await underWay(coordinator)).map((one) => encodeFields(`saga ${one.id}`, one))),
+    ),
 };
 
 const migrateTables: CliCommand = {
@@ -188,10 +203,11 @@ async function withCoordinator<T>(
   }
 }
 
-/** Sends an order to one saga, or to all that fit. */
+/** Sends an order to one saga, or to all that fit. Only sagas in one of `statuses` can take it. */
 function order(
   values: Values,
   send: (coordinator: Coordinator, id: string, options: { readonly by: string }) => Promise<unknown>,
+  statuses: readonly Instance['status'][] = UNDER_WAY,
 ): Promise<Record<string, string>> {
   const isFiltered = Object.keys(filters).some((name) => values[name] !== undefined);
   if ((values['id'] !== undefined) === isFiltered)
@@ -199,7 +215,9 @@ function order(
   const options = { by: values['by'] ?? process.env['USER'] ?? 'quorate-saga' };
   return withCoordinator(values, async (coordinator) => {
     const found =
-      values['id'] === undefined ? await coordinator.list(filterOf(values)) : [{ id: values['id'] }];
+      values['id'] === undefined
+        ? await coordinator.list(filterOf(values, statuses))
+        : [{ id: values['id'] }];
     const told: Record<string, string> = {};
     for (const one of found) {
       // One that has ended meanwhile does not stop the others.
@@ -215,7 +233,10 @@ function order(
   });
 }
 
-function filterOf(values: Values): ListFilter {
+function filterOf(
+  values: Values,
+  statuses: readonly Instance['status'][] = [...UNDER_WAY, ...ENDED],
+): ListFilter {
   const { definition, status, key, text } = values;
   const numberOf = (name: string): number | undefined =>
     values[name] === undefined ? undefined : Number(values[name]);
@@ -225,12 +246,29 @@ function filterOf(values: Values): ListFilter {
     ...(definition !== undefined && { definition }),
     ...(status === undefined
       ? { unfinished: key === undefined }
-      : { statuses: status.split(',') as Instance['status'][] }),
+      : {
+          statuses: status
+            .split(',')
+            .map((one) => choiceOption('--status', one.trim() as Instance['status'], statuses)),
+        }),
     ...(key !== undefined && { dedupeKey: key }),
     ...(seconds !== undefined && { olderThanMs: seconds * 1000 }),
     ...(text !== undefined && { text }),
     ...(limit !== undefined && { limit }),
   };
+}
+
+function fieldsOf({ definition, version, status, reason, createdAt, dedupeKey, error }: Instance): object {
+  const fields = {
+    definition,
+    version,
+    status,
+    reason,
+    since: createdAt.toISOString(),
+    key: dedupeKey,
+    error,
+  };
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
 function summaryOf({
@@ -260,7 +298,11 @@ async function loadDefinitions(files: string): Promise<AnyDefinition[]> {
   const modules = await Promise.all(
     files.split(',').map((file) => import(pathToFileURL(resolve(file.trim())).href) as Promise<object>),
   );
-  const exported = modules.flatMap((module) => Object.values(module) as unknown[]).flat();
+  const exported = modules
+    .flatMap((module) => Object.values(module) as unknown[])
+    .flat()
+    // A two-phase message holds its definition.
+    .map((one) => (one as { definition?: unknown } | null | undefined)?.definition ?? one);
   const definitions = exported.filter(
     (one): one is AnyDefinition =>
       typeof one === 'object' && one !== null && 'version' in one && ('steps' in one || 'branchNames' in one),
@@ -269,7 +311,7 @@ async function loadDefinitions(files: string): Promise<AnyDefinition[]> {
     throw new InvalidOptionError(
       '--definitions',
       files,
-      'modules that export sagas or TCCs, alone or in an array',
+      'modules that export sagas, TCCs or two-phase messages, alone or in an array',
     );
   return definitions;
 }
@@ -278,8 +320,9 @@ async function loadHistories(values: Values): Promise<readonly CheckedInstance[]
   const { histories } = values;
   if ((histories === undefined) === (values['database'] === undefined))
     throw new InvalidOptionError('--database', values['database'], 'given, or else --histories');
-  if (histories !== undefined) return JSON.parse(await readFile(histories, 'utf8')) as CheckedInstance[];
-  return withCoordinator(values, underWay);
+  if (histories === undefined) return withCoordinator(values, underWay);
+  const exported = JSON.parse(await readFile(histories, 'utf8')) as Record<string, unknown>[];
+  return exported.map(decodeFields) as unknown as CheckedInstance[];
 }
 
 /** All sagas that have not ended. A check of only some of them must not pass for a whole one. */

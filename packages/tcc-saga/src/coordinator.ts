@@ -48,7 +48,14 @@ import { checkSignal, checkSkip } from './message-checks.js';
 import { PortableStore } from './portable-store.js';
 import { PostgresStore } from './postgres-store.js';
 import { writeKinds } from './step-kinds.js';
-import { type BeginRow, type ClaimedInstance, MAX_MS, type Store, type StoredInstance, type StoreOptions } from './store.js';
+import {
+  type BeginRow,
+  type ClaimedInstance,
+  MAX_MS,
+  type Store,
+  type StoredInstance,
+  type StoreOptions,
+} from './store.js';
 import { codec, MAX_JSON_BYTES } from './values.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
@@ -248,9 +255,14 @@ class TccCoordinator implements Coordinator {
   }
 
   async skip(id: string, step: string, options?: MessageOptions): Promise<void> {
-    await this.#post(id, { order: { type: 'skip', step: identifierOption('step', step) } }, options, (found) => {
-      checkSkip(found, step);
-    });
+    await this.#post(
+      id,
+      { order: { type: 'skip', step: identifierOption('step', step) } },
+      options,
+      (found) => {
+        checkSkip(found, step);
+      },
+    );
   }
 
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
@@ -308,7 +320,10 @@ class TccCoordinator implements Coordinator {
     if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
   }
 
-  #definitionOf({ definition, version }: Pick<BeginRow, 'definition' | 'version'>): AnyDefinition | undefined {
+  #definitionOf({
+    definition,
+    version,
+  }: Pick<BeginRow, 'definition' | 'version'>): AnyDefinition | undefined {
     return this.#definitions.get(keyOf({ name: definition, version }));
   }
 
@@ -316,7 +331,12 @@ class TccCoordinator implements Coordinator {
     return this.#post(id, { order }, options);
   }
 
-  async #post(id: string, content: Omit<StoredMessage, 'atMs'>, options: MessageOptions = {}, check?: (found: StoredInstance) => void): Promise<void> {
+  async #post(
+    id: string,
+    content: Omit<StoredMessage, 'atMs'>,
+    options: MessageOptions = {},
+    check?: (found: StoredInstance) => void,
+  ): Promise<void> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     if (by !== undefined) identifierOption('by', by);
@@ -339,13 +359,16 @@ class TccCoordinator implements Coordinator {
 
   async #insert(row: Omit<BeginRow, 'lease'>, alone: boolean): Promise<boolean> {
     const sentAt = this.#runtime.monotonic();
-    const startsHere =
-      row.delayMs === 0 && this.#definitionOf(row) !== undefined;
+    const startsHere = row.delayMs === 0 && this.#definitionOf(row) !== undefined;
     const lease =
-      startsHere && this.#worker.reserve(row.definition) ? { owner: this.owner, leaseMs: this.#leaseMs } : undefined;
+      startsHere && this.#worker.reserve(row.definition)
+        ? { owner: this.owner, leaseMs: this.#leaseMs }
+        : undefined;
     let nowMs: number | undefined;
     try {
-      nowMs = await (alone ? this.#store.beginIn(undefined, { ...row, lease }) : this.#store.begin({ ...row, lease }));
+      nowMs = await (alone
+        ? this.#store.beginIn(undefined, { ...row, lease })
+        : this.#store.begin({ ...row, lease }));
       if (nowMs !== undefined) this.#begun(row);
       return nowMs !== undefined;
     } finally {

@@ -1,18 +1,20 @@
 /** Participants over HTTP: the coordinator's client, and handlers for web frameworks. No framework is imported. */
 import {
+  errorCode,
   functionOption,
   InvalidOptionError,
   optionNames,
   QuorateError,
   traceHeaders,
 } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
 import type { TccBranch } from './definition.js';
 import { MAX_JSON_BYTES } from './values.js';
 import type { Participant } from './participant.js';
 import { answerRequest, encodeCall, resultOf } from './wire.js';
 
-/** An answer carries one result; a call carries the input and all results so far. */
-const MAX_BYTES = { ANSWER: MAX_JSON_BYTES + 1_024, CALL: 16 * MAX_JSON_BYTES };
+/** An answer carries one result and its notes; a call carries the input and all results so far. */
+const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
 
 /** Options of {@link httpParticipant} and {@link httpBranch}. */
 export interface HttpBranchOptions {
@@ -55,7 +57,12 @@ export function httpParticipant<Input = unknown, Output = unknown>(
       redirect: 'manual',
       signal: call.signal ?? null,
     });
-    const text = await readText(response, 'ANSWER');
+    const text = await readText(response, 'ANSWER').catch((error: unknown) => {
+      if (!response.ok || errorCode(error) !== 'ANSWER_TOO_LARGE') throw error;
+      // The work is done, and doing it again would give the same answer.
+      const expected = `at most ${MAX_JSON_BYTES} bytes of JSON: send a reference instead`;
+      throw new UnstorableValueError(`the answer of ${withoutSecrets(response.url)}`, response, expected);
+    });
     return resultOf(withoutSecrets(response.url), call.op, response.status, text) as Output;
   };
 }

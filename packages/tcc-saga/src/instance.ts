@@ -95,7 +95,9 @@ export function instanceOf(found: StoredInstance): Instance {
 }
 
 /** The records of steps or branches, with their results as they were given. */
-function withOutputs<Known extends StoredOutput>(records: Readonly<Record<string, Known>>): Record<string, Known> {
+function withOutputs<Known extends StoredOutput>(
+  records: Readonly<Record<string, Known>>,
+): Record<string, Known> {
   const decoded = Object.entries(records).map(([name, { types, ...known }]) => [
     name,
     types === undefined ? known : { ...known, output: outputOf({ ...known, types }) },

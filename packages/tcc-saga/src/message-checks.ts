@@ -8,7 +8,11 @@ import { readKinds, writeKinds } from './step-kinds.js';
 import type { StoredInstance } from './store.js';
 
 /** `definition` is that of the instance, if this process has it. */
-export function checkSignal(found: StoredInstance, name: string, definition: AnyDefinition | undefined): void {
+export function checkSignal(
+  found: StoredInstance,
+  name: string,
+  definition: AnyDefinition | undefined,
+): void {
   const { id, shape, record } = found;
   const isSame = definition !== undefined && 'steps' in definition && definition.shape === shape;
   const letters = (record as SagaRecord).kinds ?? (isSame ? writeKinds(definition.steps) : undefined);

@@ -10,12 +10,13 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
+import { DIALECTS, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
 import type { BarrierCall } from './barrier-call.js';
-import { barrier, DIALECTS } from './barrier.js';
+import { barrier } from './barrier.js';
 import { type BarrierOp, undoOf } from './core/barrier.js';
 import type { TccBranch } from './definition.js';
 import { BranchRefused } from './errors.js';
-import { codec } from './values.js';
+import { codec, decodeFields, encodeFields } from './values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
 export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {
@@ -45,6 +46,12 @@ export interface ParticipantOptions<Input, Output, D extends Dialect = ServerDia
    * @defaultValue the input is trusted
    */
   readonly parse?: (input: unknown) => Input;
+  /**
+   * The deadline of each statement of its transactions, in milliseconds. The server ends the transaction of a process that is
+   * silent for this long; work that is merely slow goes on.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
   readonly try?: Operation<Input, Output, D>;
   readonly confirm?: Operation<Input, unknown, D>;
   readonly cancel?: Operation<Input, unknown, D>;
@@ -68,22 +75,28 @@ export function participant<Input = unknown, Output = unknown, D extends Dialect
   databaseOption('db', db, ...DIALECTS);
   optionNames('options', options, {
     parse: true,
+    timeoutMs: true,
     try: true,
     confirm: true,
     cancel: true,
     run: true,
     compensate: true,
   });
-  const { parse = (input) => input as Input, ...operations } = options;
+  const { parse = (input) => input as Input, timeoutMs, ...operations } = options;
+  const limits = workLimits(timeoutMs);
   const ops = Object.keys(operations) as BarrierOp[];
   const needed: BarrierOp[] = 'run' in operations ? [] : ['try', 'confirm', 'cancel'];
   for (const op of [...needed, ...ops]) functionOption(op, operations[op]);
   functionOption('parse', parse);
   return async (call) => {
     const operation = operations[choiceOption('op', call.op, ops)];
-    const work = (tx: SqlTransaction<D>): unknown =>
-      operation?.(tx, { ...(call as BranchRequest), input: parsed(parse, call.input) });
-    const { result, refused } = await decideOnce(db, call, work);
+    const values = encodeFields('the call', { input: call.input, outputs: call.outputs });
+    // A transaction may run again, and each run gets the values that were given.
+    const work = (tx: SqlTransaction<D>): unknown => {
+      const { input, outputs } = decodeFields(values) as unknown as BranchRequest;
+      return operation?.(tx, { ...call, input: parsed(parse, input), outputs });
+    };
+    const { result, refused } = await decideOnce(db, limits, call, work);
     if (refused !== undefined) throw new BranchRefused(refused);
     return result as Output;
   };
@@ -106,12 +119,13 @@ interface Verdict {
 /** Runs `work` behind the barrier. All copies of a call get one verdict; `onRefused` commits with a refusal. */
 export async function decideOnce<D extends Dialect>(
   db: SqlDatabase<D>,
+  limits: WorkLimits,
   call: BarrierCall,
   work: (tx: SqlTransaction<D>) => unknown,
   onRefused?: (tx: SqlTransaction<D>, reason: string) => Promise<unknown>,
 ): Promise<Verdict> {
   const once = async (decide: (tx: SqlTransaction<D>) => Promise<Verdict | undefined>): Promise<Verdict> =>
-    (await db.transaction((tx) => barrier(tx, call, () => decide(tx)))).result ?? {};
+    (await workTransaction(db, limits, (tx) => barrier(tx, call, () => decide(tx)))).result ?? {};
   const undo = undoOf(call.op);
   try {
     return await once(async (tx) => {

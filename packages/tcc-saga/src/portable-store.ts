@@ -1,11 +1,5 @@
 import { coalesce } from '@quorate/runtime';
-import {
-  type Dialect,
-  isDataError,
-  type SqlConnection,
-  type SqlDatabase,
-  withSchema,
-} from '@quorate/sql';
+import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
 import { NOW_MS, textOf } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import {
@@ -155,36 +149,39 @@ export class PortableStore implements Store {
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
-    return this.#transaction(async (tx) => {
-      const { rows } = await tx.query<{
-        id: string | Uint8Array;
-        fence: Big;
-        lease_owner: string | null;
-        ended_ms: Big | null;
-        mail: string;
-        mail_count: number;
-      }>(
-        `select id, fence, lease_owner, ended_ms, mail, mail_count from saga_instance
+    return this.#transaction(
+      async (tx) => {
+        const { rows } = await tx.query<{
+          id: string | Uint8Array;
+          fence: Big;
+          lease_owner: string | null;
+          ended_ms: Big | null;
+          mail: string;
+          mail_count: number;
+        }>(
+          `select id, fence, lease_owner, ended_ms, mail, mail_count from saga_instance
          where id in (${marks(held)}) ${this.#sql.lock}`,
-        held.map(({ id }) => id),
-      );
-      const found = new Map(rows.map((row) => [textOf(row.id), row]));
-      const renewals = held.map(({ id, fence, mailCount }) => {
-        const row = found.get(id);
-        const isOurs = row !== undefined && Number(row.fence) === fence && row.ended_ms === null;
-        // Without an owner it was paused meanwhile, and keeps its time.
-        const renewed = isOurs && row.lease_owner !== null;
-        const mail = renewed && row.mail_count > mailCount ? row.mail : undefined;
-        return { id, renewed, lost: row !== undefined && !isOurs, mail };
-      });
-      const ours = renewals.filter(({ renewed }) => renewed);
-      if (ours.length > 0)
-        await tx.query(
-          `update saga_instance set next_run_ms = ${this.#sql.now} + ? where id in (${marks(ours)})`,
-          [leaseMs, ...ours.map(({ id }) => id)],
+          held.map(({ id }) => id),
         );
-      return renewals;
-    }, renewalTimeoutMs(this.#options, leaseMs));
+        const found = new Map(rows.map((row) => [textOf(row.id), row]));
+        const renewals = held.map(({ id, fence, mailCount }) => {
+          const row = found.get(id);
+          const isOurs = row !== undefined && Number(row.fence) === fence && row.ended_ms === null;
+          // Without an owner it was paused meanwhile, and keeps its time.
+          const renewed = isOurs && row.lease_owner !== null;
+          const mail = renewed && row.mail_count > mailCount ? row.mail : undefined;
+          return { id, renewed, lost: row !== undefined && !isOurs, mail };
+        });
+        const ours = renewals.filter(({ renewed }) => renewed);
+        if (ours.length > 0)
+          await tx.query(
+            `update saga_instance set next_run_ms = ${this.#sql.now} + ? where id in (${marks(ours)})`,
+            [leaseMs, ...ours.map(({ id }) => id)],
+          );
+        return renewals;
+      },
+      renewalTimeoutMs(this.#options, leaseMs),
+    );
   }
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
@@ -308,7 +305,10 @@ export class PortableStore implements Store {
    * Locks the rows that are free, and returns the ids of the others. Waiting for one, as for a signal in a transaction that
    * is still open, would hold up the whole batch.
    */
-  async #lockedByOthers(tx: SqlConnection<Dialect>, rows: readonly { readonly id: string }[]): Promise<Set<string>> {
+  async #lockedByOthers(
+    tx: SqlConnection<Dialect>,
+    rows: readonly { readonly id: string }[],
+  ): Promise<Set<string>> {
     if (this.#sql.lock === '') return new Set();
     const select = async (ids: readonly string[], lock: string): Promise<Set<string>> => {
       const text = `select id from saga_instance where id in (${marks(ids)}) ${lock}`;
@@ -347,7 +347,10 @@ export class PortableStore implements Store {
     return this.#transaction((tx) => inOrder(rows, (row) => work(tx, row)));
   }
 
-  #transaction<T>(work: (tx: SqlConnection<Dialect>) => Promise<T>, statementTimeoutMs = this.#options.timeoutMs): Promise<T> {
+  #transaction<T>(
+    work: (tx: SqlConnection<Dialect>) => Promise<T>,
+    statementTimeoutMs = this.#options.timeoutMs,
+  ): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
     const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
     return this.#db.transaction(work, { statementTimeoutMs, ...isolation });

@@ -104,7 +104,12 @@ export class PostgresStore implements Store {
   }
 
   async renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
-    const { rows } = await this.#db.query<{ id: string; renewed: Numeric; lost: Numeric; mail: string | null }>(
+    const { rows } = await this.#db.query<{
+      id: string;
+      renewed: Numeric;
+      lost: Numeric;
+      mail: string | null;
+    }>(
       sql.renew,
       [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
       { timeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
@@ -126,7 +131,10 @@ export class PostgresStore implements Store {
     return rows.length > 0;
   }
 
-  async find(filter: InstanceFilter, connection: SqlConnection<Dialect> = this.#db): Promise<StoredInstance[]> {
+  async find(
+    filter: InstanceFilter,
+    connection: SqlConnection<Dialect> = this.#db,
+  ): Promise<StoredInstance[]> {
     const { rows } = await withSchema('tccSagaSchema', () =>
       connection.query<
         InstanceRow & {
@@ -222,6 +230,11 @@ async function storeRows(
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
   ]);
-  const stored = new Map(result.rows.map((row) => [Number(row.at), { mail: row.mail ?? undefined, ...(Number(row.locked) === 1 && { locked: true as const }) }]));
+  const stored = new Map(
+    result.rows.map((row) => [
+      Number(row.at),
+      { mail: row.mail ?? undefined, ...(Number(row.locked) === 1 && { locked: true as const }) },
+    ]),
+  );
   return rows.map((_, at) => stored.get(at + 1));
 }

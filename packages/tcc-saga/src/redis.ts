@@ -4,6 +4,7 @@
  * @packageDocumentation
  */
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
 import { callOption } from './barrier-call.js';
 import { barrierRows } from './core/barrier.js';
@@ -43,6 +44,11 @@ export interface RedisWork {
    * @defaultValue 30 days
    */
   readonly keepMs?: number;
+  /**
+   * The deadline of the call, in milliseconds. Past it the script may still run: repeat the call.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
 }
 
 /**
@@ -52,6 +58,7 @@ export interface RedisWork {
  * It is as durable as the server: a fail-over may lose the last effects together with their records. Keep `maxmemory-policy` at
  * `noeviction`, or records may be lost alone.
  * @throws BranchRefused if the script refuses, or did so before
+ * @throws QuorateError with the code `REDIS_SILENT` after `timeoutMs`
  * @throws SuspendedError for a try or run after its cancel or compensation
  */
 export async function redisBarrier(
@@ -59,9 +66,15 @@ export async function redisBarrier(
   call: BarrierCall,
   work: RedisWork,
 ): Promise<CancelBarrierResult<unknown>> {
-  if (typeof (client as { eval?: unknown } | undefined)?.eval !== 'function')
-    throw new InvalidOptionError('client', client, 'a client of ioredis or redis');
-  optionNames('work', work, { script: true, keys: true, args: true, prefix: true, keepMs: true });
+  optionNames('work', work, {
+    script: true,
+    keys: true,
+    args: true,
+    prefix: true,
+    keepMs: true,
+    timeoutMs: true,
+  });
+  const redis = openRedis(client, { timeoutMs: work.timeoutMs });
   if (typeof work.script !== 'string') throw new InvalidOptionError('script', work.script, 'Lua source');
   const keepMs = integerOption('keepMs', work.keepMs ?? 30 * 86_400_000, { min: 1, max: MAX_MS });
   const { gid, branch, op, seq } = callOption(call);
@@ -72,10 +85,12 @@ export async function redisBarrier(
     `${work.prefix ?? 'quorate:barrier:'}${JSON.stringify([gid, branch, seq])}`,
   ];
   const args = [...(work.args ?? []), op, barrierRows(op).at(-2) ?? '', keepMs].map(String);
-  const reply =
-    'evalSha' in client
-      ? client.eval(script, { keys, arguments: args })
-      : client.eval(script, keys.length, ...keys, ...args);
+  const reply = redis.run(redisScript(script), keys, args);
+  void redis.warnOfEviction({
+    code: 'BARRIER_EVICTABLE',
+    what: 'the records of a barrier',
+    keysExpire: true,
+  });
   const [verdict, result] = (await reply) as unknown[];
   const outcome = String(verdict) as CancelBarrierResult<unknown>['outcome'] | 'refused' | 'suspended';
   if (outcome === 'refused') throw new BranchRefused(String(result));

@@ -180,16 +180,14 @@ export class SagaRun extends Run {
 
   /** New copies of the input and of the results: of all steps, or `only` of these. */
   #scope(record: SagaRecord, only?: ReadonlySet<string>): Scope {
-    const outputs = stepValues(record, (known, name) => (only?.has(name) === false ? undefined : outputOf(known)));
+    const outputs = stepValues(record, (known, name) =>
+      only?.has(name) === false ? undefined : outputOf(known),
+    );
     return { input: inputOf(this.instance), outputs: scopeOutputs(outputs) };
   }
 
   /** Whether a wait is over. */
-  #look(
-    name: string,
-    wait: NonNullable<SagaStep['wait']>,
-    scope: Scope,
-  ): StepResult {
+  #look(name: string, wait: NonNullable<SagaStep['wait']>, scope: Scope): StepResult {
     const nowMs = this.nowMs();
     const { untilMs } = this.#machine?.record.steps[name] ?? {};
     if (wait.for === 'delay') {
@@ -305,7 +303,8 @@ function unstorableIn(record: SagaRecord): string | undefined {
 /** The names of a step and of all that it comes after. */
 function lineOf(step: SagaStep, steps: readonly SagaStep[]): Set<string> {
   const line = new Set([step.name]);
-  for (const { name, after } of steps.toReversed()) if (line.has(name)) for (const one of after) line.add(one);
+  for (const { name, after } of steps.toReversed())
+    if (line.has(name)) for (const one of after) line.add(one);
   return line;
 }
 

@@ -14,6 +14,8 @@ import {
   type SagaOutcome,
 } from '@quorate/tcc-saga';
 import { type DiagramEvent, type DiagramFormat, drawDiagram, escapeXml } from './diagram.js';
+import { CALL_FAULTS, drawFaults, type Faults, type Plan, runsOf, WRITE_FAULTS } from './faults.js';
+import { callsOf, turnsOf } from './turns.js';
 import { ALWAYS, type Life, Tools, type WorldTools } from './world-tools.js';
 
 export type { FakeBarrier, WorldTools } from './world-tools.js';
@@ -29,6 +31,12 @@ export interface SagaWorld {
   readonly inputs: readonly unknown[];
   /** Payloads by the name of a `waitFor`. Each saga gets them at some time within its first second. */
   readonly signals?: Readonly<Record<string, unknown>>;
+  /**
+   * Whether the simulation also makes sagas compensate: at each step up to the pivot it lets the step refuse or fail, cancels
+   * the saga, or withholds its signal. `check` must then accept both ends.
+   * @defaultValue true
+   */
+  readonly compensations?: boolean;
   /** Called when all sagas have ended and all late calls have arrived. Returns what is wrong, or undefined. It may also throw. */
   readonly check: (outcomes: readonly SagaOutcome[]) => string | undefined;
 }
@@ -56,12 +64,15 @@ export interface SagaReport {
   readonly runs: number;
   /** The shortest schedule that was found; undefined if the saga survived all of them. */
   readonly broken: BrokenSaga | undefined;
+  /** The calls that no run made, such as `compensate pay`: nothing is known of them. Missing if there are none. */
+  readonly neverRan?: readonly string[];
 }
 
 /**
  * Runs a saga on two simulated processes, again and again, each time with other faults: a process is killed before or after
  * any write and during any call, or is cut off from the database for longer than its lease; requests and answers are lost; calls arrive twice at once, or late, even after the end. First
- * come runs without a fault, then with each single fault, then with several. The same seed always gives the same run.
+ * come runs without a fault, then those that make the saga compensate at each step, then each single fault on the way forward
+ * and on the way back, then several at once. The same seed always gives the same run.
  */
 export async function simulateSaga(
   setup: WorldSetup,
@@ -72,12 +83,16 @@ export async function simulateSaga(
 ): Promise<SagaReport> {
   let runs = integerOption('runs', options.runs ?? 1, { min: 1 });
   let log: Log | undefined;
-  const scenario = worldScenario('saga', setup, (begun, points) => {
+  let unseen: Set<string> | undefined;
+  const scenario = worldScenario('saga', setup, (begun, { saga }, plan) => {
     log = begun;
-    runs = options.runs ?? FAULTLESS + points * CALL_FAULTS.length + 300;
+    unseen ??= new Set(callsOf(saga));
+    runs = options.runs ?? runsOf(plan);
   });
+  const coverage = (): Pick<SagaReport, 'neverRan'> => (unseen?.size ? { neverRan: [...unseen] } : {});
   for (let seed = 1; seed <= runs; seed++) {
     const failed = await runSeed(scenario, seed);
+    for (const call of log?.calls ?? []) unseen?.delete(call);
     if (failed.failure === undefined) continue;
     const { report, onlyFaults } = await shrink(scenario, failed);
     const faults = onlyFaults ?? report.faults.map(({ id }) => id);
@@ -90,9 +105,9 @@ export async function simulateSaga(
       `<!doctype html><html lang="en"><meta charset="utf-8"><title>Seed ${String(seed)}</title>` +
       `<body style="font-family:sans-serif;max-width:70em;margin:2em auto"><h1>${escapeXml(what)}</h1>` +
       `<p>Seed ${String(seed)}, faults: ${escapeXml(schedule.join('; ') || 'none')}</p>${draw('svg')}</html>`;
-    return { runs: seed, broken: { what, seed, faults, schedule, draw, page } };
+    return { runs: seed, broken: { what, seed, faults, schedule, draw, page }, ...coverage() };
   }
-  return { runs, broken: undefined };
+  return { runs, broken: undefined, ...coverage() };
 }
 
 /**
@@ -103,14 +118,15 @@ export function sagaScenario(name: string, setup: WorldSetup): Scenario {
   return worldScenario(name, setup, () => undefined);
 }
 
-/** The faults of a call, and those around a write. */
-const CALL_FAULTS = ['answer lost', 'doubled', 'killed', 'late', 'request lost', 'cut off'] as const;
-const WRITE_FAULTS = ['killed after', 'killed before', 'answer lost', 'cut off'] as const;
 /** Deaths and partitions last longer than the lease, so that the other process takes over. */
 const OUTAGE_MS = 3_000;
 const LONGEST_WAIT_MS = 60_000;
 
-function worldScenario(name: string, setup: WorldSetup, begun: (log: Log, points: number) => void): Scenario {
+function worldScenario(
+  name: string,
+  setup: WorldSetup,
+  begun: (log: Log, world: SagaWorld, plan: Plan) => void,
+): Scenario {
   return {
     name,
     async run(simulation) {
@@ -119,11 +135,14 @@ function worldScenario(name: string, setup: WorldSetup, begun: (log: Log, points
       const world = setup(tools);
       // Without faults, a step takes at most a call and a write in each direction.
       const points = world.inputs.length * (4 * world.saga.steps.length + 1);
-      begun(log, points);
-      const faults = drawFaults(simulation, points);
+      const plan = { points, turns: world.compensations === false ? [] : turnsOf(world.saga) };
+      begun(log, world, plan);
+      const faults = drawFaults(simulation, plan);
       const runtime = harnessRuntime(simulation);
       const store = memoryStore({ runtime });
-      const cluster = new Cluster(simulation, world.saga, store, faults, tools, log);
+      // The saga may have ended by then.
+      const cancel = (id: string): void => void client.cancel(id).catch(() => undefined);
+      const cluster = new Cluster(simulation, world.saga, store, faults, tools, log, cancel);
       cluster.start();
       const client = createCoordinator({
         db: store,
@@ -135,11 +154,19 @@ function worldScenario(name: string, setup: WorldSetup, begun: (log: Log, points
       let outcomes: readonly SagaOutcome[] | undefined;
       const all = world.inputs.map(async (input, at) => {
         const { id } = await client.begin(cluster.definition, { id: `saga ${String(at + 1)}`, input });
+        // The faults of a run begin with its first event.
+        await simulation.sleep(1);
         for (const [signal, payload] of Object.entries(world.signals ?? {})) {
           // The saga may have ended by then.
           const send = (): void => void client.signal(id, signal, payload).catch(() => undefined);
-          simulation.after(runtime.random() ** 3 * 1_000, send);
+          const isWithheld = faults.turn?.kind === 'gets no signal' && faults.turn.step === signal;
+          if (!isWithheld) simulation.after(runtime.random() ** 3 * 1_000, send);
         }
+        // Somebody cancels a saga whose wait has no limit.
+        if (faults.turn?.kind === 'gets no signal')
+          simulation.after(2 * LONGEST_WAIT_MS, () => {
+            cancel(id);
+          });
         return client.wait<AnySaga>(id);
       });
       void Promise.all(all).then((ended) => {
@@ -163,40 +190,6 @@ function worldScenario(name: string, setup: WorldSetup, begun: (log: Log, points
 /** Late calls arrive after this time at the latest. */
 const LATEST_MS = 20_000;
 
-/** A fault that waits for its call or write. */
-interface Armed {
-  readonly choice: number;
-  readonly show: (name: string) => void;
-}
-
-/**
- * Draws the faults of a run by the number of the call or write that they hit. The first seeds have none, then each
- * single fault comes once, then there are several at a time.
- */
-function drawFaults(simulation: Simulation, points: number): Map<number, Armed> {
-  const armed = new Map<number, Armed>();
-  const random = simulation.stream('faults');
-  const arm = (point: number, choice: number): void => {
-    simulation.fault({
-      name: `a fault at point ${String(point)} that was not reached`,
-      atMs: 0,
-      begin(show) {
-        armed.set(point, { choice, show });
-        return undefined;
-      },
-    });
-  };
-  const single = simulation.seed - FAULTLESS - 1;
-  if (single < 0) return armed;
-  if (single < points * CALL_FAULTS.length) arm(single % points, Math.floor(single / points));
-  else
-    for (let left = 2 + Math.floor(random() * 3); left > 0; left--)
-      arm(Math.floor(random() * points), Math.floor(random() * CALL_FAULTS.length));
-  return armed;
-}
-
-const FAULTLESS = 10;
-
 /** Two processes with a coordinator each, on one store. */
 class Cluster {
   readonly definition: AnySaga;
@@ -210,9 +203,10 @@ class Cluster {
     private readonly simulation: Simulation,
     saga: AnySaga,
     private readonly store: MemoryStore,
-    private readonly faults: ReadonlyMap<number, Armed>,
+    private readonly faults: Faults,
     private readonly tools: Tools,
     private readonly log: Log,
+    private readonly cancel: (id: string) => void,
   ) {
     this.definition = saga;
   }
@@ -303,10 +297,14 @@ class Cluster {
   ): Promise<unknown> {
     const { log, simulation, tools } = this;
     const what = `${op} (${gid})`;
+    const turn = op === 'run' && this.faults.turn?.step === step ? this.faults.turn.kind : undefined;
+    if (turn === 'is cancelled') this.cancel(gid);
     const fault = this.#next(CALL_FAULTS, `${op} ${step} of ${gid}`);
     const within = (caller: Life): Promise<unknown> =>
       tools.during(caller, async () => {
         await tools.delay();
+        if (turn === 'refuses') throw new BranchRefused('the simulation says no');
+        log.calls.add(`${op} ${step}`);
         return work();
       });
     if (fault === 'request lost') {
@@ -348,7 +346,7 @@ class Cluster {
         await simulation.sleep(OUTAGE_MS);
         if (!life.alive) return await new Promise(() => undefined);
       }
-      if (fault !== 'answer lost') {
+      if (fault !== 'answer lost' && turn !== 'fails') {
         log.message(step, process, 'done', { answer: true });
         return answer;
       }
@@ -364,7 +362,7 @@ class Cluster {
 
   /** Counts the calls and writes, and returns the fault that hits this one. */
   #next<Fault extends string>(faults: readonly Fault[], what: string): Fault | undefined {
-    const armed = this.faults.get(this.#point++);
+    const armed = this.faults.armed.get(this.#point++);
     if (armed === undefined) return undefined;
     const fault = faults[armed.choice % faults.length];
     armed.show(`${what}: ${fault ?? ''}`);
@@ -374,6 +372,8 @@ class Cluster {
 
 /** The events of a run, for its diagram. */
 class Log {
+  /** The calls that reached the user's code. */
+  readonly calls = new Set<string>();
   /** The verdict of the world's check. */
   verdict: string | undefined;
   readonly #events: DiagramEvent[] = [];

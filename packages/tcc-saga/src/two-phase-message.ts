@@ -25,7 +25,8 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { barrier, DIALECTS } from './barrier.js';
+import { DIALECTS, workLimits, workTransaction } from '@quorate/sql/internal';
+import { barrier } from './barrier.js';
 import type { Coordinator } from './contract.js';
 import { BranchRefused, TccSagaError } from './errors.js';
 import { isObject } from './values.js';
@@ -44,6 +45,12 @@ export interface TwoPhaseMessageOptions<Input, D extends Dialect = ServerDialect
    * @defaultValue 10_000
    */
   readonly checkAfterMs?: number;
+  /**
+   * The deadline of each statement of its transactions, in milliseconds. The server ends the transaction of a process that is
+   * silent for this long; work that is merely slow goes on.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
   /** Raise it when the receivers change, as for a saga. @defaultValue 1 */
   readonly version?: number;
 }
@@ -73,20 +80,30 @@ export function twoPhaseMessage<Input = unknown, D extends Dialect = ServerDiale
   name: string,
   options: TwoPhaseMessageOptions<Input, D>,
 ): TwoPhaseMessage<Input, D> {
-  optionNames('options', options, { db: true, deliver: true, checkAfterMs: true, version: true });
+  optionNames('options', options, {
+    db: true,
+    deliver: true,
+    checkAfterMs: true,
+    timeoutMs: true,
+    version: true,
+  });
   const { db, deliver, version = 1 } = options;
   databaseOption('db', db, ...DIALECTS);
   if (!isObject(deliver) || Object.keys(deliver).length === 0)
     throw new InvalidOptionError('deliver', deliver, 'an object with at least one receiver');
   const delayMs = numberOption('checkAfterMs', options.checkAfterMs ?? 10_000, { min: 1, max: MAX_MS });
+  const limits = workLimits(options.timeoutMs);
 
   /** Competes for the row, and returns whether the message is dropped. */
   const compete = async (
     gid: string,
     work: (tx: SqlTransaction<D>) => Promise<'dropped' | undefined>,
   ): Promise<boolean> =>
-    (await db.transaction((tx) => barrier(tx, { gid, branch: 'check', op: 'run' }, () => work(tx))))
-      .result === 'dropped';
+    (
+      await workTransaction(db, limits, (tx) =>
+        barrier(tx, { gid, branch: 'check', op: 'run' }, () => work(tx)),
+      )
+    ).result === 'dropped';
 
   const definition = saga<Input>(name, { version })
     .step('check', {

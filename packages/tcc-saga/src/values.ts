@@ -40,7 +40,10 @@ export function encodeFields(what: string, fields: object): Record<string, unkno
 }
 
 /** The reverse of {@link encodeFields}, as a new copy. */
-export function decodeFields({ types, ...fields }: Readonly<Record<string, unknown>>): Record<string, unknown> {
+export function decodeFields({
+  types,
+  ...fields
+}: Readonly<Record<string, unknown>>): Record<string, unknown> {
   return codec.decode(fields, types ?? undefined) as Record<string, unknown>;
 }
 

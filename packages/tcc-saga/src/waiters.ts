@@ -82,7 +82,8 @@ export class Waiters {
   }
 
   close(): void {
-    for (const id of this.#waiting.keys()) this.#reject(id, new CoordinatorClosedError('the wait was given up'));
+    for (const id of this.#waiting.keys())
+      this.#reject(id, new CoordinatorClosedError('the wait was given up'));
   }
 
   #reject(id: string, error: unknown): void {
@@ -119,7 +120,11 @@ export class Waiters {
     const { pollMs, failures, runsHere } = this.#options;
     const { id, definition, version, nextRunMs, nowMs = nextRunMs } = instance;
     const entry = this.#waiting.get(id);
-    if (entry?.warned !== false || nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) || runsHere(instance))
+    if (
+      entry?.warned !== false ||
+      nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) ||
+      runsHere(instance)
+    )
       return;
     entry.warned = true;
     const message = `no coordinator takes up sagas of ${definition} version ${version}, or all are busy; list the definition in one, and call its start()`;

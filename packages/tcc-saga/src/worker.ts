@@ -46,8 +46,8 @@ export class Worker {
   readonly #firstPoll = deferred();
   /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
   #reserved = 0;
-  /** The number of calls of `drain` in flight. */
-  #drains = 0;
+  #draining = false;
+  #lastDrain = Promise.resolve();
   #closing = false;
   #polls: Loop | undefined;
   #renewals: Loop | undefined;
@@ -98,20 +98,27 @@ export class Worker {
     return this.#firstPoll.promise;
   }
 
-  /** Works until nothing is due and nothing runs. */
-  async drain(): Promise<void> {
+  /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
+  drain(): Promise<void> {
+    const drained = this.#lastDrain.then(() => this.#drain());
+    this.#lastDrain = drained.catch(() => undefined);
+    return drained;
+  }
+
+  async #drain(): Promise<void> {
+    if (this.#closing) throw new CoordinatorClosedError('drain');
     this.#renewals ??= this.#startRenewals();
-    this.#drains++;
+    this.#draining = true;
     try {
       for (;;) {
         const wasIdle = this.#isIdle();
         const claimed = await this.#claimDue();
-        if (this.#closing) throw new CoordinatorClosedError('drain');
+        if (!this.isWorking()) throw new CoordinatorClosedError('drain');
         if (wasIdle && claimed === 0 && this.#isIdle()) return;
         if (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
       }
     } finally {
-      this.#drains--;
+      this.#draining = false;
       this.#stopUnusedRenewals();
     }
   }
@@ -123,7 +130,7 @@ export class Worker {
 
   /** Whether this worker takes up instances. */
   isWorking(): boolean {
-    return !this.#closing && (this.#polls !== undefined || this.#drains > 0);
+    return !this.#closing && (this.#polls !== undefined || this.#draining);
   }
 
   /** Whether this process works on the instance. */
@@ -281,7 +288,7 @@ export class Worker {
 
   /** A worker that only drains must not keep the process alive afterwards. */
   #stopUnusedRenewals(): void {
-    if (this.#polls !== undefined || this.#drains > 0 || !this.#isIdle()) return;
+    if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
     void this.#renewals?.stop(Infinity);
     this.#renewals = undefined;
   }

@@ -2,6 +2,7 @@
 import type { Simulation } from '@quorate/simulator';
 import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
 import { barrierRows, barrierVerdict, isSuspended, undoOf } from './core/barrier.js';
+import { outputOf, type StoredOutput, storedOutput } from './values.js';
 
 /** Tools for the fakes of a world. */
 export interface WorldTools {
@@ -81,7 +82,7 @@ export class Tools implements WorldTools {
 }
 
 /** The rows of one branch, by operation. */
-type Rows = Map<string, { readonly reason: string; readonly result?: unknown }>;
+type Rows = Map<string, { readonly reason: string; readonly refusal?: BranchRefused } & StoredOutput>;
 
 async function pass<T>(
   rows: Rows,
@@ -92,19 +93,20 @@ async function pass<T>(
   const first = rows.get(op);
   if (first !== undefined) {
     if (isSuspended(op, first.reason)) throw new SuspendedError(gid, branch);
-    if (first.result instanceof BranchRefused) throw first.result;
-    return { outcome: 'duplicate', result: first.result as T };
+    if (first.refusal !== undefined) throw first.refusal;
+    return { outcome: 'duplicate', result: outputOf(first) as T };
   }
   const missing = barrierRows(op).filter((row) => !rows.has(row));
   const empty = barrierVerdict(missing.length) === 'empty';
   try {
     const result = empty ? undefined : await work();
-    for (const row of missing) rows.set(row, { reason: op, result });
+    const stored = storedOutput(`the result of the ${op} of branch ${branch}`, result);
+    for (const row of missing) rows.set(row, { reason: op, ...stored });
     return { outcome: empty ? 'empty' : 'executed', result };
   } catch (error) {
     const undo = undoOf(op);
     if (keepsRefusals && undo !== undefined && error instanceof BranchRefused)
-      rows.set(op, { reason: op, result: error }).set(undo, { reason: undo });
+      rows.set(op, { reason: op, refusal: error }).set(undo, { reason: undo });
     throw error;
   }
 }

@@ -232,7 +232,9 @@ export function handOverSaga({ record, inFlight }: SagaMachine): SagaRecord {
   if (isSagaOver(record.status))
     return { ...record, status: record.status === 'completed' ? 'running' : 'compensating' };
   if (record.status !== 'running') return record;
-  return mapSteps(record, (step, name) => inFlight.has(name) ? { ...step, unsure: true, handOvers: (step.handOvers ?? 0) + 1 } : step);
+  return mapSteps(record, (step, name) =>
+    inFlight.has(name) ? { ...step, unsure: true, handOvers: (step.handOvers ?? 0) + 1 } : step,
+  );
 }
 
 /** Applies an event. One that cannot be meant for the present state, such as a duplicate, does nothing. */
@@ -301,7 +303,14 @@ function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRec
       return { state, ...kept, endedMs: nowMs, ...value };
     }
     case 'unstorable':
-      return { state: 'running', begunMs, unsure: true, unstorable: true, error: result.error, dueMs: NEVER_MS };
+      return {
+        state: 'running',
+        begunMs,
+        unsure: true,
+        unstorable: true,
+        error: result.error,
+        dueMs: NEVER_MS,
+      };
     case 'refused':
       return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
     case 'failed': {
@@ -467,7 +476,10 @@ function withIntents(plan: readonly StepPlan[], record: SagaRecord, nowMs: numbe
 
 /** The record of a saga that begins to go back. */
 function turned(record: SagaRecord): SagaRecord {
-  return { ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'handOvers', 'unstorable')), status: 'compensating' };
+  return {
+    ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'handOvers', 'unstorable')),
+    status: 'compensating',
+  };
 }
 
 /** Whether later steps may begin. */

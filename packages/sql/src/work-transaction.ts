@@ -1,0 +1,46 @@
+/** Transactions that we open around the user's code, which may pause between its statements for as long as it likes. */
+import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { startLoop } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from './contract.js';
+
+/** The limits of {@link workTransaction}. */
+export interface WorkLimits extends TransactionOptions {
+  readonly statementTimeoutMs: number;
+  readonly idleTimeoutMs: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** The limits for a user's option `timeoutMs`, which is 30 seconds by default. */
+export function workLimits(timeoutMs = 30_000): WorkLimits {
+  numberOption('timeoutMs', timeoutMs, { min: 1, max: 86_400_000 });
+  return { statementTimeoutMs: timeoutMs, idleTimeoutMs: Math.max(timeoutMs, 1_000) };
+}
+
+/**
+ * Runs `work` in a transaction that the server ends when this process vanishes, but not when `work` is merely slow: after
+ * each third of `idleTimeoutMs` a statement shows that the process is alive.
+ */
+export function workTransaction<T, D extends Dialect>(
+  db: SqlDatabase<D>,
+  { runtime = systemRuntime, ...limits }: WorkLimits,
+  work: (tx: SqlTransaction<D>) => Promise<T>,
+): Promise<T> {
+  const everyMs = limits.idleTimeoutMs / 3;
+  return db.transaction(async (tx) => {
+    const heartbeats = startLoop({
+      runtime,
+      what: 'keeping a transaction alive',
+      firstDelayMs: everyMs,
+      turnTimeoutMs: limits.statementTimeoutMs,
+      // The next statement of the work, or the commit, fails for the same reason.
+      report: () => undefined,
+      turn: () => tx.query('select 1').then(() => everyMs),
+    });
+    try {
+      return await work(tx);
+    } finally {
+      await heartbeats.stop(Infinity);
+    }
+  }, limits);
+}

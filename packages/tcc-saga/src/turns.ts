@@ -1,0 +1,42 @@
+/** The ways in which a simulation makes a saga compensate, although the user's fakes would succeed. */
+import type { AnySaga } from '@quorate/tcc-saga';
+
+/** What happens to every saga of a run at one step. */
+export interface Turn {
+  /** `fails`: each attempt takes effect, and its answer is lost. */
+  readonly kind: 'refuses' | 'fails' | 'is cancelled' | 'gets no signal';
+  readonly step: string;
+}
+
+/** All turns that a saga can take, in the order of its steps. There are none after its pivot. */
+export function turnsOf(saga: AnySaga): Turn[] {
+  return reversibleSteps(saga).flatMap(({ name: step, wait, pivot, compensable }): Turn[] => {
+    if (wait !== undefined) return wait.for === 'signal' ? [{ kind: 'gets no signal', step }] : [];
+    const turns: Turn[] = [
+      { kind: 'is cancelled', step },
+      { kind: 'refuses', step },
+    ];
+    // A pivot without a compensation is asked until it answers.
+    return pivot && !compensable ? turns : [...turns, { kind: 'fails', step }];
+  });
+}
+
+/** The turn after which the most is compensated. */
+export function deepestTurn(turns: readonly Turn[]): Turn | undefined {
+  return turns.findLast(({ kind }) => kind !== 'is cancelled');
+}
+
+/** The calls that a saga can make, such as `run pay` and `compensate pay`. */
+export function callsOf(saga: AnySaga): string[] {
+  return [
+    ...saga.steps.filter(({ wait }) => wait === undefined).map(({ name }) => `run ${name}`),
+    ...reversibleSteps(saga)
+      .filter(({ compensable }) => compensable)
+      .map(({ name }) => `compensate ${name}`),
+  ];
+}
+
+function reversibleSteps({ steps }: AnySaga): AnySaga['steps'] {
+  const pivot = steps.findIndex((step) => step.pivot);
+  return pivot < 0 ? steps : steps.slice(0, pivot + 1);
+}
