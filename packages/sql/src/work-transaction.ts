@@ -1,6 +1,6 @@
 /** Transactions that we open around the user's code, which may pause between its statements for as long as it likes. */
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
-import { startLoop } from '@quorate/runtime/internal';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from './contract.js';
 
 /** The limits of {@link workTransaction}. */
@@ -28,19 +28,24 @@ export function workTransaction<T, D extends Dialect>(
 ): Promise<T> {
   const everyMs = limits.idleTimeoutMs / 3;
   return db.transaction(async (tx) => {
-    const heartbeats = startLoop({
-      runtime,
-      what: 'keeping a transaction alive',
-      firstDelayMs: everyMs,
-      turnTimeoutMs: limits.statementTimeoutMs,
-      // The next statement of the work, or the commit, fails for the same reason.
-      report: () => undefined,
-      turn: () => tx.query('select 1').then(() => everyMs),
+    let heartbeats: Loop | undefined;
+    // Nearly all work ends before the first heartbeat, and needs no loop.
+    const first = runtime.setTimer(everyMs, () => {
+      heartbeats = startLoop({
+        runtime,
+        what: 'keeping a transaction alive',
+        turnTimeoutMs: limits.statementTimeoutMs,
+        keepAlive: false,
+        // The next statement of the work, or the commit, fails for the same reason.
+        report: () => undefined,
+        turn: () => tx.query('select 1').then(() => everyMs),
+      });
     });
     try {
       return await work(tx);
     } finally {
-      await heartbeats.stop(Infinity);
+      first.cancel();
+      await heartbeats?.stop(Infinity);
     }
   }, limits);
 }

@@ -29,6 +29,7 @@ import { headersOf } from './headers.js';
 import { unavailable } from './unavailable.js';
 
 export {
+  type InboxNodeRedis,
   type InboxRedis,
   redisInbox,
   type RedisInbox,

@@ -63,3 +63,13 @@ it('notices a gap once, and takes a message that comes late', async () => {
   expect(gaps).toEqual([{ topic: 't', key: 'k', expected: 2, received: 3 }]);
   expect(await redis.get(`${prefix}:order`)).toBe('1324');
 });
+
+it('keeps the types of a result, under the keyPrefix of its client', async () => {
+  const prefixed = redis.duplicate({ keyPrefix: `${prefix}:app:` });
+  const result = { at: new Date(5), id: 2n ** 64n, lines: new Map([['lamp', 2]]) };
+  const take = () => redisInbox(prefixed, { consumer: 'c' }).once('typed', () => result);
+  await take();
+  expect(await take()).toStrictEqual({ outcome: 'duplicate', result });
+  expect(await redis.exists(`${prefix}:app:quorate-inbox:c:seen:typed`)).toBe(1);
+  await prefixed.quit();
+});

@@ -283,15 +283,6 @@ describe('the life of a saga', () => {
     expect(calls).toEqual(['try a', 'try b', 'confirm a', 'confirm b']);
   });
 
-  it('counts an answer that is not JSON as a failure of that attempt', async () => {
-    const failed = nextEvent(tccSagaEvents.attemptFailed, (event) => event.branch === 'a');
-    const { definition } = noting({ 'try a': ({ attempt }) => (attempt === 1 ? 1n : 'fine') });
-    const coordinator = started([definition]);
-    const { id } = await coordinator.begin(definition, { input: null });
-    expect((await failed).error).toBeInstanceOf(InvalidOptionError);
-    await expect(coordinator.wait(id)).resolves.toMatchObject({ outputs: { a: 'fine' } });
-  });
-
   it('carries any JSON and any error text through the database', async () => {
     const nasty = { text: '\0 \ud800 \' " \\ $1 \u2028 {},NULL', 'key\0': [null, -0.5, { deep: '😀' }] };
     const { definition } = noting({
@@ -318,14 +309,14 @@ describe('the life of a saga', () => {
     await polled;
 
     for (const [used, expected] of [
-      [bare, ['insert into saga_instance', 'update saga_instance s', 'update saga_instance s']],
+      [bare, ['insert into saga_instance', 'with given as', 'with given as']],
       [
         definition,
         [
           'insert into saga_instance',
-          'update saga_instance s',
+          'with given as',
           'begin',
-          'update saga_instance s',
+          'with given as',
           'insert into note',
           'commit',
         ],
@@ -430,8 +421,8 @@ describe('begin', () => {
         InvalidOptionError,
       );
     };
-    await refuse({ input: undefined });
-    await refuse({ input: 1n });
+    await refuse({ input: () => 1 });
+    await refuse({ input: Symbol('s') });
     await refuse({ input: 'x'.repeat(1_100_000) });
     await refuse({ id: '' });
     await refuse({ id: 'x'.repeat(256) });

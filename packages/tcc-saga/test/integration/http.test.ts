@@ -102,7 +102,7 @@ describe('a participant over HTTP', () => {
       try: [
         { status: 500, body: 'the disk is full' },
         { status: 200, body: 'no JSON' },
-        { status: 200, body: JSON.stringify({ result: 'x'.repeat(1_100_000) }) },
+        { status: 413, body: 'too large' },
       ],
       confirm: [{ status: 409, body: '' }],
     };
@@ -118,10 +118,17 @@ describe('a participant over HTTP', () => {
     ]);
   });
 
+  it.each([1_100_000, 4_300_000])('is not asked again for a result of %i bytes', async (size) => {
+    const large = JSON.stringify({ result: 'x'.repeat(size) });
+    const outcome = await run(({ op }) => ({ status: 200, body: op === 'try' ? large : '' }));
+    expect(Object.values(outcome.errors).join()).toContain('a reference');
+    expect(calls.map((call) => call.split(' ')[0])).toEqual(['try', 'cancel']);
+  });
+
   it('keeps the secrets of its URL out of errors, which are stored and shown', async () => {
     calls = [];
     const call = { gid: 'g', branch: 'b', op: 'try', input: 1, outputs: {} } as const;
-    for (const body of ['broken', 'x'.repeat(1_100_000)]) {
+    for (const body of ['broken', 'x'.repeat(4_300_000)]) {
       answer = () => ({ status: 500, body });
       const said = await httpParticipant(`${url}?code=secret`)(call).catch(String);
       expect(said).toContain('/orders/try');

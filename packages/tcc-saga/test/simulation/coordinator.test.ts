@@ -85,15 +85,6 @@ describe('a saga', () => {
     expect(undone).toEqual(['again.a', 'a']);
   });
 
-  it('says which result is no JSON, and undoes that step', async () => {
-    const { after } = await begun(
-      saga('order').step('a', { run: () => 1n, compensate: () => undefined, retry: { attempts: 1 } }),
-    );
-    const { a } = (await after(100)).steps;
-    expect(a?.state).toBe('compensated');
-    expect(a?.error).toMatch(/the result of step a .*JSON/);
-  });
-
   it('ends on the version that it began with, and waits for a process that has it', async () => {
     const version = (number: number) =>
       saga('order', { version: number }).step('a', { run: () => number, compensate: 'none' });

@@ -1,5 +1,5 @@
-import { BranchRefused, saga, tccSagaEvents } from '@quorate/tcc-saga';
-import { simulateSaga } from '@quorate/tcc-saga/simulate';
+import { BranchRefused, saga, type SagaOutcome, tccSagaEvents } from '@quorate/tcc-saga';
+import { simulateSaga, type WorldSetup } from '@quorate/tcc-saga/simulate';
 import { expect, it } from 'vitest';
 import { shop } from './shop-world.js';
 
@@ -69,9 +69,52 @@ it('runs sagas that wait for days and for signals', async () => {
       saga: order,
       inputs: [null],
       signals: { approval: 'anna' },
+      compensations: false,
       check: ([one]) => (one?.status === 'completed' ? undefined : 'not completed'),
     }),
     { runs: 70 },
   );
   expect(broken).toBeUndefined();
+});
+
+/** A shop whose fakes always succeed. */
+function withRefund(refund: 'nothing' | 'each time' | 'once', last: 'ship' | 'approval'): WorldSetup {
+  return ({ barrier }) => {
+    const account = { money: 100 };
+    const once = barrier();
+    const giveBack = () => void (account.money += refund === 'nothing' ? 0 : 60);
+    const paid = saga('order').step('pay', {
+      run: (call) => once(call, () => void (account.money -= 60)),
+      compensate: async (call) => {
+        const { outcome } = await once(call, giveBack);
+        if (refund === 'each time' && outcome === 'duplicate') giveBack();
+      },
+    });
+    return {
+      saga: last === 'ship' ? paid.step('ship', { run: () => 1, pivot: true }) : paid.waitFor('approval'),
+      inputs: [null],
+      signals: last === 'ship' ? {} : { approval: true },
+      check: ([end]) => (account.money === (end?.status === 'completed' ? 40 : 100) ? undefined : `${account.money}`),
+    };
+  };
+}
+
+it.each(['ship', 'approval'] as const)('compensates although all fakes succeed, up to %s', async (last) => {
+  expect((await simulateSaga(withRefund('nothing', last))).broken).toMatchObject({ what: '40', schedule: ['pay is cancelled'] });
+  const twice = (await simulateSaga(withRefund('each time', last))).broken;
+  expect([twice?.what, twice?.schedule.length]).toEqual(['160', 2]);
+  expect(await simulateSaga(withRefund('once', last), { runs: 130 })).toEqual({ runs: 130, broken: undefined });
+});
+
+it('withholds signals, and says what never ran', async () => {
+  const ends = new Set<unknown>();
+  const order = saga('order')
+    .step('gift', { when: () => false, run: () => 1, compensate: () => undefined })
+    .waitFor('limited', { timeoutMs: 86_400_000 })
+    .waitFor('unlimited');
+  const check = ([end]: readonly SagaOutcome[]) => void ends.add(end?.reason);
+  const signals = { limited: 1, unlimited: 1 };
+  const report = await simulateSaga(() => ({ saga: order, inputs: [null], signals, check }), { runs: 20 });
+  expect(report).toEqual({ runs: 20, broken: undefined, neverRan: ['run gift', 'compensate gift'] });
+  expect(ends).toEqual(new Set([undefined, 'refused', 'cancelled']));
 });

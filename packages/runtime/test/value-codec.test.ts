@@ -1,0 +1,91 @@
+import { InvalidOptionError, seededRandom } from '@quorate/runtime';
+import { UnstorableValueError, ValueCodec } from '@quorate/runtime/internal';
+import { SuperJSON } from 'superjson';
+import { expect, it } from 'vitest';
+
+const codec = new ValueCodec(new SuperJSON());
+const again = (value: unknown) => codec.parse(codec.stringify('it', value));
+
+const PLAIN = [null, true, 0, -0.5, '', ' \t\n', '\0 \ud800 😀'];
+/** Values that `JSON.stringify` takes and changes. */
+const CHANGED = [NaN, -Infinity, -0, new Date(5), new Date(NaN), Buffer.of(0, 255), new URL('http://a/b')];
+const OTHERS = [
+  ...[undefined, 2n ** 70n, /a\/b/giu, Uint8Array.of(1), Float64Array.of(NaN, -0, 0.1)],
+  ...[BigInt64Array.of(-1n), Uint8Array.of(7).buffer],
+];
+const KEYS = ['a', '', 'a.b', 'a\\', '\\.', '%5c', '%00', '0', '__proto__', 'prototype', 'json', 'types', 'é'];
+
+function tree(random: () => number, leaves: readonly unknown[], collections: boolean, depth = 3): unknown {
+  const pick = <T>(from: readonly T[]) => from[Math.floor(random() * from.length)] as T;
+  if (depth === 0 || random() < 0.2) return pick(leaves);
+  const member = () => tree(random, leaves, collections, depth - 1);
+  const members = Array.from({ length: pick([0, 1, 2, 3]) }, member);
+  switch (pick(collections ? ['array', 'object', 'map', 'set'] : ['array', 'object'])) {
+    case 'array':
+      return members;
+    case 'object':
+      return Object.fromEntries(members.map((one) => [pick(KEYS), one]));
+    case 'map':
+      return new Map(members.map((one) => [member(), one]));
+    default:
+      return new Set(members);
+  }
+}
+
+it('gives back what it was given, however it is nested', () => {
+  const random = seededRandom(1);
+  // An assertion takes two invalid dates in a set for different.
+  const leaves = [...PLAIN, ...CHANGED, ...OTHERS].filter((one) => !(one instanceof Date && isNaN(+one)));
+  for (let n = 0; n < 500; n++) {
+    const value = tree(random, leaves, true);
+    expect(again(value)).toStrictEqual(value);
+  }
+  expect(String(again(new Date(NaN)))).toBe('Invalid Date');
+  expect(again({ constructor: { at: new Date(5) } })).toEqual({ constructor: { at: new Date(5) } });
+  expect([...(again(new Set([3n, 'a', 1n])) as Set<unknown>)]).toEqual([3n, 'a', 1n]);
+});
+
+it('writes plain JSON as it is, and shows a reader without notes what JSON.stringify would', () => {
+  const random = seededRandom(2);
+  for (let n = 0; n < 300; n++) {
+    const plain = tree(random, PLAIN, false);
+    expect(codec.stringify('it', plain)).toBe(JSON.stringify(plain));
+    const changed = [tree(random, [...PLAIN, ...CHANGED, undefined], false)];
+    expect(JSON.stringify(JSON.parse(codec.stringify('it', changed)))).toBe(JSON.stringify(changed));
+  }
+});
+
+it('reads what was stored', () => {
+  const notes = { at: ['Date'], id: ['bigint'], gone: [['custom', 'undefined']], seats: ['set'] };
+  const value = { at: new Date(0), id: 1n, gone: undefined, seats: new Set(['12A']) };
+  const text = '{"at":"1970-01-01T00:00:00.000Z","id":"1","seats":["12A"]}';
+  expect(codec.encode('it', value)).toEqual({ text, types: notes });
+  expect(codec.decode(JSON.parse(text), notes)).toStrictEqual(value);
+  const bigint = '"1"\t\t\n\r \n \n\t\n \n\t\n\n\t\t\n\t\r\t\n\n\t\t\n\r\n\t\r\t  \n \n\t\t\r\t';
+  expect(codec.stringify('it', 1n)).toBe(bigint);
+  expect(codec.parse(bigint)).toBe(1n);
+  expect(codec.parse('{"by":"hand"}\n')).toEqual({ by: 'hand' });
+});
+
+it('keeps the data of class instances, and shares nothing', () => {
+  class Order {
+    at = new Date(5);
+    total = { toJSON: () => '1.10' };
+    print = () => 'left out';
+  }
+  expect(again(new Order())).toStrictEqual({ at: new Date(5), total: '1.10' });
+  const line = { bytes: Buffer.of(1) };
+  const [first, second] = again([line, line]) as [typeof line, typeof line];
+  first.bytes.fill(9);
+  expect([second, line]).toEqual([{ bytes: Buffer.of(1) }, { bytes: Buffer.of(1) }]);
+});
+
+it('refuses what is no data, or too much, and notes that do not fit', () => {
+  const cycle = new Map<string, unknown>();
+  cycle.set('self', [cycle]);
+  for (const value of [cycle, () => 1, Symbol('s'), 'é'.repeat(50)])
+    expect(() => codec.encode('the result', value, 100)).toThrow(UnstorableValueError);
+  expect(() => codec.encode('the result', cycle)).toThrow(/the result must be .*contains itself/);
+  expect(() => codec.decode(1e9, [['typed-array', 'Float64Array']])).toThrow(InvalidOptionError);
+  expect(() => codec.decode({ length: 1e9 }, [['custom', 'Float64Array']])).toThrow('array');
+});
