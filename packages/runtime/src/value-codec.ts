@@ -175,14 +175,14 @@ function isOddNumber(value: unknown): boolean {
   return typeof value === 'number' && (!Number.isFinite(value) || Object.is(value, -0));
 }
 
-/** superjson refuses three names in the path of a note, and misreads backslashes there. */
+/** superjson refuses three names in the path of a note, and misreads dots and backslashes there. */
 function escapeKey(key: string): string {
-  const escaped = key.replaceAll('%', '%25').replaceAll('\\', '%5c');
+  const escaped = key.replaceAll('%', '%25').replaceAll('\\', '%5c').replaceAll('.', '%2e');
   return ['__proto__', 'constructor', 'prototype'].includes(key) ? `%00${key}` : escaped;
 }
 
 function unescapeKey(key: string): string {
-  return key.replace(/^%00/, '').replaceAll('%5c', '\\').replaceAll('%25', '%');
+  return key.replace(/^%00/, '').replaceAll('%2e', '.').replaceAll('%5c', '\\').replaceAll('%25', '%');
 }
 
 interface Rule {

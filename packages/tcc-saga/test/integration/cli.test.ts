@@ -42,13 +42,18 @@ it.each(['postgres', 'mysql'] as const)(
     });
     coordinator.start();
     for (const [id, price] of Object.entries({ cheap: 10, fair: 70, dear: 200 })) {
-      await coordinator.begin(order, { id, input: { price }, dedupeKey: `key ${id}` });
+      await coordinator.begin(order, { id, input: { price, serial: 1n } as { price: number }, dedupeKey: `key ${id}` });
       await expect.poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs).toBeDefined();
     }
     expect(await listed()).toEqual(['cheap', 'dear', 'fair']);
     expect(await listed('--key', 'key dear')).toEqual(['dear']);
     expect(await listed('--text', '"price":70')).toEqual(['fair']);
     expect(await listed('--older-than-s', '3600')).toEqual([]);
+
+    await expect(run('list', '--status', 'stuk')).rejects.toThrow(/--status.*stuck.*stuk/);
+    await expect(run('retry', '--status', 'completed')).rejects.toThrow('--status');
+    await expect(run('skip', '--id', 'fair', '--step', 'aproval')).rejects.toThrow('UNKNOWN_STEP');
+    expect(JSON.parse(await run('list', '--json', '--fields'))).toMatchObject({ dear: { status: 'running', key: 'key dear' } });
 
     const next = ['--definitions', join(import.meta.dirname, 'next-deploy.fixture.ts')];
     const histories = join(folder, 'histories.json');
