@@ -2,6 +2,7 @@ import js from '@eslint/js';
 import { defineConfig, globalIgnores } from 'eslint/config';
 import tseslint from 'typescript-eslint';
 import { floors } from './eslint/floors.js';
+import { usingInLoop } from './eslint/using-in-loop.js';
 
 const REASON =
   'Time and chance come from a Runtime (@quorate/runtime); only systemRuntime touches the real ones.';
@@ -86,11 +87,12 @@ export default defineConfig(
       tseslint.configs.strictTypeChecked,
       tseslint.configs.stylisticTypeChecked,
     ],
-    plugins: { quorate: { rules: { floors } } },
+    plugins: { quorate: { rules: { floors, 'using-in-loop': usingInLoop } } },
     languageOptions: { parserOptions: { project: './tsconfig.json', tsconfigRootDir: import.meta.dirname } },
     linterOptions: { reportUnusedDisableDirectives: 'error' },
     rules: {
       'quorate/floors': 'error',
+      'quorate/using-in-loop': 'error',
       '@typescript-eslint/no-floating-promises': 'error',
       '@typescript-eslint/no-misused-promises': 'error',
       '@typescript-eslint/consistent-type-imports': ['error', { fixStyle: 'inline-type-imports' }],
@@ -100,6 +102,60 @@ export default defineConfig(
       ],
       '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true }],
       '@typescript-eslint/no-confusing-void-expression': ['error', { ignoreArrowShorthand: true }],
+      // BEGIN plumbing that is still imported by its public name. This list goes when all imports use `/internal`.
+      '@typescript-eslint/no-deprecated': [
+        'error',
+        {
+          allow: [
+            'Alarm',
+            'CliCommand',
+            'CliOption',
+            'CoalesceOptions',
+            'DEFAULT_CLOCK_DRIFT',
+            'DeadlineEntry',
+            'Deadlines',
+            'MAX_IDENTIFIER_BYTES',
+            'MemberChange',
+            'Place',
+            'Places',
+            'PlacesOptions',
+            'Points',
+            'Weights',
+            'arraysAsText',
+            'backoffDelayMs',
+            'backoffOptions',
+            'beginStatements',
+            'borrowConnection',
+            'buildPoints',
+            'changeMembers',
+            'checkOwnSession',
+            'coalesce',
+            'connectionOption',
+            'databaseOption',
+            'describeValue',
+            'drainOption',
+            'hashKey',
+            'hashOption',
+            'isIdentifier',
+            'md5Words',
+            'mix32',
+            'pointEnds',
+            'pruneInBatches',
+            'readSnapshot',
+            'resolveNodes',
+            'resolveOptions',
+            'runCli',
+            'slotAt',
+            'splitStatements',
+            'sqlConnection',
+            'tracedToCaller',
+            'transactionOption',
+            'walkSlots',
+            'withSchema',
+          ],
+        },
+      ],
+      // END plumbing
       '@typescript-eslint/no-empty-function': 'off',
       // Modules of Nest are empty classes.
       '@typescript-eslint/no-extraneous-class': ['error', { allowWithDecorator: true }],
@@ -126,6 +182,20 @@ export default defineConfig(
     files: ['packages/*/src/**', 'examples/*/src/**'],
     ignores: ['**/*.gen.ts'],
     rules: { 'max-lines': ['error', 500] },
+  },
+  {
+    // Tests need no type annotations, so the rules that only follow from missing ones are off.
+    files: ['**/test/**/*.ts'],
+    rules: Object.fromEntries(
+      ['argument', 'assignment', 'call', 'member-access', 'return'].map((use) => [
+        `@typescript-eslint/no-unsafe-${use}`,
+        'off',
+      ]),
+    ),
+  },
+  {
+    files: ['**/deprecated*.ts'],
+    rules: { '@typescript-eslint/no-deprecated': 'off' },
   },
   {
     // The options of Nest are classes in its types, and everybody passes objects.

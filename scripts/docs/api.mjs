@@ -15,7 +15,7 @@ for (const folder of readdirSync('packages')) {
   const manifest = JSON.parse(readFileSync(join('packages', folder, 'package.json'), 'utf8'));
   if (manifest.private === true) continue;
   for (const [subpath, target] of Object.entries(manifest.exports)) {
-    if (typeof target === 'string') continue;
+    if (typeof target === 'string' || /^\.\/internal(\/|$)/.test(subpath)) continue;
     entries.set(join('packages', folder, target['@quorate/source']), join(manifest.name, subpath));
   }
 }
@@ -38,6 +38,15 @@ const app = await Application.bootstrapWithPlugins({
   validation: { notExported: false, invalidLink: true, notDocumented: true, invalidPath: false },
   requiredToBeDocumented: ['Class', 'Interface', 'Function', 'TypeAlias', 'Variable', 'Method', 'Enum'],
   logLevel: 'Warn',
+});
+
+// Deprecated exports are left out, and so is a module that has no others.
+app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
+  const isDeprecated = (one) => one.isDeprecated() || one.tryGetTargetReflectionDeep?.()?.isDeprecated();
+  const modules = project.getReflectionsByKind(ReflectionKind.Module);
+  for (const one of modules.flatMap((module) => module.children ?? []).filter(isDeprecated))
+    project.removeReflection(one);
+  for (const module of modules) if (!module.children?.length) project.removeReflection(module);
 });
 
 // Modules are shown under the names by which they are imported.

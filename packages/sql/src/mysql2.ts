@@ -20,7 +20,7 @@ import {
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
-import { destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import { checkedConnection, destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -115,6 +115,13 @@ export function mysqlTransaction(
   }
   const run = runOn(given);
   return adoptTransaction(connection, { dialect: 'mysql', run: (_, text, values) => run(text, values) });
+}
+
+/** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
+export function mysqlConnection(
+  client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
+): SqlTransaction {
+  return checkedConnection('mysql', runOn(withPromises(client)));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {

@@ -11,7 +11,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { destroySocketSoon } from '@quorate/sql/internal';
+import { checkedConnection, destroySocketSoon } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
 
@@ -54,6 +54,12 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
     dialect: 'postgres',
     run: (_, text, values) => runOn(client)(text, values),
   });
+}
+
+/** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
+export function pgConnection(client: PgQueryable): SqlTransaction {
+  checkClient(client);
+  return checkedConnection('postgres', runOn(client));
 }
 
 function notBegun(client: unknown): InvalidOptionError {

@@ -88,3 +88,4 @@ export type { StepKind } from './step-kinds.js';
 export type { DiagramFormat } from './diagram.js';
 export { describeInstance, drawInstance } from './timeline.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';
+export * from './deprecated.js';
