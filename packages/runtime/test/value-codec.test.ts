@@ -13,7 +13,21 @@ const OTHERS = [
   ...[undefined, 2n ** 70n, /a\/b/giu, Uint8Array.of(1), Float64Array.of(NaN, -0, 0.1)],
   ...[BigInt64Array.of(-1n), Uint8Array.of(7).buffer],
 ];
-const KEYS = ['a', '', 'a.b', 'a\\', '\\.', '%5c', '%00', '0', '__proto__', 'prototype', 'json', 'types', 'é'];
+const KEYS = [
+  'a',
+  '',
+  'a.b',
+  'a\\',
+  '\\.',
+  '%5c',
+  '%00',
+  '0',
+  '__proto__',
+  'prototype',
+  'json',
+  'types',
+  'é',
+];
 
 function tree(random: () => number, leaves: readonly unknown[], collections: boolean, depth = 3): unknown {
   const pick = <T>(from: readonly T[]) => from[Math.floor(random() * from.length)] as T;

@@ -44,7 +44,9 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('an inbox on %s', (diale
   it('takes a message in a transaction of its own, and keeps the types of its result', async () => {
     const result = { at: new Date(5), id: 2n ** 64n, seats: new Set([Buffer.of(255)]), none: undefined };
     const before = await effects();
-    const failing = inbox.transaction(db, 'own', (tx) => tx.query(insert(1)).then(() => Promise.reject(new Error('later'))));
+    const failing = inbox.transaction(db, 'own', (tx) =>
+      tx.query(insert(1)).then(() => Promise.reject(new Error('later'))),
+    );
     await expect(failing).rejects.toThrow('later');
     const take = () => inbox.transaction(db, 'own', (tx) => tx.query(insert(1)).then(() => result));
     expect([await take(), await take()]).toStrictEqual([

@@ -6,7 +6,7 @@ import { main } from '@quorate/tcc-saga/cli';
 import { freshDatabase } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { orderSaga } from './next-deploy.fixture.js';
+import { joined, orderSaga } from './next-deploy.fixture.js';
 
 async function cli(...args: string[]): Promise<string> {
   const lines: string[] = [];
@@ -42,7 +42,11 @@ it.each(['postgres', 'mysql'] as const)(
     });
     coordinator.start();
     for (const [id, price] of Object.entries({ cheap: 10, fair: 70, dear: 200 })) {
-      await coordinator.begin(order, { id, input: { price, serial: 1n } as { price: number }, dedupeKey: `key ${id}` });
+      await coordinator.begin(order, {
+        id,
+        input: { price, serial: 1n } as { price: number },
+        dedupeKey: `key ${id}`,
+      });
       await expect.poll(async () => (await coordinator.status(id))?.steps['approval']?.untilMs).toBeDefined();
     }
     expect(await listed()).toEqual(['cheap', 'dear', 'fair']);
@@ -53,7 +57,9 @@ it.each(['postgres', 'mysql'] as const)(
     await expect(run('list', '--status', 'stuk')).rejects.toThrow(/--status.*stuck.*stuk/);
     await expect(run('retry', '--status', 'completed')).rejects.toThrow('--status');
     await expect(run('skip', '--id', 'fair', '--step', 'aproval')).rejects.toThrow('UNKNOWN_STEP');
-    expect(JSON.parse(await run('list', '--json', '--fields'))).toMatchObject({ dear: { status: 'running', key: 'key dear' } });
+    expect(JSON.parse(await run('list', '--json', '--fields'))).toMatchObject({
+      dear: { status: 'running', key: 'key dear' },
+    });
 
     const next = ['--definitions', join(import.meta.dirname, 'next-deploy.fixture.ts')];
     const histories = join(folder, 'histories.json');
@@ -93,5 +99,8 @@ it.each(['postgres', 'mysql'] as const)(
       expect((await coordinator.wait(id)).status).toBe('completed');
     }
     expect(await run('rerun', ...rerun)).not.toContain('runs again');
+
+    await coordinator.begin(coordinator.register(joined.definition), { input: null, delayMs: 3_600_000 });
+    expect(await run('check', ...next)).toBe('checked: 1');
   },
 );

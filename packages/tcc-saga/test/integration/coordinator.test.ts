@@ -124,7 +124,7 @@ describe('the life of a saga', () => {
     const coordinator = started([definition]);
     const { id, created } = await coordinator.begin(definition, { input: { quantity: 3, at: new Date(0) } });
     expect(created).toBe(true);
-    const input = { quantity: 3, at: '1970-01-01T00:00:00.000Z' };
+    const input = { quantity: 3, at: new Date(0) };
     const outputs = { a: 'a done', b: 'b done' };
     await expect(coordinator.wait(id)).resolves.toEqual({
       id,

@@ -1,4 +1,6 @@
-import { saga, type SagaDefinition } from '@quorate/tcc-saga';
+import { pgDatabase } from '@quorate/sql/pg';
+import { saga, type SagaDefinition, twoPhaseMessage } from '@quorate/tcc-saga';
+import { Pool } from 'pg';
 
 export function orderSaga(
   insuredFrom: number,
@@ -22,3 +24,9 @@ export function orderSaga(
 
 /** The code that is about to be deployed: it insures cheaper orders, under the same version. */
 export const order = orderSaga(50, { open: true });
+
+/** `check` never reaches the sender's database. */
+export const joined = twoPhaseMessage('joined', {
+  db: pgDatabase(new Pool()),
+  deliver: { bonus: () => undefined },
+});

@@ -14,33 +14,49 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
   });
   afterAll(() => server.drop());
 
-  it.each(['a step', 'its end'])('a transaction that stays open holds up its own saga alone, before %s', async (before) => {
-    const asked = deferred();
-    const waited = saga('approval').waitFor('ok').step('ask', { run: () => asked.promise, compensate: 'none' });
-    const approval = (before === 'a step' ? waited.step('pay', done) : waited).onCompleted(() => undefined);
-    const quick = saga('quick').step('a', done).step('b', done);
-    // A stall must not end by a deadline.
-    await using coordinator = createCoordinator({ db: server.db, definitions: [approval, quick], timeoutMs: 600_000, leaseMs: 600_000 });
-    await coordinator.start();
-    const asking = nextEvent(tccSagaEvents.step, ({ point, branch }) => point === 'invoking' && branch === 'ask');
-    const { id } = await coordinator.begin(approval, { input: null });
-    await coordinator.signal(id, 'ok');
-    await asking;
-    let twin: Promise<unknown> | undefined;
-    await using outside = await openDatabase(server.url);
-    await outside.database.transaction(async (tx) => {
-      await coordinator.signal(id, 'ok', true, { tx });
-      await coordinator.begin(quick, { id: before, input: null, tx });
-      twin = coordinator.begin(quick, { id: before, input: null });
-      const writing = nextEvent(tccSagaEvents.step, (step) => step.id === id && /deciding|ending/.test(step.point));
-      asked.resolve();
-      await writing;
-      const other = await coordinator.begin(quick, { input: null });
-      expect((await coordinator.wait(other.id)).status).toBe('completed');
-    });
-    expect(await twin).toMatchObject({ created: false });
-    expect((await coordinator.wait(id)).status).toBe('completed');
-  });
+  it.each(['a step', 'its end'])(
+    'a transaction that stays open holds up its own saga alone, before %s',
+    async (before) => {
+      const asked = deferred();
+      const waited = saga('approval')
+        .waitFor('ok')
+        .step('ask', { run: () => asked.promise, compensate: 'none' });
+      const approval = (before === 'a step' ? waited.step('pay', done) : waited).onCompleted(() => undefined);
+      const quick = saga('quick').step('a', done).step('b', done);
+      // A stall must not end by a deadline.
+      await using coordinator = createCoordinator({
+        db: server.db,
+        definitions: [approval, quick],
+        timeoutMs: 600_000,
+        leaseMs: 600_000,
+      });
+      await coordinator.start();
+      const asking = nextEvent(
+        tccSagaEvents.step,
+        ({ point, branch }) => point === 'invoking' && branch === 'ask',
+      );
+      const { id } = await coordinator.begin(approval, { input: null });
+      await coordinator.signal(id, 'ok');
+      await asking;
+      let twin: Promise<unknown> | undefined;
+      await using outside = await openDatabase(server.url);
+      await outside.database.transaction(async (tx) => {
+        await coordinator.signal(id, 'ok', true, { tx });
+        await coordinator.begin(quick, { id: before, input: null, tx });
+        twin = coordinator.begin(quick, { id: before, input: null });
+        const writing = nextEvent(
+          tccSagaEvents.step,
+          (step) => step.id === id && /deciding|ending/.test(step.point),
+        );
+        asked.resolve();
+        await writing;
+        const other = await coordinator.begin(quick, { input: null });
+        expect((await coordinator.wait(other.id)).status).toBe('completed');
+      });
+      expect(await twin).toMatchObject({ created: false });
+      expect((await coordinator.wait(id)).status).toBe('completed');
+    },
+  );
 
   it('a signal finds a saga that began in the same transaction', async () => {
     const order = saga('order').waitFor('ok');
@@ -56,7 +72,10 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
   });
 
   it('work that is slow keeps its transaction beyond the limit for a silent process', async () => {
-    const slow = participant(server.db, { timeoutMs: 2_000, run: () => sleep(systemRuntime, 2_600).then(() => 'done') });
+    const slow = participant(server.db, {
+      timeoutMs: 2_000,
+      run: () => sleep(systemRuntime, 2_600).then(() => 'done'),
+    });
     expect(await slow({ gid: 'slow', branch: 'b', op: 'run', input: null, outputs: {} })).toBe('done');
   });
 
@@ -65,9 +84,16 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
     {
       await using opened = await openDatabase(empty.url);
       const definitions = [saga('order').step('a', done)];
-      await using coordinator = createCoordinator({ db: opened.database, definitions, onError: () => undefined });
+      await using coordinator = createCoordinator({
+        db: opened.database,
+        definitions,
+        onError: () => undefined,
+      });
       await expect(coordinator.start()).rejects.toThrow(/^SCHEMA_MISSING.*tccSagaSchema/);
-      expect(coordinator.health()).toMatchObject({ status: 'degraded', lastError: { code: 'SCHEMA_MISSING' } });
+      expect(coordinator.health()).toMatchObject({
+        status: 'degraded',
+        lastError: { code: 'SCHEMA_MISSING' },
+      });
     }
     await empty.drop();
   });

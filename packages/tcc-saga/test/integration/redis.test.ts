@@ -25,6 +25,19 @@ const clients: Record<string, () => Promise<{ client: Client; close: () => Promi
   },
 };
 
+it('keeps its records under the keyPrefix of either client', async () => {
+  const [url, keyPrefix] = [await service('redis'), `${uniqueId('app')}:`];
+  const first = new Redis(url, { keyPrefix });
+  const second = await createClient({ url, keyPrefix }).connect();
+  onTestFinished(async () => void (await Promise.all([first.quit(), second.close()])));
+  const call = { gid: 'g', branch: 'a', op: 'try' } as const;
+  const work = { script: "return redis.call('INCR', KEYS[1])", keys: ['n'] };
+  expect(await redisBarrier(first, call, work)).toEqual({ outcome: 'executed', result: 1 });
+  expect(await redisBarrier(second, call, work)).toEqual({ outcome: 'duplicate', result: 1 });
+  // The client's own EVAL puts the prefix in the same place.
+  expect(await second.eval("return redis.call('GET', KEYS[1])", { keys: ['n'] })).toBe('1');
+});
+
 describe.each(Object.entries(clients))('the barrier in Redis, through %s', (_, connect) => {
   let opened: Awaited<ReturnType<typeof connect>>;
   beforeAll(async () => {

@@ -69,7 +69,9 @@ describe('a healthy definition', () => {
     ['a backlog of sagas that never count as slow', 1, 1_000, 900],
   ])('starts within a second beside %s', async (_, kinds, count, takesMs) => {
     const run = () => (takesMs === Infinity ? hang() : sleep(runtime, takesMs));
-    const busy: AnySaga[] = Array.from({ length: kinds }, (_, n) => saga(`busy${n}`).step('a', { run, compensate: 'none' }));
+    const busy: AnySaga[] = Array.from({ length: kinds }, (_, n) =>
+      saga(`busy${n}`).step('a', { run, compensate: 'none' }),
+    );
     const healthy = saga('healthy').step('a', done);
     const { start, client, runtime, after } = fleet(...busy, healthy);
     for (const one of busy) for (let n = 0; n < count; n++) await client.begin(one, { input: null });
@@ -121,12 +123,18 @@ it('checks the kinds of steps before a deploy', async () => {
   await start().begin(trip, { id: 'it', input: null });
   const found = await after(100);
   const problems = (changed: AnySaga, instance = found) =>
-    checkDefinitions([changed], [instance]).map(({ problem }) => problem).join();
+    checkDefinitions([changed], [instance])
+      .map(({ problem }) => problem)
+      .join();
   expect(problems(trip)).toBe('');
-  expect(problems(paid.sleep('approval', 1))).toContain('approval was a wait for a signal, and is now a sleep');
+  expect(problems(paid.sleep('approval', 1))).toContain(
+    'approval was a wait for a signal, and is now a sleep',
+  );
   expect(problems(paid.sleep('approval', 1), { ...found, stepKinds: {} })).toContain('is now a sleep');
   expect(problems(paid.step('approval', done))).toContain('is now a step');
-  expect(problems(saga('trip').step('pay', done).waitFor('approval'))).toContain('pay has lost its compensation');
+  expect(problems(saga('trip').step('pay', done).waitFor('approval'))).toContain(
+    'pay has lost its compensation',
+  );
 });
 
 describe('a wait', () => {
@@ -150,7 +158,9 @@ describe('a wait', () => {
 
 it('drains what is due without a start, and leaves what is not', async () => {
   const slow = deferred();
-  const quick = saga('quick').step('a', { run: () => slow.promise, compensate: () => undefined }).step('b', { run: refuse, compensate: 'none' });
+  const quick = saga('quick')
+    .step('a', { run: () => slow.promise, compensate: () => undefined })
+    .step('b', { run: refuse, compensate: 'none' });
   const waiting = saga('waiting').step('a', done).waitFor('go');
   const { create, client, after } = fleet(quick, waiting);
   const coordinator = create({ concurrency: 3 });

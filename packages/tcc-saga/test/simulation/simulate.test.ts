@@ -94,16 +94,23 @@ function withRefund(refund: 'nothing' | 'each time' | 'once', last: 'ship' | 'ap
       saga: last === 'ship' ? paid.step('ship', { run: () => 1, pivot: true }) : paid.waitFor('approval'),
       inputs: [null],
       signals: last === 'ship' ? {} : { approval: true },
-      check: ([end]) => (account.money === (end?.status === 'completed' ? 40 : 100) ? undefined : `${account.money}`),
+      check: ([end]) =>
+        account.money === (end?.status === 'completed' ? 40 : 100) ? undefined : `${account.money}`,
     };
   };
 }
 
 it.each(['ship', 'approval'] as const)('compensates although all fakes succeed, up to %s', async (last) => {
-  expect((await simulateSaga(withRefund('nothing', last))).broken).toMatchObject({ what: '40', schedule: ['pay is cancelled'] });
+  expect((await simulateSaga(withRefund('nothing', last))).broken).toMatchObject({
+    what: '40',
+    schedule: ['pay is cancelled'],
+  });
   const twice = (await simulateSaga(withRefund('each time', last))).broken;
   expect([twice?.what, twice?.schedule.length]).toEqual(['160', 2]);
-  expect(await simulateSaga(withRefund('once', last), { runs: 130 })).toEqual({ runs: 130, broken: undefined });
+  expect(await simulateSaga(withRefund('once', last), { runs: 130 })).toEqual({
+    runs: 130,
+    broken: undefined,
+  });
 });
 
 it('withholds signals, and says what never ran', async () => {

@@ -20,7 +20,13 @@ export function fleet(...definitions: AnyDefinition[]) {
   const store = memoryStore({ runtime });
   const errors: Error[] = [];
   const create = (options: Partial<CoordinatorOptions> = {}) =>
-    createCoordinator({ db: store, runtime, definitions, onError: (error) => errors.push(error), ...options });
+    createCoordinator({
+      db: store,
+      runtime,
+      definitions,
+      onError: (error) => errors.push(error),
+      ...options,
+    });
   const start = (options?: Partial<CoordinatorOptions>) => {
     const coordinator = create(options);
     coordinator.start();

@@ -91,15 +91,21 @@ describe('a result that cannot be stored', () => {
     return { ...all, world, found: await all.after(120_000) };
   }
 
-  it.each([[cycle], [() => 1], ['x'.repeat(1_100_000)]])('makes the saga stuck, and says why: %#', async (result) => {
-    const { world, found, errors, client } = await stuck(false, result);
-    expect(world.calls).toEqual(['pay']);
-    expect(found).toMatchObject({ status: 'stuck', error: expect.stringMatching(/^RESULT_NOT_STORABLE.*pay/) as string });
-    expect(found.steps['pay']?.error).toContain('the result of step pay must be');
-    expect(errors.map(String)).toContainEqual(expect.stringContaining('is stuck'));
-    expect(await client.list({ statuses: ['stuck'] })).toHaveLength(1);
-    expect(await client.list({ statuses: ['running'] })).toEqual([]);
-  });
+  it.each([[cycle], [() => 1], ['x'.repeat(1_100_000)]])(
+    'makes the saga stuck, and says why: %#',
+    async (result) => {
+      const { world, found, errors, client } = await stuck(false, result);
+      expect(world.calls).toEqual(['pay']);
+      expect(found).toMatchObject({
+        status: 'stuck',
+        error: expect.stringMatching(/^RESULT_NOT_STORABLE.*pay/) as string,
+      });
+      expect(found.steps['pay']?.error).toContain('the result of step pay must be');
+      expect(errors.map(String)).toContainEqual(expect.stringContaining('is stuck'));
+      expect(await client.list({ statuses: ['stuck'] })).toHaveLength(1);
+      expect(await client.list({ statuses: ['running'] })).toEqual([]);
+    },
+  );
 
   it.each([
     ['skip', true, 'completed', ['pay', 'ship']],
@@ -117,7 +123,11 @@ describe('a result that cannot be stored', () => {
   it('cancels a TCC', async () => {
     const calls: string[] = [];
     const note = ({ op }: { op: string }) => calls.push(op) && cycle;
-    const order = defineTcc({ name: 'order', deadlineMs: 60_000, branches: { a: { try: note, confirm: note, cancel: note } } });
+    const order = defineTcc({
+      name: 'order',
+      deadlineMs: 60_000,
+      branches: { a: { try: note, confirm: note, cancel: note } },
+    });
     const { start, after } = fleet(order);
     await start().begin(order, { id: 'it', input: null });
     expect((await after(1_000)).branches['a']?.tryError).toContain('contains itself');
@@ -125,24 +135,35 @@ describe('a result that cannot be stored', () => {
   });
 });
 
-it.each([undefined, null, 0, ''])('skips a step and a nested saga whose condition gives %j', async (answer) => {
-  const when = () => answer as unknown as boolean;
-  const order = saga('order')
-    .step('insure', { ...done, when })
-    .nested('gift', saga('gift').step('wrap', done), { when, input: () => null })
-    .nested('card', saga('card').step('write', { ...done, when }), { input: () => null })
-    .waitFor('go');
-  const { start, after } = fleet(order);
-  await start().begin(order, { id: 'it', input: null });
-  const found = await after(100);
-  expect(Object.values(found.steps).map(({ state }) => state)).toEqual(['skipped', 'skipped', 'skipped', 'running']);
-  expect(checkDefinitions([order], [found])).toEqual([]);
-});
+it.each([undefined, null, 0, ''])(
+  'skips a step and a nested saga whose condition gives %j',
+  async (answer) => {
+    const when = () => answer as unknown as boolean;
+    const order = saga('order')
+      .step('insure', { ...done, when })
+      .nested('gift', saga('gift').step('wrap', done), { when, input: () => null })
+      .nested('card', saga('card').step('write', { ...done, when }), { input: () => null })
+      .waitFor('go');
+    const { start, after } = fleet(order);
+    await start().begin(order, { id: 'it', input: null });
+    const found = await after(100);
+    expect(Object.values(found.steps).map(({ state }) => state)).toEqual([
+      'skipped',
+      'skipped',
+      'skipped',
+      'running',
+    ]);
+    expect(checkDefinitions([order], [found])).toEqual([]);
+  },
+);
 
 it('does not take the promise of an async condition for a yes', async () => {
   const order = saga('order').step('insure', { ...done, when: (() => Promise.resolve(false)) as never });
   const { start, after } = fleet(order);
   await start().begin(order, { id: 'it', input: null });
   const { status, steps } = await after(60_000);
-  expect([status, steps['insure']?.error]).toEqual(['compensated', expect.stringContaining('not an async one')]);
+  expect([status, steps['insure']?.error]).toEqual([
+    'compensated',
+    expect.stringContaining('not an async one'),
+  ]);
 });
