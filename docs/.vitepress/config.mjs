@@ -1,7 +1,7 @@
 // The site: its navigation, and what makes GitHub's Markdown work in VitePress.
 import { readFileSync } from 'node:fs';
 import { defineConfig } from 'vitepress';
-import { base, pages, REPOSITORY, root, routeOf, translate } from './pages.mjs';
+import { base, manuals, pages, REPOSITORY, root, routeOf, translate } from './pages.mjs';
 
 const read = (path) => readFileSync(root + path, 'utf8');
 const docs = (...names) => names.map((name) => `docs/${name}.md`);
@@ -11,6 +11,7 @@ const isPublished = (page) => !JSON.parse(read(page.replace('README.md', 'packag
 const sections = {
   Start: ['README.md', ...docs('start', 'which-guarantee', 'playground', 'comparison', 'limits')],
   Packages: below('packages/').filter(isPublished),
+  ...Object.fromEntries(manuals.map((folder) => [folder.slice('docs/'.length), below(`${folder}/`)])),
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
   'Run it': [...docs('operations', 'upgrading'), 'SECURITY.md'],

@@ -10,9 +10,14 @@ export const REPOSITORY = 'https://github.com/quorate/quorate';
 
 const filesIn = (folder) => readdirSync(root + folder).map((name) => posix.join(folder, name));
 
+/** The folders with the manuals of packages. */
+export const manuals = readdirSync(`${root}packages`)
+  .map((name) => `docs/${name}`)
+  .filter((folder) => existsSync(root + folder));
+
 /** Paths from the root. */
 export const pages = [
-  ...['', 'docs', 'docs/guides', 'docs/protocols', 'docs/tutorials'].flatMap(filesIn),
+  ...['', 'docs', 'docs/guides', 'docs/protocols', 'docs/tutorials', ...manuals].flatMap(filesIn),
   ...['findings', ...filesIn('packages'), ...filesIn('examples')].map((folder) => `${folder}/README.md`),
 ].filter((path) => path.endsWith('.md') && existsSync(root + path));
 

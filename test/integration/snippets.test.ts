@@ -16,7 +16,12 @@ const pages = [
   'README.md',
   'docs/start.md',
   ...readdirSync(join(root, 'docs/guides')).map((name) => `docs/guides/${name}`),
-  ...readdirSync(join(root, 'packages')).map((name) => `packages/${name}/README.md`),
+  ...readdirSync(join(root, 'packages')).flatMap((name) => [
+    `packages/${name}/README.md`,
+    ...(existsSync(join(root, 'docs', name)) ? readdirSync(join(root, 'docs', name)) : []).map(
+      (topic) => `docs/${name}/${topic}`,
+    ),
+  ]),
 ]
   .filter((page) => existsSync(join(root, page)))
   .map((page) => ({ page, snippets: snippetsOf(readFileSync(join(root, page), 'utf8')) }))
