@@ -20,3 +20,4 @@ export {
   type Validated,
   type Validator,
 } from './standard-schema.js';
+export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
