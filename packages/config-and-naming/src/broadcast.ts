@@ -1,14 +1,16 @@
-import type { Backend } from '@quorate/config-and-naming';
+import { type Backend, ConfigError } from '@quorate/config-and-naming';
 import { createHlc, formatHlc, parseHlc } from '@quorate/logical-clocks';
 import {
   deferred,
   errorReporter,
   type ErrorReportOptions,
+  type Health,
   InvalidOptionError,
   numberOption,
   optionNames,
   type Timer,
 } from '@quorate/runtime';
+import { HealthTracker } from '@quorate/runtime/internal';
 import type { Message, NodeId, Transport } from '@quorate/transport';
 import { backendCapabilities } from './capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from './core/checked-writes.js';
@@ -38,6 +40,8 @@ export interface BroadcastBackendOptions extends ErrorReportOptions {
 
 /** Made by {@link broadcastBackend}. */
 export interface BroadcastBackend extends Backend, AsyncDisposable {
+  /** `degraded` while it has lost all its peers. It goes on alone, so it is `stalled` only when it is closed. */
+  readonly health: () => Health;
   /** Stops taking part. The transport stays open. Idempotent. */
   readonly close: () => Promise<void>;
 }
@@ -82,6 +86,7 @@ export function broadcastBackend(
   const local = new LocalStore(runtime, store);
   const replica = new Replica(store);
   const stop = new AbortController();
+  const tracker = new HealthTracker(runtime, { stalledAfterMs: Infinity });
   const started = deferred();
   const starting = runtime.setTimer(startMs, started.resolve);
   const now = (): string => formatHlc(clock.now());
@@ -145,12 +150,17 @@ export function broadcastBackend(
   const leave = [
     transport.subscribe(channel, receive),
     transport.onPeer(({ type, peer }) => {
-      if (type === 'up') inBackground(sendAll(peer));
+      if (type === 'up') {
+        tracker.succeeded();
+        inBackground(sendAll(peer));
+      } else if (!transport.peers().some(({ id, up }) => up && id !== peer))
+        tracker.failed(new ConfigError('CONFIG_UNREACHABLE', `${self} reaches no other node, and goes on alone`));
     }),
   ];
 
   const close = async (): Promise<void> => {
     stop.abort();
+    tracker.stopped();
     started.resolve();
     for (const end of leave) end();
     for (const timer of [starting, comparing]) timer.cancel();
@@ -196,6 +206,7 @@ export function broadcastBackend(
       await started.promise;
       yield* local.watch(prefix, after, call);
     },
+    health: () => tracker.health(),
     close,
     [Symbol.asyncDispose]: close,
   };

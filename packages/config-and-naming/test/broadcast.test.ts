@@ -77,8 +77,12 @@ describe('a configuration by broadcast', () => {
     await runtime.runUntil(() => c.get('limit') === 3);
     await all((config) => config.get('limit') > 1);
 
+    const health = () => nodes.map(({ backend }) => backend.health().status);
+    expect(health()).toEqual(['working', 'working', 'degraded']);
+
     cut(network, 'restore', 'c', ['a', 'b']);
     await all((config) => config.get('limit') === 3 && config.get('banner') === '');
+    expect(health()).toEqual(['working', 'working', 'working']);
     expect(errors).toEqual([]);
     await Promise.all(fleet.map((config) => config.close()));
     await stop();

@@ -127,9 +127,11 @@ describe('a member', () => {
     const b = await join('b');
     expect(names(b)).toEqual(['b alive']);
     expect(errors).toEqual([expect.stringContaining('b is alone for now: none of a:1 answered')]);
+    expect(b.health().status).toBe('degraded');
     await join('a');
     await runtime.advance(2_000);
     expect(names(b)).toEqual(['a alive', 'b alive']);
+    expect(b.health().status).toBe('working');
   });
 
   it('that comes and goes three times in a minute is flapping until it has stayed for one', () => {

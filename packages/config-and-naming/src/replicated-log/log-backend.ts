@@ -1,6 +1,6 @@
 import type { Backend, Snapshot } from '@quorate/config-and-naming';
 import type { ReplicatedLog } from '@quorate/replicated-log';
-import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
+import { numberOption, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
 import { type ConfigCommand, encode } from '../core/log-format.js';
@@ -19,10 +19,16 @@ export function logBackend(options: {
   readonly log: ConfigLog;
   /** The machine that this node was started with. */
   readonly machine: ConfigMachine;
+  /**
+   * How often watchers ask a majority whether they have missed anything, in milliseconds.
+   * @defaultValue 5_000
+   */
+  readonly confirmMs?: number | undefined;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }): Backend {
   const { log, machine, runtime = systemRuntime } = options;
+  const confirmMs = numberOption('confirmMs', options.confirmMs ?? 5_000, { min: 1 });
   const call = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { signal });
   const propose = (command: ConfigCommand, signal: AbortSignal | undefined): Promise<ConfigResult> =>
     log.propose(encode(command), call(signal));
@@ -32,7 +38,7 @@ export function logBackend(options: {
   const source: ChangeSource = {
     runtime,
     bell: machine.bell,
-    confirmMs: 5_000,
+    confirmMs,
     async read(prefix, after, { confirm, signal }) {
       // Asks a majority, so that this node has applied everything that was acknowledged by now.
       if (confirm) await log.read({ prefix: NOTHING }, 'linearizable', call(signal));
@@ -42,6 +48,7 @@ export function logBackend(options: {
   return {
     name: 'replicated log',
     capabilities: backendCapabilities['replicated-log'],
+    confirmMs,
     async get(prefix, { signal } = {}) {
       // Taken first: a snapshot during the read then costs a resync, and never hides one.
       const before = history();

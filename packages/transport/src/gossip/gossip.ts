@@ -4,6 +4,7 @@ import {
   errorReporter,
   type EventChannel,
   eventChannel,
+  type Health,
   identifierOption,
   InvalidOptionError,
   numberOption,
@@ -14,6 +15,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
+import { HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Unsubscribe } from '../contract.js';
 import { TransportError } from '../errors.js';
 import { parseAddress, secretBytes, type SharedSecret } from '../tcp-options.js';
@@ -90,6 +92,8 @@ export interface Gossip extends AsyncDisposable {
   readonly address: string;
   /** The largest payload of a broadcast, in bytes. */
   readonly maxPayload: number;
+  /** `degraded` while it is alone, although it has seeds or its members have died; `stalled` only when it is closed. */
+  health(): Health;
   /** The members, this node included. */
   members(): readonly GossipMember[];
   /**
@@ -171,6 +175,7 @@ class GossipNode implements Gossip {
   readonly #tickMs: number;
   readonly #joinTimeoutMs: number;
   readonly #report: ErrorReporter;
+  readonly #health: HealthTracker;
   #seal: Seal;
   #swim: Swim | undefined;
   readonly #flapping = new Flapping();
@@ -193,6 +198,7 @@ class GossipNode implements Gossip {
     this.#tickMs = numberOption('periodMs', options.periodMs ?? 1_000, { min: 10 }) / TICKS_PER_PERIOD;
     this.#joinTimeoutMs = numberOption('joinTimeoutMs', options.joinTimeoutMs ?? 5_000);
     this.#report = errorReporter(this.#runtime, options);
+    this.#health = new HealthTracker(this.#runtime, { stalledAfterMs: Infinity });
     this.#seal = this.#sealWith(secretsOf(options.auth));
   }
 
@@ -242,6 +248,10 @@ class GossipNode implements Gossip {
       Infinity,
     ).length;
     return this.#datagrams.maxBytes - SEAL_BYTES - bytes - 10;
+  }
+
+  health(): Health {
+    return this.#health.health();
   }
 
   members(): readonly GossipMember[] {
@@ -332,6 +342,7 @@ class GossipNode implements Gossip {
   async stop(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
+    this.#health.stopped();
     this.#listeners.clear();
     this.#receivers.clear();
     await this.#datagrams.close();
@@ -359,6 +370,8 @@ class GossipNode implements Gossip {
       if (origin !== undefined && isPresent(origin))
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
+    if (!swim.cutOff) this.#health.succeeded();
+    else if (this.health().status === 'working') this.#health.failed(new Error(`${this.self} reaches no other member`));
     if (this.#flapping.settle(this.#period)) this.#changed();
     this.#after(swim);
     if (swim.rival === undefined || !this.#joined) return;

@@ -115,6 +115,17 @@ export class Swim {
     return this.directory.members.size > 1;
   }
 
+  /** Whether this node is alone, although there should be others. */
+  get cutOff(): boolean {
+    const { name, address, seeds } = this.#options;
+    let hasLost = !this.joined && seeds.some((seed) => seed !== address);
+    for (const member of this.directory.members.values()) {
+      if (member.name !== name && isPresent(member)) return false;
+      hasLost ||= member.state === 'dead';
+    }
+    return hasLost;
+  }
+
   /** Whether this node is still finding out if another process uses its name. */
   get claiming(): boolean {
     return this.#claim !== undefined;
