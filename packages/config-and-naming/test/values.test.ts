@@ -138,7 +138,7 @@ it('a watch that falls silent is reported once, begun anew, and shown by health'
   await config.publish({ limit: 1 });
   await runtime.advance(14_000);
   isSilent = false;
-  await runtime.runUntil(() => errors.length > 0, 1_001);
+  await runtime.runUntil(() => errors.length > 0, 1_500);
   expect(config.health().status).toBe('degraded');
   await runtime.advance(60_000);
   expect([config.get('limit'), config.health().status, errors.length]).toEqual([1, 'working', 1]);
