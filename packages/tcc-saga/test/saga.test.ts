@@ -21,7 +21,7 @@ it('names what is wrong with a definition', () => {
   );
 });
 
-it('turns back with the size of a result that is too large', async () => {
+it('is stuck with the size of a result that is too large', async () => {
   const order = saga('order').step('a', {
     run: () => 'x'.repeat(2_000_000),
     compensate: 'none',
@@ -32,11 +32,11 @@ it('turns back with the size of a result that is too large', async () => {
     definitions: [order],
     onError: () => undefined,
   });
-  coordinator.start();
   const { id } = await coordinator.begin(order, { input: null });
-  const { status, errors } = await coordinator.wait(id);
-  expect(status).toBe('compensated');
-  expect(errors['a']).toMatch(/the result of step a .*2000002/);
+  await coordinator.drain();
+  const found = await coordinator.status(id);
+  expect(found?.status).toBe('stuck');
+  expect(found?.steps['a']?.error).toMatch(/the result of step a .*2000002/);
   await coordinator.close();
 });
 
