@@ -11,11 +11,7 @@ const isPublished = (page) => !JSON.parse(read(page.replace('README.md', 'packag
 const sections = {
   Start: ['README.md', ...docs('start', 'which-guarantee', 'playground', 'comparison', 'limits')],
   Packages: below('packages/').filter(isPublished),
-<<<<<<< HEAD
   Topics: manuals.flatMap((folder) => below(`${folder}/`)),
-=======
-  ...Object.fromEntries(manuals.map((folder) => [folder.slice('docs/'.length), below(`${folder}/`)])),
->>>>>>> main
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
   'Run it': [...docs('operations', 'upgrading'), 'SECURITY.md'],

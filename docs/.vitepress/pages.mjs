@@ -10,11 +10,7 @@ export const REPOSITORY = 'https://github.com/quorate/quorate';
 
 const filesIn = (folder) => readdirSync(root + folder).map((name) => posix.join(folder, name));
 
-<<<<<<< HEAD
 /** The folders with the topics of one package each. */
-=======
-/** The folders with the manuals of packages. */
->>>>>>> main
 export const manuals = readdirSync(`${root}packages`)
   .map((name) => `docs/${name}`)
   .filter((folder) => existsSync(root + folder));
