@@ -7,6 +7,19 @@ export interface BranchOptions {
   readonly isolation: IsolationLevel | undefined;
   /** Aborts when the work takes too long or is called off: end what runs, and roll back. It does not abort after the vote. */
   readonly signal: AbortSignal;
+  /**
+   * The most milliseconds until the vote. A participant that hears nothing for longer should roll back by itself: the
+   * coordinator may be frozen or cut off, with its connection still open.
+   */
+  readonly timeoutMs?: number | undefined;
+  /** The milliseconds after the vote from which on other processes must be able to finish the branch. */
+  readonly abandonedAfterMs?: number | undefined;
+}
+
+/** The last argument of calls to participants and decision logs. */
+export interface CallOptions {
+  /** Aborts when the caller stops waiting. Drop the connection then: it may be silent for good. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -31,9 +44,15 @@ export interface Branch<Tx> {
    * effect.
    */
   commitAlone(): Promise<void>;
-  /** Follows the outcome. An abort may come at any moment, also while `prepare` is under way or after it failed. */
-  finish(outcome: Outcome): Promise<BranchEnd>;
-  /** Leaves a prepared branch to recovery, possibly in another process. */
+  /**
+   * Follows the outcome. An abort may come at any moment, also while `prepare` or `commitAlone` is in flight or after it
+   * failed.
+   */
+  finish(outcome: Outcome, options?: CallOptions): Promise<BranchEnd>;
+  /**
+   * Gives up whatever this process holds for the branch, without waiting. A prepared branch is left to recovery, possibly in
+   * another process; any other one must roll back.
+   */
   leave(): void;
 }
 
@@ -53,13 +72,13 @@ export interface Participant<Tx = unknown> {
   /** Begins the branch of transaction `id`. */
   begin(id: string, options: BranchOptions): Promise<Branch<Tx>>;
   /** The transactions whose names begin with `prefix` and whose branch is prepared here. */
-  inDoubt(prefix: string): Promise<readonly string[]>;
+  inDoubt(prefix: string, options?: CallOptions): Promise<readonly string[]>;
   /** Tells a prepared branch its outcome, from any process. May be repeated. */
-  finish(id: string, outcome: Outcome): Promise<BranchEnd>;
+  finish(id: string, outcome: Outcome, options?: CallOptions): Promise<BranchEnd>;
   /**
    * Finds out how a branch ended, by the receipt of its vote; undefined if that is not known any more.
    */
-  outcomeOf?(receipt: string): Promise<Outcome | undefined>;
+  outcomeOf?(receipt: string, options?: CallOptions): Promise<Outcome | undefined>;
 }
 
 /** A decision to commit that some participant may not have followed yet. */
@@ -95,11 +114,18 @@ export interface DecisionLog {
   /** Told of a transaction before its participants are asked to prepare. */
   announce?(id: string): Promise<void>;
   /** Stores `outcome` unless one is stored, and resolves with the stored one once it is durable. May be repeated. */
-  decide(decision: Decision, outcome: Outcome): Promise<Outcome>;
+  decide(decision: Decision, outcome: Outcome, options?: CallOptions): Promise<Outcome>;
   /** The stored outcome of a transaction. */
-  find(id: string): Promise<Outcome | undefined>;
+  find(id: string, options?: CallOptions): Promise<Outcome | undefined>;
   /** Decisions to commit, of transactions whose names begin with `prefix`, that were not completed. */
-  unfinished(prefix: string): Promise<readonly Decision[]>;
+  unfinished(prefix: string, options?: CallOptions): Promise<readonly Decision[]>;
   /** Every participant has followed these decisions; they may be forgotten after a while. */
-  complete(ids: readonly string[]): Promise<void>;
+  complete(ids: readonly string[], options?: CallOptions): Promise<void>;
+  /**
+   * Stores the record of an epoch durably, like a decision to commit: `unfinished` lists it, and `complete` ends it. With this
+   * and `hasEpoch`, recovery notices a log that was emptied, set back or swapped, and rolls nothing back on its word.
+   */
+  openEpoch?(epoch: Decision, options?: CallOptions): Promise<void>;
+  /** Whether this log has the record `epoch`, or knows in another way that it decides transaction `id`. */
+  hasEpoch?(epoch: string, id: string, options?: CallOptions): Promise<boolean>;
 }

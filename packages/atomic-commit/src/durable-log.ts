@@ -91,6 +91,14 @@ class LogDecisions implements DecisionLog {
     await this.#compact();
   }
 
+  async openEpoch(epoch: Decision): Promise<void> {
+    await this.decide(epoch, 'commit');
+  }
+
+  async hasEpoch(epoch: string): Promise<boolean> {
+    return (await this.find(epoch)) !== undefined;
+  }
+
   async #append(record: DecisionRecord, sync: boolean): Promise<void> {
     this.#apply(record);
     const entry: Entry = { index: ++this.#last, term: 1, kind: 'command', data: encodeDecision(record) };

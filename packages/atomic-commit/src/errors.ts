@@ -113,6 +113,30 @@ export class ParticipantSetupError extends AtomicCommitError {
   }
 }
 
+/**
+ * A prepared branch was begun with a decision log that is not this one, or with a later state of it. Its transaction may have
+ * committed elsewhere, so the branch is left as it is, with its locks. Code `FOREIGN_BRANCH`.
+ */
+export class ForeignBranchError extends AtomicCommitError {
+  static override readonly brand: string = '@quorate/atomic-commit#ForeignBranchError';
+
+  /** The transaction. */
+  readonly id: string;
+  /** The participant. */
+  readonly participant: string;
+
+  constructor(id: string, participant: string) {
+    super(
+      'FOREIGN_BRANCH',
+      `${id} is prepared at ${participant}, and this decision log has no record of its epoch: it belongs to another deployment ` +
+        `on the same server, or the log was emptied, restored or swapped. Run a manager with the right log; if that is lost, ` +
+        `see what the other participants did and end the branch with "quorate-atomic resolve --id"`,
+    );
+    this.id = id;
+    this.participant = participant;
+  }
+}
+
 /** The transaction manager is closed. Code `MANAGER_CLOSED`. */
 export class ManagerClosedError extends AtomicCommitError {
   static override readonly brand: string = '@quorate/atomic-commit#ManagerClosedError';

@@ -2,6 +2,7 @@ export type {
   Branch,
   BranchEnd,
   BranchOptions,
+  CallOptions,
   Decision,
   DecisionLog,
   LastResource,
@@ -11,6 +12,7 @@ export type { Outcome } from './core/two-phase.js';
 export {
   AbandonedError,
   AtomicCommitError,
+  ForeignBranchError,
   HeuristicOutcomeError,
   IsolationError,
   ManagerClosedError,
@@ -28,7 +30,7 @@ export {
 export type { BranchInDoubt, RecoveryReport } from './recovery.js';
 export { decisionSchema } from './schemas.js';
 export { type SqlDecisions, sqlDecisions, type SqlDecisionsOptions } from './sql-decisions.js';
-export { sqlParticipant } from './sql-participant.js';
+export { sqlParticipant, type SqlParticipantOptions } from './sql-participant.js';
 export {
   type AtomicContext,
   type AtomicOptions,

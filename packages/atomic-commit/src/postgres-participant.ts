@@ -4,87 +4,93 @@
  * transactions that wait for the rows of this one.
  *
  * Its answers, where a guess would be wrong (PostgreSQL 15 and 18):
- * - PREPARE of a transaction that had failed answers with the tag ROLLBACK and no error;
+ * - COMMIT of a transaction that had failed answers with the tag ROLLBACK and no error;
+ * - only a superuser, or the role that was current at PREPARE, may end a prepared transaction; a member of it may not;
  * - a transaction without changes has no transaction id, which is the only sign of one that only read;
  * - `pg_xact_status` still knows, long afterwards, how a transaction id ended.
  */
 
-import { asError } from '@quorate/runtime';
 import {
   beginStatements,
+  checkOwnSession,
   isDefiniteCommitFailure,
+  quoteIdentifier,
   type SqlConnection,
-  type SqlDatabase,
   sqlStateOf,
   type SqlTransaction,
   TransactionAbortedError,
   UnknownOutcomeError,
 } from '@quorate/sql';
 import { BranchWork } from './branch-work.js';
-import type { Branch, BranchEnd, BranchOptions, Participant } from './contract.js';
+import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from './contract.js';
+import { idleLimitMs } from './core/idle-limit.js';
 import type { Outcome } from './core/two-phase.js';
 import { ParticipantSetupError } from './errors.js';
-import { type HeldSession, holdSession } from './held-session.js';
+import type { HeldSession, SessionQueue } from './held-session.js';
 import { sql } from './sql.gen.js';
 
 const UNDEFINED_OBJECT = '42704';
 const FEATURE_NOT_SUPPORTED = '0A000';
+const IN_FAILED_TRANSACTION = '25P02';
+const INSUFFICIENT_PRIVILEGE = '42501';
 /** The code of "transaction ID … is in the future". */
 const INVALID_PARAMETER_VALUE = '22023';
 
 /** A PostgreSQL database that takes part in transactions. */
 export class PostgresParticipant implements Participant<SqlTransaction> {
-  #checked: Promise<void> | undefined;
+  /** The server's own limit for idle transactions, which ours never raises. Set once the server has passed its checks. */
+  #serverIdleMs: number | undefined;
 
   constructor(
     readonly name: string,
-    private readonly db: SqlDatabase,
+    private readonly branches: SessionQueue,
+    private readonly recovery: SessionQueue,
   ) {}
 
-  async begin(id: string, { isolation, signal }: BranchOptions): Promise<Branch<SqlTransaction>> {
-    this.#checked ??= this.#check();
+  async begin(id: string, { isolation, signal, timeoutMs }: BranchOptions): Promise<Branch<SqlTransaction>> {
+    const session = await this.branches.hold(signal);
     try {
-      await this.#checked;
+      this.#serverIdleMs ??= await this.#check(session);
+      const statements = [...beginStatements('postgres', isolation === undefined ? {} : { isolation })];
+      if (timeoutMs !== undefined) {
+        const idleMs = Math.min(this.#serverIdleMs, idleLimitMs(timeoutMs));
+        statements.push(`set local idle_in_transaction_session_timeout = ${String(idleMs)}`);
+      }
+      // SHOW takes no snapshot, so the work's first statement still does.
+      const { rows } = await session.query([...statements, 'show role'].join('; '));
+      return new PostgresBranch(this, id, session, String(rows[0]?.['role']));
     } catch (error) {
-      this.#checked = undefined;
-      throw error;
-    }
-    const session = await holdSession(this.db, signal);
-    try {
-      const options = isolation === undefined ? {} : { isolation };
-      for (const statement of beginStatements('postgres', options)) await session.connection.query(statement);
-    } catch (error) {
-      await session.end(asError(error));
-      throw error;
-    }
-    return new PostgresBranch(this, id, session);
-  }
-
-  async inDoubt(prefix: string): Promise<readonly string[]> {
-    // A standby lists none, although its primary may have some.
-    await this.#refuseStandby();
-    const { rows } = await this.db.query<{ readonly id: string }>(sql['in-doubt-postgres'], [
-      prefix,
-      `/${this.name}`,
-    ]);
-    return rows.map(({ id }) => id);
-  }
-
-  async finish(id: string, outcome: Outcome, connection: SqlConnection = this.db): Promise<BranchEnd> {
-    try {
-      await connection.query(`${outcome === 'commit' ? 'commit' : 'rollback'} prepared '${this.gid(id)}'`);
-      return 'done';
-    } catch (error) {
-      if (sqlStateOf(error) === UNDEFINED_OBJECT) return 'missing';
+      await session.end(error);
       throw error;
     }
   }
 
-  async outcomeOf(receipt: string): Promise<Outcome | undefined> {
+  inDoubt(prefix: string, { signal }: CallOptions = {}): Promise<readonly string[]> {
+    return this.recovery.first(signal, async (session) => {
+      // A standby lists none, although its primary may have some.
+      await this.#refuseStandby(session);
+      const values = [prefix, `/${this.name}`];
+      const { rows } = await session.query<{ readonly id: string }>(sql['in-doubt-postgres'], values);
+      return rows.map(({ id }) => id);
+    });
+  }
+
+  finish(id: string, outcome: Outcome, { signal }: CallOptions = {}): Promise<BranchEnd> {
+    return this.recovery.first(signal, async (session) => {
+      try {
+        return await this.end(session, id, outcome);
+      } catch (error) {
+        if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+        return this.#endAsOwner(session, id, outcome, signal);
+      }
+    });
+  }
+
+  async outcomeOf(receipt: string, { signal }: CallOptions = {}): Promise<Outcome | undefined> {
     try {
-      const { rows } = await this.db.query<{ readonly status: string | null }>(sql['outcome-postgres'], [
-        receipt,
-      ]);
+      const { rows } = await this.recovery.first(signal, (session) =>
+        session.query<{ readonly status: string | null }>(sql['outcome-postgres'], [receipt]),
+      );
       const status = rows[0]?.status;
       return status === 'committed' ? 'commit' : status === 'aborted' ? 'abort' : undefined;
     } catch (error) {
@@ -94,17 +100,57 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
     }
   }
 
+  /** Ends a prepared branch on a connection that is outside of any transaction. */
+  async end(connection: SqlConnection, id: string, outcome: Outcome): Promise<BranchEnd> {
+    try {
+      await connection.query(`${outcome === 'commit' ? 'commit' : 'rollback'} prepared '${this.gid(id)}'`);
+      return 'done';
+    } catch (error) {
+      if (sqlStateOf(error) === UNDEFINED_OBJECT) return 'missing';
+      throw error;
+    }
+  }
+
   /** The global identifier of a branch. One server has all its databases' in one list, so the name is part of it. */
   gid(id: string): string {
     return `${id}/${this.name}`;
   }
 
-  async #check(): Promise<void> {
-    await this.#refuseStandby();
-    const { rows } = await this.db.query<{ readonly slots: unknown }>(
-      `select current_setting('max_prepared_transactions')::int as slots`,
+  /** Ends a branch that another role prepared, such as the login before a rotation. */
+  async #endAsOwner(
+    session: HeldSession,
+    id: string,
+    outcome: Outcome,
+    signal: AbortSignal | undefined,
+  ): Promise<BranchEnd> {
+    const { rows } = await session.query<Readonly<Record<'owner' | 'login' | 'role', string>>>(
+      `select owner, session_user as login, current_setting('role') as role from pg_prepared_xacts where gid = $1`,
+      [this.gid(id)],
     );
-    if (Number(rows[0]?.slots) > 0) return;
+    if (rows[0] === undefined) return 'missing';
+    const { owner, login, role } = rows[0];
+    // COMMIT PREPARED refuses to run in a transaction, so the role is the session's. Behind a pooler others would get it.
+    await checkOwnSession(this.recovery.db, session, { signal });
+    session.reset = setRole(role);
+    try {
+      await session.query(setRole(owner));
+    } catch (cause) {
+      if (sqlStateOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
+      const grant = `grant ${quoteIdentifier('postgres', owner)} to ${quoteIdentifier('postgres', login)}`;
+      const problem = `cannot end ${id}, which another role prepared; run: ${grant}`;
+      throw new ParticipantSetupError('RECOVERY_DENIED', this.name, problem, { cause });
+    }
+    return this.end(session, id, outcome);
+  }
+
+  /** Refuses a server that cannot take part, and returns its limit for idle transactions. */
+  async #check(connection: SqlConnection): Promise<number> {
+    await this.#refuseStandby(connection);
+    const { rows } = await connection.query<{ readonly slots: unknown; readonly idle: unknown }>(
+      `select current_setting('max_prepared_transactions')::int as slots, setting as idle ` +
+        `from pg_settings where name = 'idle_in_transaction_session_timeout'`,
+    );
+    if (Number(rows[0]?.slots) > 0) return Number(rows[0]?.idle) || Infinity;
     throw new ParticipantSetupError(
       'PREPARED_TRANSACTIONS_OFF',
       this.name,
@@ -113,32 +159,29 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
     );
   }
 
-  async #refuseStandby(): Promise<void> {
-    const { rows } = await this.db.query<{ readonly standby: unknown }>(
-      'select pg_is_in_recovery() as standby',
-    );
+  async #refuseStandby(connection: SqlConnection): Promise<void> {
+    const { rows } = await connection.query<{ readonly standby: unknown }>('select pg_is_in_recovery() as standby');
     if (rows[0]?.standby === true)
-      throw new ParticipantSetupError(
-        'PARTICIPANT_READ_ONLY',
-        this.name,
-        'is a standby: connect to the primary',
-      );
+      throw new ParticipantSetupError('PARTICIPANT_READ_ONLY', this.name, 'is a standby: connect to the primary');
   }
 }
 
 class PostgresBranch implements Branch<SqlTransaction> {
   readonly #work: BranchWork;
+  /** `voted` from the moment at which PREPARE is sent. */
   #state: 'open' | 'voted' | 'ended' = 'open';
   /** The transaction id, once it is prepared. */
   #xid: string | undefined;
   #vote: Promise<unknown> | undefined;
 
+  /** `role` is the one that the session had before the work. */
   constructor(
     private readonly participant: PostgresParticipant,
     private readonly id: string,
     private readonly session: HeldSession,
+    private readonly role: string,
   ) {
-    this.#work = new BranchWork(session.connection);
+    this.#work = new BranchWork(session);
   }
 
   get tx(): SqlTransaction {
@@ -146,98 +189,81 @@ class PostgresBranch implements Branch<SqlTransaction> {
   }
 
   async hasChanges(): Promise<boolean> {
-    // A failed transaction answers no more queries, and PREPARE reports that.
-    if (this.#work.failure !== undefined || this.#work.changed) return true;
+    await this.#work.drain();
+    // A failed transaction answers no more queries, and its vote reports that.
+    if (this.#work.failure !== undefined || this.#work.changed || this.#work.isMisused) return true;
     // A SELECT may have called a function that writes.
-    const { rows } = await this.session.connection.query<{ readonly changed: boolean }>(
-      'select pg_current_xact_id_if_assigned() is not null as changed',
-    );
+    const { rows } = await this.session.query<{ readonly changed: boolean }>(sql['changed-postgres']);
     return rows[0]?.changed === true;
   }
 
   async prepare(): Promise<string | undefined> {
-    this.#work.close();
-    this.#state = 'voted';
     this.#vote = this.#prepare();
     await this.#vote;
     return this.#xid;
   }
 
   async commitAlone(): Promise<void> {
-    this.#work.close();
-    this.#state = 'ended';
-    let command: string | undefined;
-    try {
-      ({ command } = await this.session.connection.query('commit'));
-    } catch (error) {
-      await this.session.end(asError(error));
-      throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
-    }
-    await this.session.release();
+    const { command } = await this.session.last(async () => {
+      await this.#work.seal();
+      this.#state = 'ended';
+      // The server rolls back when it loses the connection, so only a loss from here on leaves the outcome unknown.
+      return this.session.query('commit').catch((error: unknown) => {
+        throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
+      });
+    });
     if (command === 'ROLLBACK') throw new TransactionAbortedError(this.#work.failure);
   }
 
-  async finish(outcome: Outcome): Promise<BranchEnd> {
-    if (this.#state === 'ended') return 'missing';
-    if (this.#state === 'open') {
-      this.#state = 'ended';
-      await this.#rollback();
-      return 'done';
-    }
+  async finish(outcome: Outcome, options?: CallOptions): Promise<BranchEnd> {
+    this.#work.close();
     // An abort must not overtake the request to prepare.
     await this.#vote?.catch(() => undefined);
-    const end = await this.#end(outcome);
+    const state = this.#state;
+    this.#state = 'ended';
+    if (state !== 'voted') {
+      if (state === 'ended' || this.session.busy) await this.session.end(new Error('its transaction was given up'));
+      else await this.session.last(() => this.session.query('rollback')).catch(() => undefined);
+      return state === 'open' ? 'done' : 'missing';
+    }
+    const end = await this.session
+      .last(() => this.participant.end(this.session, this.id, outcome))
+      .catch(() => this.participant.finish(this.id, outcome, options));
     if (end !== 'missing' || outcome === 'abort' || this.#xid === undefined) return end;
-    return (await this.participant.outcomeOf(this.#xid)) === 'abort' ? 'heuristic' : 'done';
+    return (await this.participant.outcomeOf(this.#xid, options)) === 'abort' ? 'heuristic' : 'done';
   }
 
   leave(): void {
-    void this.session.release();
-  }
-
-  async #end(outcome: Outcome): Promise<BranchEnd> {
-    try {
-      const end = await this.participant.finish(this.id, outcome, this.session.connection);
-      await this.session.release();
-      return end;
-    } catch (error) {
-      await this.session.end(asError(error));
-      return this.participant.finish(this.id, outcome);
-    }
+    this.#work.close();
+    const isIdle = this.#xid !== undefined && !this.session.busy;
+    void (isIdle ? this.session.release() : this.session.end(new Error('its branch was left to recovery')));
   }
 
   async #prepare(): Promise<void> {
+    await this.#work.seal();
     const gid = this.participant.gid(this.id);
+    this.#state = 'voted';
     try {
-      // A failed transaction is rolled back here, without an error; then it is not listed.
-      const { rows } = await this.session.connection.query<{ readonly xid: string }>(
-        `prepare transaction '${gid}'; select transaction::text as xid from pg_prepared_xact() where gid = '${gid}'`,
+      // Deferred triggers run under the role of the work. The branch then belongs to the role of the pool, which will end it.
+      const { rows } = await this.session.query<{ readonly xid: string }>(
+        `set constraints all immediate; ${setRole(this.role)}; prepare transaction '${gid}'; ` +
+          `select transaction::text as xid from pg_prepared_xact() where gid = '${gid}'`,
       );
       this.#xid = rows[0]?.xid;
     } catch (error) {
-      await this.session.end(asError(error));
+      if (sqlStateOf(error) === IN_FAILED_TRANSACTION) {
+        this.#state = 'open';
+        throw new TransactionAbortedError(this.#work.failure);
+      }
+      await this.session.end(error);
       throw sqlStateOf(error) === FEATURE_NOT_SUPPORTED ? notPreparable(this.participant.name, error) : error;
     }
-    if (this.#xid !== undefined) return;
-    this.#state = 'ended';
-    await this.session.release();
-    throw new TransactionAbortedError(this.#work.failure);
+    if (this.#xid === undefined) throw new TransactionAbortedError(this.#work.failure);
   }
+}
 
-  async #rollback(): Promise<void> {
-    this.#work.close();
-    if (this.#work.busy) {
-      await this.session.end(new Error('its transaction was given up during a statement'));
-      return;
-    }
-    try {
-      await this.session.connection.query('rollback');
-    } catch (error) {
-      await this.session.end(asError(error));
-      return;
-    }
-    await this.session.release();
-  }
+function setRole(role: string): string {
+  return `set role ${role === 'none' ? role : quoteIdentifier('postgres', role)}`;
 }
 
 /** Explains why the server refused to prepare, and what helps. */

@@ -1,24 +1,18 @@
-import type { ErrorReporter, Runtime, Timer } from '@quorate/runtime';
-import type { Decision, DecisionLog, Participant } from './contract.js';
-import { type Outcome, recover } from './core/two-phase.js';
-import { HeuristicOutcomeError } from './errors.js';
-import { atomicCommitEvents } from './events.js';
+/**
+ * Finds the branches that were left prepared, by this process or by another one of the same name, and ends them as the
+ * decision log says. Each participant has a loop of its own, so one that hangs delays no other. One more loop completes the
+ * records in the log.
+ */
 
-/** The transaction manager, as its recovery sees it. */
-export interface RecoveryOptions {
-  /** The beginning of the names of all transactions of this coordinator, in every process. */
-  readonly prefix: string;
-  /** The beginning of the names of those that this process began. */
-  readonly own: string;
-  /** Whether this process is still at work on a transaction. */
-  readonly isRunning: (id: string) => boolean;
-  readonly participants: readonly Participant[];
-  readonly decisions: DecisionLog;
-  readonly runtime: Runtime;
-  readonly report: ErrorReporter;
-  readonly everyMs: number;
-  readonly abandonedAfterMs: number;
-}
+import type { Health } from '@quorate/runtime';
+import { type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
+import type { Participant } from './contract.js';
+import type { Coordinator } from './coordinator.js';
+import { epochOf } from './core/names.js';
+import { type Outcome, recover } from './core/two-phase.js';
+import { DecisionRecords } from './decision-records.js';
+import { ForeignBranchError } from './errors.js';
+import { atomicCommitEvents } from './events.js';
 
 /** A prepared branch: `participant` still waits for the outcome of transaction `id`. */
 export interface BranchInDoubt {
@@ -36,175 +30,196 @@ export interface RecoveryReport {
   readonly waiting: readonly BranchInDoubt[];
   /** Participants that could not be asked. */
   readonly unreachable: readonly string[];
+  /** Branches that this decision log cannot speak for: see `ForeignBranchError`. Left out where there are none. */
+  readonly foreign?: readonly BranchInDoubt[];
+}
+
+type Verdict = Outcome | 'waiting' | 'foreign';
+
+/** The result of one search at one participant. */
+interface Sweep {
+  readonly participant: string;
+  /** Undefined if the participant could not be asked. */
+  readonly verdicts: ReadonlyMap<string, Verdict> | undefined;
+  /** The first failure. */
+  readonly failure: unknown;
+}
+
+/** A prepared branch that an earlier search has seen. */
+interface Sighting {
+  /** In monotonic time. */
+  readonly firstAt: number;
+  /** Set once it was reported as foreign. */
+  foreign?: Health;
 }
 
 /** How long a decided transaction of another process is left to that process, which is usually about to end it. */
 const COURTESY_MS = 1000;
+/** Each call of a turn has its own deadline; this one only ends a turn that makes very many. */
+const TURN_TIMEOUT_MS = 3_600_000;
 
-/**
- * Finds the branches that were left prepared, by this process or by another one of the same name, and ends them as the
- * decision log says.
- */
+/** The recovery of one process. It starts at once. */
 export class Recovery {
-  readonly #options: RecoveryOptions;
-  /** When each branch of another process was first seen, in monotonic time. */
-  #seen = new Map<string, number>();
-  /** Transactions whose decision every participant has followed. */
-  #followed: string[] = [];
-  #timer: Timer | undefined;
-  #round: Promise<RecoveryReport> | undefined;
-  #closed = false;
+  readonly records: DecisionRecords;
+  readonly #loops: readonly [Loop, ...Loop[]];
+  /** By participant and transaction. */
+  readonly #sightings = new Map<string, Map<string, Sighting>>();
+  /** Searches in flight, by participant. A second caller shares the first one's. */
+  readonly #sweeps = new Map<string, Promise<Sweep>>();
+  #round: Promise<void> | undefined;
 
-  constructor(options: RecoveryOptions) {
-    this.#options = options;
+  constructor(
+    private readonly coordinator: Coordinator,
+    everyMs: number,
+  ) {
+    const { runtime, report, participants } = coordinator.options;
+    this.records = new DecisionRecords(coordinator);
+    const backoff = { minMs: Math.min(everyMs, 250), maxMs: Math.min(everyMs, 2000) };
+    const loop = (what: string, turn: (signal: AbortSignal) => Promise<number>): Loop =>
+      startLoop({
+        runtime,
+        report,
+        what,
+        backoff,
+        keepAlive: false,
+        turnTimeoutMs: TURN_TIMEOUT_MS,
+        turn: ({ signal }) => turn(signal),
+      });
+    this.#loops = [
+      loop('closing the records of ended transactions', (signal) => this.#completeRecords(signal).then(() => everyMs)),
+      ...participants.map((participant) =>
+        loop(`recovery at ${participant.name}`, async (signal) => {
+          const { verdicts, failure } = await this.#sweep(participant, signal);
+          // eslint-disable-next-line @typescript-eslint/only-throw-error -- passed on as it came
+          if (failure !== undefined) throw failure;
+          // Soon again for those whose time is not up yet.
+          return [...(verdicts?.values() ?? [])].includes('waiting') ? Math.min(everyMs, COURTESY_MS) : everyMs;
+        }),
+      ),
+    ];
   }
 
-  start(): void {
-    this.#schedule(0);
+  /** Searches all participants once. Rejects if the decision log cannot be read. */
+  async run(): Promise<RecoveryReport> {
+    const { participants, report } = this.coordinator.options;
+    await this.#completeRecords();
+    const sweeps = await Promise.all(participants.map((participant) => this.#sweep(participant)));
+    for (const { participant, failure } of sweeps)
+      if (failure !== undefined) report(failure, `recovery at ${participant} failed`);
+    await this.#completeRecords().catch((error: unknown) => {
+      report(error, 'closing the records of ended transactions failed');
+    });
+    const having = (wanted: Verdict): BranchInDoubt[] =>
+      sweeps.flatMap(({ participant, verdicts }) =>
+        [...(verdicts ?? [])].filter(([, verdict]) => verdict === wanted).map(([id]) => ({ id, participant })),
+      );
+    const foreign = having('foreign');
+    return {
+      committed: having('commit'),
+      aborted: having('abort'),
+      waiting: having('waiting'),
+      unreachable: sweeps.filter(({ verdicts }) => verdicts === undefined).map(({ participant }) => participant),
+      ...(foreign.length > 0 && { foreign }),
+    };
   }
 
-  /** Every participant has followed the decision on a transaction; its record is closed with the next round. */
-  followed(id: string): void {
-    this.#followed.push(id);
+  /** A foreign branch only degrades it: it may be a neighbour's, and a restart would not help. */
+  health(): Health {
+    const [first, ...others] = this.#loops;
+    const foreign = [...this.#sightings.values()].flatMap((seen) => [...seen.values()].map((one) => one.foreign));
+    return worstHealth(first.health(), ...others.map((loop) => loop.health()), ...foreign);
   }
 
-  /** Looks once. Calls at the same time share one look. */
-  run(): Promise<RecoveryReport> {
-    this.#round ??= this.#look().finally(() => {
+  async stop(drainMs: number): Promise<void> {
+    await Promise.all(this.#loops.map((loop) => loop.stop(drainMs)));
+  }
+
+  #completeRecords(signal?: AbortSignal): Promise<void> {
+    this.#round ??= this.records.round(signal).finally(() => {
       this.#round = undefined;
     });
     return this.#round;
   }
 
-  /** A participant rolled back although the decision was to commit. */
-  heuristic(id: string, participant: string): void {
-    this.#options.report(
-      new HeuristicOutcomeError(id, [participant]),
-      'a participant did not follow a decision',
-    );
-    if (atomicCommitEvents.heuristic.active) atomicCommitEvents.heuristic.publish({ id, participant });
+  #sweep(participant: Participant, signal?: AbortSignal): Promise<Sweep> {
+    const { name } = participant;
+    const sweep = this.#sweeps.get(name) ?? this.#search(participant, signal).finally(() => this.#sweeps.delete(name));
+    this.#sweeps.set(name, sweep);
+    return sweep;
   }
 
-  async close(): Promise<void> {
-    this.#closed = true;
-    this.#timer?.cancel();
-    await this.#round?.catch(() => undefined);
-    await this.#complete();
-  }
-
-  #schedule(delayMs: number): void {
-    if (this.#closed) return;
-    this.#timer = this.#options.runtime.setTimer(delayMs, () => {
-      void this.run().then(
-        // Soon again for those whose time is not up yet.
-        ({ waiting }) => {
-          this.#schedule(Math.min(this.#options.everyMs, waiting.length > 0 ? COURTESY_MS : Infinity));
-        },
-        (error: unknown) => {
-          this.#options.report(error, 'looking for prepared transactions failed');
-          this.#schedule(this.#options.everyMs);
-        },
+  /** Ends the branches of one participant. One that cannot be ended does not stop the others. */
+  async #search(participant: Participant, signal: AbortSignal | undefined): Promise<Sweep> {
+    const { coordinator } = this;
+    const { prefix, runtime } = coordinator.options;
+    const { name } = participant;
+    let ids: readonly string[];
+    try {
+      const what = `asking ${name} for prepared transactions`;
+      ids = await this.records.listed(name, () =>
+        coordinator.call(what, (call) => participant.inDoubt(prefix, call), signal),
       );
-    });
-  }
-
-  async #look(): Promise<RecoveryReport> {
-    const { participants, decisions, prefix } = this.#options;
-    await this.#complete();
-    // Read before the participants are asked: a branch that is missing there has then followed its decision.
-    const unfinished = await decisions.unfinished(prefix);
-    const commits = new Set(unfinished.map(({ id }) => id));
-    const report = {
-      committed: [] as BranchInDoubt[],
-      aborted: [] as BranchInDoubt[],
-      waiting: [] as BranchInDoubt[],
-      unreachable: [] as string[],
-    };
-    const inDoubt = new Set<string>();
-    await Promise.all(
-      participants.map(async (participant) => {
-        let ids: readonly string[];
-        try {
-          ids = await participant.inDoubt(prefix);
-        } catch (error) {
-          this.#options.report(error, `asking ${participant.name} for prepared transactions failed`);
-          report.unreachable.push(participant.name);
-          return;
-        }
-        for (const id of ids) {
-          inDoubt.add(id);
-          if (this.#options.isRunning(id)) continue;
-          const outcome = await this.#resolve(participant, id, commits.has(id));
-          const list = { commit: report.committed, abort: report.aborted, waiting: report.waiting }[outcome];
-          list.push({ id, participant: participant.name });
-        }
-      }),
-    );
-    this.#seen = new Map([...this.#seen].filter(([id]) => inDoubt.has(id)));
-    if (report.unreachable.length === 0) {
-      const over = unfinished.filter(({ id }) => !inDoubt.has(id) && !this.#options.isRunning(id));
-      for (const decision of over) if (await this.#audit(decision)) this.#followed.push(decision.id);
-      await this.#complete();
+    } catch (failure) {
+      return { participant: name, verdicts: undefined, failure };
     }
-    return report;
-  }
-
-  /** Ends one branch, unless its coordinator may still do so. */
-  async #resolve(participant: Participant, id: string, decided: boolean): Promise<Outcome | 'waiting'> {
-    const { decisions } = this.#options;
-    try {
-      const stored = decided ? 'commit' : await decisions.find(id);
-      const ageMs = this.#ageMs(id);
-      if (stored !== undefined && ageMs < Math.min(COURTESY_MS, this.#options.abandonedAfterMs))
-        return 'waiting';
-      let outcome = recover(stored, ageMs >= this.#options.abandonedAfterMs);
-      if (outcome === 'wait') return 'waiting';
-      if (outcome === 'store-abort') outcome = await decisions.decide({ id, receipts: {} }, 'abort');
-      await participant.finish(id, outcome);
-      if (atomicCommitEvents.recovered.active)
-        atomicCommitEvents.recovered.publish({ id, participant: participant.name, outcome });
-      return outcome;
-    } catch (error) {
-      this.#options.report(error, `ending ${id} at ${participant.name} failed`);
-      return 'waiting';
-    }
-  }
-
-  /** How long a branch has been seen without its coordinator; infinite if that is known to be gone. */
-  #ageMs(id: string): number {
-    const { own, decisions, runtime } = this.#options;
-    if (id.startsWith(own) || decisions.exclusive) return Number.POSITIVE_INFINITY;
-    const now = runtime.monotonic();
-    const first = this.#seen.get(id) ?? now;
-    this.#seen.set(id, first);
-    return now - first;
-  }
-
-  /** Looks for participants that rolled back although the decision was to commit. False if one could not be asked. */
-  async #audit({ id, receipts }: Decision): Promise<boolean> {
-    try {
-      for (const participant of this.#options.participants) {
-        const receipt = receipts[participant.name] ?? '';
-        if (receipt === '' || participant.outcomeOf === undefined) continue;
-        const outcome = await participant.outcomeOf(receipt);
-        if (outcome === 'abort') this.heuristic(id, participant.name);
+    const before = this.#sightings.get(name);
+    const seen = new Map(ids.map((id) => [id, before?.get(id) ?? { firstAt: runtime.monotonic() }]));
+    this.#sightings.set(name, seen);
+    const verdicts = new Map<string, Verdict>();
+    let failure: unknown;
+    for (const [id, sighting] of seen) {
+      if (coordinator.isRunning(id)) continue;
+      try {
+        verdicts.set(id, await this.#resolve(participant, id, sighting, signal));
+      } catch (error) {
+        failure ??= error;
+        verdicts.set(id, 'waiting');
       }
-      return true;
-    } catch (error) {
-      this.#options.report(error, `asking how ${id} ended failed`);
-      return false;
     }
+    return { participant: name, verdicts, failure };
   }
 
-  async #complete(): Promise<void> {
-    if (this.#followed.length === 0) return;
-    const ids = this.#followed;
-    this.#followed = [];
-    try {
-      await this.#options.decisions.complete(ids);
-    } catch (error) {
-      // Their records stay open, and a later round finds that nobody waits for them.
-      this.#options.report(error, 'closing the records of ended transactions failed');
+  /** Ends one branch, unless its coordinator may still do so, or this log cannot speak for it. */
+  async #resolve(
+    participant: Participant,
+    id: string,
+    sighting: Sighting,
+    signal: AbortSignal | undefined,
+  ): Promise<Verdict> {
+    const { decisions, abandonedAfterMs, runtime } = this.coordinator.options;
+    const call = <T>(work: (options: { readonly signal: AbortSignal }) => Promise<T>): Promise<T> =>
+      this.coordinator.call(`ending ${id} at ${participant.name}`, work, signal);
+    const isAlone = id.startsWith(this.coordinator.own) || decisions.exclusive;
+    const ageMs = isAlone ? Infinity : runtime.monotonic() - sighting.firstAt;
+    if (ageMs < Math.min(COURTESY_MS, abandonedAfterMs)) return 'waiting';
+
+    const commit = this.records.commitOf(id);
+    const stored = commit === undefined ? await call((options) => decisions.find(id, options)) : 'commit';
+    const next = recover(stored, ageMs >= abandonedAfterMs);
+    if (next === 'wait') return 'waiting';
+    const epoch = epochOf(id);
+    if (next === 'store-abort' && epoch !== undefined) {
+      const hasEpoch = await call(async (options) =>
+        decisions.hasEpoch === undefined
+          ? (await decisions.find(epoch, options)) !== undefined
+          : decisions.hasEpoch(epoch, id, options),
+      );
+      if (!hasEpoch) return this.#leaveForeign(id, participant.name, sighting);
     }
+    // An outcome that was read is stored again: only the answer to a write says that it is durable.
+    const outcome = await call((options) => decisions.decide(commit ?? { id, receipts: {} }, stored ?? 'abort', options));
+    await call((options) => participant.finish(id, outcome, options));
+    if (atomicCommitEvents.recovered.active)
+      atomicCommitEvents.recovered.publish({ id, participant: participant.name, outcome });
+    return outcome;
+  }
+
+  #leaveForeign(id: string, participant: string, sighting: Sighting): 'foreign' {
+    if (sighting.foreign !== undefined) return 'foreign';
+    const { runtime, report } = this.coordinator.options;
+    const lastError = new ForeignBranchError(id, participant);
+    sighting.foreign = { status: 'degraded', sinceMs: runtime.now(), lastError };
+    report(lastError, 'a prepared branch was left alone');
+    return 'foreign';
   }
 }

@@ -71,6 +71,14 @@ class ReplicatedDecisions implements DecisionLog {
     }
   }
 
+  async openEpoch(epoch: Decision): Promise<void> {
+    await this.decide(epoch, 'commit');
+  }
+
+  async hasEpoch(epoch: string): Promise<boolean> {
+    return (await this.find(epoch)) !== undefined;
+  }
+
   async complete(ids: readonly string[]): Promise<void> {
     await Promise.all(
       ids.map((id) =>

@@ -8,7 +8,8 @@ import {
   type SqlTransaction,
   withSchema,
 } from '@quorate/sql';
-import type { Decision, DecisionLog, LastResource, Participant } from './contract.js';
+import { inDialect } from '@quorate/sql/internal';
+import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from './contract.js';
 import type { Outcome } from './core/two-phase.js';
 import { sql } from './sql.gen.js';
 
@@ -61,47 +62,52 @@ export class SqlDecisions implements DecisionLog {
     };
   }
 
-  async decide({ id, receipts }: Decision, outcome: Outcome): Promise<Outcome> {
+  async decide({ id, receipts }: Decision, outcome: Outcome, options?: CallOptions): Promise<Outcome> {
     for (;;) {
-      const [stored] = await store(this.#db, id, outcome, JSON.stringify(receipts));
-      // None where another process was storing it at the same moment: its row is visible to the next statement.
+      const [stored] = await store(this.#db, id, outcome, JSON.stringify(receipts), options);
+      // None where the stored one was pruned in between.
       if (stored !== undefined) return outcomeOf(stored);
     }
   }
 
-  async find(id: string): Promise<Outcome | undefined> {
+  async find(id: string, options?: CallOptions): Promise<Outcome | undefined> {
     // All columns, so that a table of another version is found out before anything depends on it.
-    const [row] = await this.#rows(
-      `select id, outcome, receipts, completed_at from tx_decision where id = ${this.#db.dialect === 'postgres' ? '$1' : '?'}`,
-      [id],
-    );
+    const select = 'select id, outcome, receipts, completed_at from tx_decision where id = ?';
+    const [row] = await rowsOf(this.#db, inDialect(this.#db.dialect, select), [id], options);
     return row === undefined ? undefined : outcomeOf(row);
   }
 
-  async unfinished(prefix: string): Promise<readonly Decision[]> {
-    const rows = await this.#rows(
+  async unfinished(prefix: string, options?: CallOptions): Promise<readonly Decision[]> {
+    const select =
       `select id, receipts from tx_decision where completed_at is null and ` +
-        (this.#db.dialect === 'postgres' ? 'starts_with(id, $1)' : 'locate(?, id) = 1'),
-      [prefix],
-    );
+      (this.#db.dialect === 'postgres' ? 'starts_with(id, $1)' : 'locate(?, id) = 1');
+    const rows = await rowsOf(this.#db, select, [prefix], options);
     return rows.map(({ id, receipts }) => ({
       id: String(id),
       receipts: (typeof receipts === 'string' ? JSON.parse(receipts) : receipts) as Decision['receipts'],
     }));
   }
 
-  async complete(ids: readonly string[]): Promise<void> {
+  async complete(ids: readonly string[], options?: CallOptions): Promise<void> {
     if (this.#db.dialect === 'postgres') {
       const update = 'update tx_decision set completed_at = clock_timestamp() where id = any ($1)';
-      await this.#rows(update, [ids]);
+      await rowsOf(this.#db, update, [ids], options);
       return;
     }
     for (let from = 0; from < ids.length; from += 1_000) {
       const some = ids.slice(from, from + 1_000);
       const places = some.map(() => '?').join(', ');
       const update = `update tx_decision set completed_at = utc_timestamp(3) where id in (${places})`;
-      await this.#rows(update, some);
+      await rowsOf(this.#db, update, some, options);
     }
+  }
+
+  async openEpoch({ id, receipts }: Decision, options?: CallOptions): Promise<void> {
+    await store(this.#db, id, 'commit', JSON.stringify(receipts), options);
+  }
+
+  async hasEpoch(epoch: string, _id: string, options?: CallOptions): Promise<boolean> {
+    return (await this.find(epoch, options)) !== undefined;
   }
 
   /**
@@ -115,37 +121,35 @@ export class SqlDecisions implements DecisionLog {
       return rowCount;
     });
   }
-
-  #rows(text: string, values: readonly unknown[]): Promise<readonly DecisionRow[]> {
-    return rowsOf(this.#db, text, values);
-  }
 }
 
-/** Stores an outcome unless one is stored, and returns the stored one if it is visible yet. */
+/** Stores an outcome unless one is stored, and returns the stored one. */
 async function store(
   connection: SqlConnection,
   id: string,
   outcome: Outcome,
   receipts: string,
+  options?: CallOptions,
 ): Promise<readonly DecisionRow[]> {
   if (connection.dialect === 'postgres')
-    return rowsOf(connection, sql['decide-postgres'], [id, outcome, receipts]);
+    return rowsOf(connection, sql['decide-postgres'], [id, outcome, receipts], options);
   const insert =
     `insert ignore into tx_decision (id, outcome, receipts, completed_at) ` +
     `values (?, ?, ?, if(? = 'abort', utc_timestamp(3), null))`;
   const { rowCount } = await withSchema('decisionSchema', () =>
-    connection.query(insert, [id, outcome, receipts, outcome]),
+    connection.query(insert, [id, outcome, receipts, outcome], options),
   );
   if (rowCount === 1) return [{ id, outcome, receipts }];
-  return rowsOf(connection, 'select outcome from tx_decision where id = ?', [id]);
+  return rowsOf(connection, 'select outcome from tx_decision where id = ?', [id], options);
 }
 
 async function rowsOf(
   connection: SqlConnection,
   text: string,
   values: readonly unknown[],
+  options: CallOptions | undefined,
 ): Promise<readonly DecisionRow[]> {
-  const { rows } = await withSchema('decisionSchema', () => connection.query<DecisionRow>(text, values));
+  const { rows } = await withSchema('decisionSchema', () => connection.query<DecisionRow>(text, values, options));
   return rows;
 }
 

@@ -1,8 +1,19 @@
+import { optionNames } from '@quorate/runtime';
 import { databaseOption, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import type { Participant } from './contract.js';
 import { participantName } from './core/names.js';
+import { SessionQueue } from './held-session.js';
 import { PostgresParticipant } from './postgres-participant.js';
 import { XaParticipant } from './xa-participant.js';
+
+/** Options of {@link sqlParticipant}. */
+export interface SqlParticipantOptions {
+  /**
+   * The same database over a pool of its own, for recovery; two connections are enough. Without it, recovery gets the next
+   * connection that becomes free, which takes up to `timeoutMs` when all of them wait for a row of a prepared branch.
+   */
+  readonly recovery?: SqlDatabase;
+}
 
 /**
  * A database that takes part in transactions: PostgreSQL by PREPARE TRANSACTION, MariaDB and MySQL by XA.
@@ -12,8 +23,16 @@ import { XaParticipant } from './xa-participant.js';
  * PostgreSQL needs `max_prepared_transactions` above zero, at least the number of transactions at a time. Its pool should be
  * one that no other transaction waits for.
  */
-export function sqlParticipant(name: string, db: SqlDatabase): Participant<SqlTransaction> {
+export function sqlParticipant(
+  name: string,
+  db: SqlDatabase,
+  options: SqlParticipantOptions = {},
+): Participant<SqlTransaction> {
   participantName(name);
-  databaseOption('db', db);
-  return db.dialect === 'postgres' ? new PostgresParticipant(name, db) : new XaParticipant(name, db);
+  optionNames('options', options, { recovery: true });
+  const branches = new SessionQueue(databaseOption('db', db));
+  const recovery =
+    options.recovery === undefined ? branches : new SessionQueue(databaseOption('recovery', options.recovery, db.dialect));
+  const Kind = db.dialect === 'postgres' ? PostgresParticipant : XaParticipant;
+  return new Kind(name, branches, recovery);
 }

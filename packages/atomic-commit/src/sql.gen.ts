@@ -37,21 +37,26 @@ create table tx_log_position (
   prefix text primary key,
   log_index bigint not null
 )`,
-  'decide-postgres': `-- Stores an outcome unless one is stored, and returns the stored one; nothing if somebody else is storing it right now.
--- A decision is durable before anybody follows it, also where \`synchronous_commit\` is off.
-with stored as (
-  insert into tx_decision (id, outcome, receipts, completed_at)
-  select $1::text, $2::text, $3::json, case when $2::text = 'abort' then clock_timestamp() end
-  where coalesce(
-    case when current_setting('synchronous_commit') = 'off' then set_config('synchronous_commit', 'on', true) end,
-    'on'
-  ) = 'on'
-  on conflict (id) do nothing
-  returning outcome
-)
-select outcome from stored
-union all
-select outcome from tx_decision where id = $1`,
+  'changed-postgres': `-- Tells whether this transaction has changes. A write to a foreign table takes no transaction id, only a lock.
+select case
+  when pg_current_xact_id_if_assigned() is not null then true
+  when not exists (select from pg_foreign_table) then false
+  else exists (
+    select from pg_locks join pg_foreign_table on ftrelid = relation
+    where pid = pg_backend_pid() and mode in ('RowExclusiveLock', 'AccessExclusiveLock')
+  )
+end as changed`,
+  'decide-postgres': `-- Stores an outcome unless one is stored, and returns the stored one.
+-- A decision is durable before anybody follows it, also where \`synchronous_commit\` is off. A stored one is written again,
+-- so that this waits for a synchronous standby: a commit whose wait was cancelled is visible before the standby has it.
+insert into tx_decision (id, outcome, receipts, completed_at)
+select $1::text, $2::text, $3::json, case when $2::text = 'abort' then clock_timestamp() end
+where coalesce(
+  case when current_setting('synchronous_commit') = 'off' then set_config('synchronous_commit', 'on', true) end,
+  'on'
+) = 'on'
+on conflict (id) do update set outcome = tx_decision.outcome
+returning outcome`,
   'in-doubt-postgres': `-- The server lists the prepared transactions of all its databases, and each can only be ended in its own.
 select left(gid, -length($2)) as id
 from pg_prepared_xacts

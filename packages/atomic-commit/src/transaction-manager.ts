@@ -1,35 +1,30 @@
 import {
-  abortable,
-  asError,
-  type Deadline,
   deadline,
+  drainOption,
   errorReporter,
-  type ErrorReporter,
   type ErrorReportOptions,
   functionOption,
+  type Health,
+  type HealthSource,
   InvalidOptionError,
   integerOption,
+  linkSignals,
   numberOption,
   optionNames,
-  randomId,
   retry,
   type Runtime,
+  type SpanOptions,
   systemRuntime,
   withSpan,
 } from '@quorate/runtime';
-import { type IsolationLevel, isRetryable } from '@quorate/sql';
-import type { Branch, BranchEnd, BranchOptions, Decision, DecisionLog, Participant } from './contract.js';
+import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
+import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
+import type { DecisionLog, Participant } from './contract.js';
+import { Coordinator } from './coordinator.js';
 import { coordinatorName, participantName, prefixOf } from './core/names.js';
-import { afterDecision, afterVotes, begin, type Command, type Outcome, type Vote } from './core/two-phase.js';
-import {
-  AbandonedError,
-  HeuristicOutcomeError,
-  IsolationError,
-  ManagerClosedError,
-  OutcomeUnknownError,
-  VotedNoError,
-} from './errors.js';
-import { atomicCommitEvents, type TransactionPoint } from './events.js';
+import type { Outcome } from './core/two-phase.js';
+import { IsolationError, ManagerClosedError, OutcomeUnknownError } from './errors.js';
+import { GlobalTransaction } from './global-transaction.js';
 import { Recovery, type RecoveryReport } from './recovery.js';
 
 /** Options of {@link createTransactionManager}. */
@@ -56,6 +51,12 @@ export interface TransactionManagerOptions extends ErrorReportOptions {
    * @defaultValue 10_000
    */
   readonly abandonedAfterMs?: number;
+  /**
+   * How long recovery, and a transaction after its votes, wait for one answer of a participant or of the decision log, in
+   * milliseconds. The connection is then dropped. Storing a decision is tried for twice as long.
+   * @defaultValue 5000
+   */
+  readonly callTimeoutMs?: number;
 }
 
 /** Options of {@link TransactionManager.atomic}. */
@@ -94,14 +95,14 @@ export type TransactionsOf<Participants extends readonly Participant[]> = {
 };
 
 /** Runs transactions over several participants. Made by {@link createTransactionManager}. */
-export interface TransactionManager extends AsyncDisposable {
+export interface TransactionManager extends AsyncDisposable, HealthSource {
   /**
    * Runs `work` with one transaction at each participant, and commits all of them or none.
    *
    * When this resolves, the decision to commit is durable, and every participant that could be reached has committed; the
    * others follow when they are back. When it rejects, nothing took effect anywhere, with exceptions that have names:
    * {@link OutcomeUnknownError}, {@link HeuristicOutcomeError}, and `UnknownOutcomeError` of `@quorate/sql`, where only one
-   * participant had changes and its connection was lost during COMMIT.
+   * participant had changes and the answer to its COMMIT was lost or late.
    *
    * While the participants commit, one after another, a reader can see the change at one and not yet at the next.
    * @throws VotedNoError when a participant could not prepare
@@ -116,14 +117,15 @@ export interface TransactionManager extends AsyncDisposable {
   outcome(id: string): Promise<Outcome | undefined>;
   /** Looks now for transactions that were left prepared, and ends them. It does so by itself every `recoverEveryMs`. */
   recover(): Promise<RecoveryReport>;
-  /** Begins nothing more, waits for transactions under way, and stops looking. Closes no database. Idempotent. */
-  close(): Promise<void>;
+  /** The condition of recovery: not `working` while a participant or the decision log fails, or a foreign branch stays. */
+  health(): Health;
+  /**
+   * Begins nothing more, waits up to `drainMs` (5000 by default) for transactions in flight, and stops recovery. Transactions
+   * that remain are rolled back, or left to recovery if they have voted. Returns within `drainMs` and a second. Closes no
+   * database. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
 }
-
-/** How long a decision is tried to be stored until its outcome is reported as unknown. */
-const DECIDE_MS = 10_000;
-/** How long participants are waited for to follow an outcome until the rest is left to recovery. */
-const FINISH_MS = 5000;
 
 /**
  * Makes a transaction manager. It begins at once to end what an earlier process left prepared, and goes on to look for it.
@@ -135,15 +137,11 @@ export function createTransactionManager(options: TransactionManagerOptions): Tr
 
 class TwoPhaseManager implements TransactionManager {
   readonly #participants = new Map<string, Participant>();
-  readonly #decisions: DecisionLog;
-  readonly #runtime: Runtime;
-  readonly #report: ErrorReporter;
+  readonly #coordinator: Coordinator;
   readonly #recovery: Recovery;
-  /** The beginning of the names of this process's transactions. */
-  readonly #own: string;
-  readonly #running = new Map<string, Promise<unknown>>();
-  #count = 0;
-  #ready: Promise<unknown> | undefined;
+  readonly #inFlight = new Set<Promise<unknown>>();
+  /** Rolls back the transactions that have not voted by the end of the drain. */
+  readonly #drained = new AbortController();
   #closing: Promise<void> | undefined;
 
   constructor(options: TransactionManagerOptions) {
@@ -154,35 +152,31 @@ class TwoPhaseManager implements TransactionManager {
       runtime: true,
       recoverEveryMs: true,
       abandonedAfterMs: true,
+      callTimeoutMs: true,
       onError: true,
       logger: true,
     });
-
-    this.#runtime = options.runtime ?? systemRuntime;
-    this.#report = errorReporter(this.#runtime, options);
-    this.#decisions = options.decisions;
+    const { runtime = systemRuntime, decisions } = options;
     for (const participant of options.participants) {
       const name = participantName(participant.name);
       if (this.#participants.has(name))
         throw new InvalidOptionError('participants', name, 'of different names');
       this.#participants.set(name, participant);
     }
-    const prefix = prefixOf(coordinatorName(options.name));
-    this.#own = `${prefix}${randomId(this.#runtime).slice(0, 16)}-`;
-    this.#recovery = new Recovery({
-      prefix,
-      own: this.#own,
-      isRunning: (id) => this.#running.has(id),
+    const hourAtMost = { min: 10, max: 3_600_000 };
+    const everyMs = numberOption('recoverEveryMs', options.recoverEveryMs ?? 5000, hourAtMost);
+    this.#coordinator = new Coordinator({
+      prefix: prefixOf(coordinatorName(options.name)),
       participants: [...this.#participants.values()],
-      decisions: this.#decisions,
-      runtime: this.#runtime,
-      report: this.#report,
-      everyMs: numberOption('recoverEveryMs', options.recoverEveryMs ?? 5000, { min: 10, max: 3_600_000 }),
+      decisions,
+      runtime,
+      report: errorReporter(runtime, options),
       abandonedAfterMs: numberOption('abandonedAfterMs', options.abandonedAfterMs ?? 10_000, {
         max: 86_400_000,
       }),
+      callTimeoutMs: numberOption('callTimeoutMs', options.callTimeoutMs ?? 5000, hourAtMost),
     });
-    this.#recovery.start();
+    this.#recovery = new Recovery(this.#coordinator, everyMs);
   }
 
   async atomic<const Participants extends readonly Participant[], T>(
@@ -193,58 +187,58 @@ class TwoPhaseManager implements TransactionManager {
     optionNames('options', options, { timeoutMs: true, signal: true, isolation: true, retries: true });
     functionOption('work', work);
     this.#checkParticipants(participants);
-    if (options.isolation === 'serializable' && participants.length > 1) {
+    const { signal, isolation } = options;
+    if (isolation === 'serializable' && participants.length > 1) {
       const optimistic = participants.find(({ locksReads }) => locksReads !== true);
       if (optimistic !== undefined) throw new IsolationError(optimistic.name);
     }
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
-    const { signal } = options;
-    return retry(
-      this.#runtime,
-      () => {
-        if (this.#closing !== undefined) throw new ManagerClosedError();
-        const id = `${this.#own}${(this.#count++).toString(36)}`;
-        const limit = deadline(this.#runtime, timeoutMs, { signal, what: `transaction ${id}` });
-        const run = withSpan(
-          () => ({
-            name: 'transaction',
-            kind: 'internal',
-            attributes: {
-              'quorate.transaction.id': id,
-              'quorate.transaction.participants': participants.map(({ name }) => name).join(),
-            },
-          }),
-          () => this.#run(id, participants, work, options.isolation, limit),
-        ).finally(() => {
-          limit[Symbol.dispose]();
-          this.#running.delete(id);
-        });
-        this.#running.set(id, run);
-        return run;
-      },
-      {
-        attempts: integerOption('retries', options.retries ?? 5) + 1,
-        minMs: 10,
-        maxMs: 1000,
-        retryable: (error) => isRetryable(error) && !(error instanceof OutcomeUnknownError),
-        signal,
-      },
-    );
+    const { runtime } = this.#coordinator.options;
+    const attempt = async (): Promise<T> => {
+      if (this.#closing !== undefined) throw new ManagerClosedError();
+      const id = this.#coordinator.begin();
+      using wanted = linkSignals(signal, this.#drained.signal);
+      using limit = deadline(runtime, timeoutMs, { signal: wanted.signal, what: `transaction ${id}` });
+      const transaction = new GlobalTransaction(this.#coordinator, this.#recovery.records, id, limit);
+      const run = withSpan(
+        () => transactionSpan(id, participants),
+        () =>
+          transaction.run(participants, { isolation, timeoutMs }, (transactions) =>
+            work(transactions as TransactionsOf<Participants>, { id, signal: limit.signal }),
+          ),
+      );
+      this.#inFlight.add(run);
+      try {
+        return await run;
+      } finally {
+        this.#inFlight.delete(run);
+      }
+    };
+    return retry(runtime, attempt, {
+      attempts: integerOption('retries', options.retries ?? 5) + 1,
+      minMs: 10,
+      maxMs: 1000,
+      retryable: (error) =>
+        isRetryable(error) && !(error instanceof OutcomeUnknownError || error instanceof UnknownOutcomeError),
+      signal,
+    });
   }
 
   async outcome(id: string): Promise<Outcome | undefined> {
-    return this.#decisions.find(id);
+    const { decisions } = this.#coordinator.options;
+    return this.#coordinator.call(`reading the decision on ${id}`, (call) => decisions.find(id, call));
   }
 
   async recover(): Promise<RecoveryReport> {
     return this.#recovery.run();
   }
 
-  async close(): Promise<void> {
-    this.#closing ??= (async () => {
-      await Promise.allSettled(this.#running.values());
-      await this.#recovery.close();
-    })();
+  health(): Health {
+    return this.#recovery.health();
+  }
+
+  async close(options?: { readonly drainMs?: number }): Promise<void> {
+    this.#closing ??= this.#close(drainOption(options?.drainMs));
     await this.#closing;
   }
 
@@ -252,191 +246,18 @@ class TwoPhaseManager implements TransactionManager {
     await this.close();
   }
 
-  /** One transaction, from its first branch to the last commit. */
-  async #run<const Participants extends readonly Participant[], T>(
-    id: string,
-    participants: Participants,
-    work: (transactions: TransactionsOf<Participants>, context: AtomicContext) => Promise<T>,
-    isolation: IsolationLevel | undefined,
-    limit: Deadline,
-  ): Promise<T> {
-    const { signal } = limit;
-    const branches = new Map<string, Branch<unknown>>();
-    let result: T;
-    let command: Command;
-    try {
-      await this.#begin(id, participants, branches, { isolation, signal });
-      const transactions = participants.map(({ name }) => branches.get(name)?.tx);
-      result = await abortable(work(transactions as TransactionsOf<Participants>, { id, signal }), signal);
-      this.#point('worked', id);
-      const changes = await onEach(branches.keys(), (name) => branchOf(branches, name).hasChanges());
-      command = begin(changes, this.#decisions.lastResource?.participant);
-      if (command.do === 'prepare') await this.#decisions.announce?.(id);
-      signal.throwIfAborted();
-    } catch (error) {
-      await this.#finish(id, branches, branches.keys(), 'abort');
-      throw error;
-    }
-    const receipts: Record<string, string> = {};
-    let refusal: unknown;
-    for (;;) {
-      switch (command.do) {
-        case 'commit-alone':
-          await this.#commitAlone(id, branches, command.readers, command.writer);
-          return result;
-        case 'prepare': {
-          const { writers, readers, last } = command;
-          const vote = async (name: string): Promise<Vote> => {
-            const branch = branchOf(branches, name);
-            this.#point('preparing', id, name);
-            try {
-              if (readers.includes(name)) await branch.commitAlone();
-              else receipts[name] = (await abortable(branch.prepare(), signal)) ?? '';
-              this.#point('prepared', id, name);
-              return 'yes';
-            } catch (error) {
-              refusal ??= signal.aborted ? signal.reason : new VotedNoError(name, error);
-              return 'no';
-            }
-          };
-          command = afterVotes({ writers, last }, await onEach([...writers, ...readers], vote));
-          break;
-        }
-        case 'decide': {
-          // From here on the outcome belongs to the decision log, and no time limit changes it.
-          limit[Symbol.dispose]();
-          const { writers, last } = command;
-          let stored: Outcome;
-          if (last === undefined) {
-            stored = await this.#decide({ id, receipts }, 'commit', branches);
-          } else {
-            try {
-              stored = await this.#commitLast({ id, receipts }, branchOf(branches, last));
-            } catch (error) {
-              refusal = new VotedNoError(last, error);
-              branchOf(branches, last).leave();
-              // If its commit took effect all the same, the record is there and says so.
-              stored = await this.#decide({ id, receipts }, 'abort', branches);
-            }
-          }
-          command = afterDecision({ writers, last }, stored);
-          break;
-        }
-        case 'finish': {
-          const { outcome } = command;
-          const ends = await this.#finish(id, branches, command.participants, outcome);
-          if (outcome === 'abort') throw asError(refusal ?? new AbandonedError(id));
-          const broken = [...ends].filter(([, end]) => end === 'heuristic').map(([name]) => name);
-          if (broken.length > 0) throw new HeuristicOutcomeError(id, broken);
-          if (![...ends.values()].includes(undefined)) this.#recovery.followed(id);
-          return result;
-        }
-      }
-    }
-  }
-
-  async #begin(
-    id: string,
-    participants: readonly Participant[],
-    branches: Map<string, Branch<unknown>>,
-    options: BranchOptions,
-  ): Promise<void> {
-    // A log that cannot be used is found out here, while nothing depends on it.
-    this.#ready ??= this.#decisions.find(id);
-    try {
-      await this.#ready;
-    } catch (error) {
-      this.#ready = undefined;
-      throw error;
-    }
-    const begun = participants.map(async (participant) => {
-      branches.set(participant.name, await participant.begin(id, options));
-    });
-    // Waits for all of them, so that none begins after the others were rolled back.
-    await Promise.allSettled(begun);
-    await Promise.all(begun);
-    this.#point('begun', id);
-  }
-
-  async #commitAlone(
-    id: string,
-    branches: ReadonlyMap<string, Branch<unknown>>,
-    readers: readonly string[],
-    writer: string | undefined,
-  ): Promise<void> {
-    try {
-      await Promise.all(readers.map((name) => branchOf(branches, name).commitAlone()));
-    } catch (error) {
-      if (writer !== undefined) await this.#finish(id, branches, [writer], 'abort');
-      throw error;
-    }
-    if (writer !== undefined) await branchOf(branches, writer).commitAlone();
-  }
-
-  /** Commits the last resource, and the decision with it. */
-  async #commitLast(decision: Decision, branch: Branch<unknown>): Promise<Outcome> {
-    this.#point('deciding', decision.id);
-    const outcome = await this.#decisions.lastResource?.decide(branch.tx, decision);
-    if (outcome !== 'commit') return 'abort';
-    await branch.commitAlone();
-    this.#point('decided', decision.id);
-    return 'commit';
-  }
-
-  /** Stores an outcome, again and again while it is not known whether one is stored. */
-  async #decide(
-    decision: Decision,
-    proposed: Outcome,
-    branches: ReadonlyMap<string, Branch<unknown>>,
-  ): Promise<Outcome> {
-    const { id } = decision;
-    const limit = deadline(this.#runtime, DECIDE_MS, { what: `the decision on ${id}` });
-    this.#point('deciding', id);
-    try {
-      const write = (): Promise<Outcome> =>
-        abortable(this.#decisions.decide(decision, proposed), limit.signal);
-      const outcome = await retry(this.#runtime, write, {
-        attempts: Number.POSITIVE_INFINITY,
-        maxMs: 1000,
-        signal: limit.signal,
-        onRetry: (error) => {
-          this.#report(error, `storing the decision on ${id} failed`);
-        },
-      });
-      this.#point('decided', id);
-      return outcome;
-    } catch (error) {
-      for (const branch of branches.values()) branch.leave();
-      throw new OutcomeUnknownError(id, error);
-    } finally {
-      limit[Symbol.dispose]();
-    }
-  }
-
-  /** Tells branches the outcome. Those that do not answer are left to recovery, and are undefined in the result. */
-  async #finish(
-    id: string,
-    branches: ReadonlyMap<string, Branch<unknown>>,
-    names: Iterable<string>,
-    outcome: Outcome,
-  ): Promise<ReadonlyMap<string, BranchEnd | undefined>> {
-    const limit = deadline(this.#runtime, FINISH_MS, { what: `the end of ${id}` });
-    const ends = await onEach(names, async (participant) => {
-      const branch = branchOf(branches, participant);
-      this.#point('finishing', id, participant);
-      try {
-        const end = await abortable(branch.finish(outcome), limit.signal);
-        this.#point('finished', id, participant);
-        if (end === 'heuristic') this.#recovery.heuristic(id, participant);
-        return end;
-      } catch (error) {
-        branch.leave();
-        this.#report(error, `ending ${id} at ${participant} is left to recovery`);
-        return undefined;
-      }
-    });
-    limit[Symbol.dispose]();
-    return ends;
+  async #close(drainMs: number): Promise<void> {
+    const { runtime } = this.#coordinator.options;
+    using drain = deadline(runtime, drainMs);
+    const transactions = Promise.allSettled(this.#inFlight);
+    // Recovery goes on meanwhile: a transaction may wait for a row that it frees.
+    await settleWithin(runtime, drainMs, transactions);
+    this.#drained.abort(new ManagerClosedError());
+    const ending = Promise.all([transactions, this.#recovery.stop(drain.remainingMs())]);
+    const completing = ending.then(() => this.#recovery.records.close());
+    await settleWithin(runtime, drain.remainingMs() + CLOSE_GRACE_MS, completing);
+    this.#coordinator.halt();
+    await transactions;
   }
 
   #checkParticipants(participants: readonly Participant[]): void {
@@ -456,23 +277,15 @@ class TwoPhaseManager implements TransactionManager {
         throw new InvalidOptionError(`participants[${String(index)}]`, participant.name, 'listed only once');
     }
   }
-
-  #point(point: TransactionPoint, id: string, participant?: string): void {
-    if (!atomicCommitEvents.step.active) return;
-    atomicCommitEvents.step.publish(participant === undefined ? { point, id } : { point, id, participant });
-  }
 }
 
-function branchOf(branches: ReadonlyMap<string, Branch<unknown>>, name: string): Branch<unknown> {
-  const branch = branches.get(name);
-  if (branch === undefined) throw new InvalidOptionError('participant', name, 'one with a branch');
-  return branch;
-}
-
-/** Runs `work` for all names at once, and waits for all results. */
-async function onEach<T>(
-  names: Iterable<string>,
-  work: (name: string) => Promise<T>,
-): Promise<ReadonlyMap<string, T>> {
-  return new Map(await Promise.all([...names].map(async (name) => [name, await work(name)] as const)));
+function transactionSpan(id: string, participants: readonly Participant[]): SpanOptions {
+  return {
+    name: 'transaction',
+    kind: 'internal',
+    attributes: {
+      'quorate.transaction.id': id,
+      'quorate.transaction.participants': participants.map(({ name }) => name).join(),
+    },
+  };
 }

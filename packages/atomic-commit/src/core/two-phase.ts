@@ -22,6 +22,7 @@
  * - "commit" is stored only when every participant is known to be prepared;
  * - nobody is told to commit before that record is durable;
  * - no record means abort, but a process that acts on that first stores "abort", because the coordinator may still be deciding;
+ * - a reader commits only after the outcome is "commit", because even its commit can have effects, such as a notification;
  * - a branch that was aborted never prepares, although the request to prepare may come later than that to abort.
  *
  * After C. Mohan, B. Lindsay, R. Obermarck, "Transaction Management in the R* Distributed Database Management System"
@@ -44,9 +45,9 @@ export interface Writers {
 
 /** The next thing that the coordinator does. */
 export type Command =
-  /** Commit these branches without a vote: the readers first, all at once, and then the writer, if there is one. */
+  /** Commit without a vote: the writer first, if there is one. The readers follow its outcome. */
   | { readonly do: 'commit-alone'; readonly readers: readonly string[]; readonly writer: string | undefined }
-  /** Prepare the writers and commit the readers, all at once, and answer with {@link afterVotes}. */
+  /** Prepare the writers, all at once, and answer with {@link afterVotes}. The readers follow the outcome without a vote. */
   | ({ readonly do: 'prepare'; readonly readers: readonly string[] } & Writers)
   /**
    * Store "commit" unless an outcome is stored, in the commit of the last resource if there is one, and answer with

@@ -1,0 +1,236 @@
+/**
+ * One transaction, from its first branch to the last commit. `core/two-phase.ts` decides, and this executes.
+ *
+ * Every way out ends every branch: a branch stays in `#open` until it has committed, was told its outcome, or was left to
+ * recovery, and `run` rolls back whatever is still there.
+ */
+
+import { abortable, asError, type Deadline, deadline, retry } from '@quorate/runtime';
+import { UnknownOutcomeError } from '@quorate/sql';
+import type { Branch, BranchEnd, BranchOptions, Decision, Participant } from './contract.js';
+import type { Coordinator } from './coordinator.js';
+import { afterDecision, afterVotes, begin, type Outcome, type Vote, type Writers } from './core/two-phase.js';
+import type { DecisionRecords } from './decision-records.js';
+import { AbandonedError, HeuristicOutcomeError, OutcomeUnknownError, VotedNoError } from './errors.js';
+import { atomicCommitEvents, type TransactionPoint } from './events.js';
+
+type Settings = Pick<BranchOptions, 'isolation' | 'timeoutMs'>;
+
+/** A transaction over several participants. */
+export class GlobalTransaction {
+  readonly #open = new Map<string, Branch<unknown>>();
+  /** Participants that were asked to prepare, and have not confirmed their end. */
+  readonly #mayBePrepared = new Set<string>();
+  readonly #receipts: Record<string, string> = {};
+  /** The first reason not to commit. */
+  #refusal: unknown;
+
+  /** `limit` ends the work and the votes. */
+  constructor(
+    private readonly coordinator: Coordinator,
+    private readonly records: DecisionRecords,
+    private readonly id: string,
+    private readonly limit: Deadline,
+  ) {}
+
+  async run<T>(
+    participants: readonly Participant[],
+    settings: Settings,
+    work: (transactions: readonly unknown[]) => Promise<T>,
+  ): Promise<T> {
+    try {
+      await this.#begin(participants, settings);
+      const transactions = participants.map(({ name }) => this.#branch(name).tx);
+      const result = await abortable(work(transactions), this.limit.signal);
+      this.#point('worked');
+      await this.#commit();
+      return result;
+    } finally {
+      await this.#finish([...this.#open.keys()], 'abort');
+      this.coordinator.end(this.id, this.#mayBePrepared.size > 0);
+    }
+  }
+
+  async #begin(participants: readonly Participant[], settings: Settings): Promise<void> {
+    const { signal } = this.limit;
+    const { abandonedAfterMs } = this.coordinator.options;
+    signal.throwIfAborted();
+    await this.coordinator.checkLog(this.id, signal);
+    const begun = participants.map(async (participant) => {
+      const branch = await participant.begin(this.id, { ...settings, abandonedAfterMs, signal });
+      this.#open.set(participant.name, branch);
+      // `run` may have returned without this one.
+      if (signal.aborted) await this.#finish([participant.name], 'abort');
+    });
+    await abortable(Promise.allSettled(begun), signal);
+    await Promise.all(begun);
+    this.#point('begun');
+  }
+
+  async #commit(): Promise<void> {
+    const { signal } = this.limit;
+    const { decisions } = this.coordinator.options;
+    const asking = onEach([...this.#open.keys()], (name) => this.#branch(name).hasChanges());
+    const first = begin(await abortable(asking, signal), decisions.lastResource?.participant);
+    signal.throwIfAborted();
+    if (first.do === 'commit-alone') {
+      // Without a writer, the first reader's commit is the outcome.
+      await this.#commitAlone(first.writer ?? first.readers[0] ?? '', signal);
+      this.limit[Symbol.dispose]();
+      await this.#commitReaders();
+      return;
+    }
+    if (first.do !== 'prepare') return;
+    await abortable(Promise.all([this.coordinator.recordEpoch(this.id), decisions.announce?.(this.id)]), signal);
+    let command = afterVotes(first, await onEach(first.writers, (name) => this.#vote(name)));
+    // From here on the outcome belongs to the decision log, and no time limit changes it.
+    this.limit[Symbol.dispose]();
+    if (command.do === 'decide') command = afterDecision(first, await this.#decide(first));
+    if (command.do !== 'finish' || command.outcome === 'abort')
+      throw asError(this.#refusal ?? new AbandonedError(this.id));
+
+    const [ends] = await Promise.all([this.#finish(command.participants, 'commit'), this.#commitReaders()]);
+    const broken = [...ends].filter(([, end]) => end === 'heuristic').map(([name]) => name);
+    if (broken.length > 0) throw new HeuristicOutcomeError(this.id, broken);
+    if ([...ends.values()].includes(undefined)) this.records.remember(this.#decision());
+    else this.records.followed(this.id);
+  }
+
+  async #vote(name: string): Promise<Vote> {
+    const { signal } = this.limit;
+    this.#point('preparing', name);
+    this.#mayBePrepared.add(name);
+    try {
+      this.#receipts[name] = (await abortable(this.#branch(name).prepare(), signal)) ?? '';
+      this.#point('prepared', name);
+      return 'yes';
+    } catch (error) {
+      this.#refusal ??= signal.aborted ? signal.reason : new VotedNoError(name, error);
+      return 'no';
+    }
+  }
+
+  /** Stores "commit", with the commit of the last resource if there is one, and returns the stored outcome. */
+  async #decide({ writers, last }: Writers): Promise<Outcome> {
+    if (last === undefined) return this.#store('commit', writers);
+    const { lastResource } = this.coordinator.options.decisions;
+    this.#point('deciding');
+    try {
+      return await this.coordinator.call(`committing ${this.id} at ${last}`, async ({ signal }) => {
+        if ((await lastResource?.decide(this.#branch(last).tx, this.#decision())) !== 'commit') return 'abort';
+        signal.throwIfAborted();
+        await this.#commitAlone(last, signal);
+        this.#point('decided');
+        return 'commit';
+      });
+    } catch (error) {
+      this.#refusal = new VotedNoError(last, error);
+      // Its transaction may hold the record's lock. If its commit took effect all the same, the record says so.
+      await this.#finish([last], 'abort');
+      return this.#store('abort', writers);
+    }
+  }
+
+  /** Stores an outcome, again and again while it is not known whether one is stored. */
+  async #store(proposed: Outcome, prepared: readonly string[]): Promise<Outcome> {
+    const { decisions, runtime, report, callTimeoutMs } = this.coordinator.options;
+    const what = `storing the decision on ${this.id}`;
+    using limit = deadline(runtime, 2 * callTimeoutMs, { what, signal: this.coordinator.halted });
+    const write = async (): Promise<Outcome> => {
+      using attempt = deadline(runtime, callTimeoutMs, { what, signal: limit.signal });
+      const writing = decisions.decide(this.#decision(), proposed, { signal: attempt.signal });
+      return await abortable(writing, limit.signal);
+    };
+    this.#point('deciding');
+    try {
+      const outcome = await retry(runtime, write, {
+        attempts: Number.POSITIVE_INFINITY,
+        maxMs: 1000,
+        signal: limit.signal,
+        onRetry: (error) => {
+          report(error, `${what} failed`);
+        },
+      });
+      this.#point('decided');
+      return outcome;
+    } catch (error) {
+      // All of them leave `#open` first: none may be rolled back now.
+      for (const branch of prepared.map((name) => this.#take(name))) branch?.leave();
+      throw new OutcomeUnknownError(this.id, error);
+    }
+  }
+
+  async #commitAlone(name: string, signal: AbortSignal): Promise<void> {
+    try {
+      await abortable(this.#branch(name).commitAlone(), signal);
+    } catch (error) {
+      throw signal.aborted && !(error instanceof UnknownOutcomeError) ? new UnknownOutcomeError(error) : error;
+    }
+    this.#open.delete(name);
+  }
+
+  /** Commits the branches that are still open. They have no changes, so a failure does not alter the outcome. */
+  async #commitReaders(): Promise<void> {
+    await onEach([...this.#open.keys()], async (name) => {
+      const what = `committing ${this.id} at ${name}, which only read,`;
+      try {
+        await this.coordinator.call(what, ({ signal }) => this.#commitAlone(name, signal));
+      } catch (error) {
+        this.coordinator.options.report(error, `${what} failed`);
+      }
+    });
+  }
+
+  /** Tells branches the outcome. Those that do not answer are left to recovery, and are undefined in the result. */
+  #finish(names: readonly string[], outcome: Outcome): Promise<ReadonlyMap<string, BranchEnd | undefined>> {
+    return onEach(names, async (name) => {
+      const branch = this.#take(name);
+      if (branch === undefined) return 'missing';
+      const what = `ending ${this.id} at ${name}`;
+      this.#point('finishing', name);
+      try {
+        const end = await this.coordinator.call(what, (call) => branch.finish(outcome, call));
+        this.#point('finished', name);
+        if (end === 'heuristic' && this.#mayBePrepared.has(name)) this.coordinator.heuristic(this.id, name);
+        // A branch that is missing may be one whose request to prepare is still on its way.
+        if (end !== 'missing') this.#mayBePrepared.delete(name);
+        return end;
+      } catch (error) {
+        branch.leave();
+        this.coordinator.options.report(error, `${what} is left to recovery`);
+        return undefined;
+      }
+    });
+  }
+
+  #decision(): Decision {
+    return { id: this.id, receipts: this.#receipts };
+  }
+
+  #branch(name: string): Branch<unknown> {
+    const branch = this.#open.get(name);
+    // Only the time limit takes a branch away before its turn.
+    if (branch === undefined) throw asError(this.limit.signal.reason);
+    return branch;
+  }
+
+  #take(name: string): Branch<unknown> | undefined {
+    const branch = this.#open.get(name);
+    this.#open.delete(name);
+    return branch;
+  }
+
+  #point(point: TransactionPoint, participant?: string): void {
+    if (!atomicCommitEvents.step.active) return;
+    const { id } = this;
+    atomicCommitEvents.step.publish(participant === undefined ? { point, id } : { point, id, participant });
+  }
+}
+
+/** Runs `work` for all names at once, and waits for all results. */
+async function onEach<T>(
+  names: readonly string[],
+  work: (name: string) => Promise<T>,
+): Promise<ReadonlyMap<string, T>> {
+  return new Map(await Promise.all(names.map(async (name) => [name, await work(name)] as const)));
+}
