@@ -265,6 +265,13 @@ create table tx_decision (
   primary key (id)
 ) engine = InnoDB;
 
+create table tx_log_history (
+  prefix varbinary(255) not null,
+  client varbinary(64) not null,
+  log_index bigint not null,
+  primary key (prefix)
+) engine = InnoDB;
+
 create table tx_log_position (
   prefix varbinary(255) not null,
   log_index bigint not null,

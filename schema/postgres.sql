@@ -329,6 +329,13 @@ create table tx_decision (
 CREATE INDEX tx_decision_completed ON tx_decision USING btree (completed_at);
 CREATE INDEX tx_decision_open ON tx_decision USING btree (id text_pattern_ops) WHERE completed_at IS NULL;
 
+create table tx_log_history (
+  prefix text not null,
+  client text not null,
+  log_index bigint not null,
+  constraint tx_log_history_pkey PRIMARY KEY (prefix)
+);
+
 create table tx_log_position (
   prefix text not null,
   log_index bigint not null,

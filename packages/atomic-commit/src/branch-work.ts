@@ -66,9 +66,12 @@ export class BranchWork {
   }
 
   async #run(text: string, values: readonly unknown[] | undefined): Promise<SqlResult<unknown>> {
-    if (this.#closed) throw new TransactionAbortedError(new Error('a statement came after the end of its work'));
+    if (this.#closed)
+      throw new TransactionAbortedError(new Error('a statement came after the end of its work'));
     const controls = transactionControl(this.connection.dialect, text);
-    const forbidden = controls.find(({ kind }) => ['begin', 'commit', 'rollback', 'two-phase'].includes(kind));
+    const forbidden = controls.find(({ kind }) =>
+      ['begin', 'commit', 'rollback', 'two-phase'].includes(kind),
+    );
     if (forbidden !== undefined) throw (this.#misuse ??= controlRefused(forbidden));
     try {
       const result = await this.connection.query(text, values);

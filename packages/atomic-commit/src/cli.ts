@@ -1,6 +1,7 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
-import type { SqlDatabase } from '@quorate/sql';
+import { databaseOption, type SqlDatabase } from '@quorate/sql';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import { endByHand, endForgotten, listPrepared } from './forgotten.js';
 
 const databases: CliOption = {
@@ -26,7 +27,8 @@ const resolve: CliCommand = {
   summary:
     'Ends forgotten prepared transactions.\n' +
     'With --decisions and --name: all of that coordinator, as its table tx_decision says; those without a decision are\n' +
-    'rolled back. With --id and --outcome: one, by hand. If you choose the other outcome than its coordinator did, the\n' +
+    'rolled back, unless the table is not the one that they began with.\n' +
+    'With --id and --outcome: one, by hand. If you choose the other outcome than its coordinator did, the\n' +
     'databases no longer agree.',
   options: {
     databases,
@@ -75,29 +77,9 @@ async function withDatabases<T>(
   try {
     const opened: SqlDatabase[] = [];
     for (const url of urls.split(',').map((one) => one.trim())) {
-      if (/^postgres(ql)?:/.test(url)) {
-        const [{ pgDatabase }, { default: pg }] = await Promise.all([
-          import('@quorate/sql/pg'),
-          import('pg'),
-        ]);
-        const pool = new pg.Pool({ connectionString: url, max: 2 });
-        closing.push(() => pool.end());
-        opened.push(pgDatabase(pool));
-      } else if (/^(mysql|mariadb):/.test(url)) {
-        const [{ mysqlDatabase }, mysql] = await Promise.all([
-          import('@quorate/sql/mysql2'),
-          import('mysql2/promise'),
-        ]);
-        const pool = mysql.createPool({ uri: url.replace(/^mariadb:/, 'mysql:'), connectionLimit: 2 });
-        closing.push(() => pool.end());
-        opened.push(mysqlDatabase(pool));
-      } else {
-        throw new InvalidOptionError(
-          '--databases',
-          url.replace(/:[^:@/]*@/, ':…@'),
-          'a postgres:// or mysql:// address',
-        );
-      }
+      const { database, close } = await openDatabase(url, { option: '--databases' });
+      closing.push(close);
+      opened.push(databaseOption('--databases', database));
     }
     return await work(opened);
   } finally {

@@ -22,7 +22,7 @@ export interface CoordinatorOptions {
   readonly runtime: Runtime;
   readonly report: ErrorReporter;
   readonly abandonedAfterMs: number;
-  readonly callTimeoutMs: number;
+  readonly storeTimeoutMs: number;
 }
 
 interface Epoch {
@@ -70,15 +70,17 @@ export class Coordinator {
     this.#halted.abort(new ManagerClosedError());
   }
 
-  /** Calls a participant or the log, and gives up after `callTimeoutMs`, with `signal`, or when the manager has closed. */
+  /** Calls a participant or the log, and gives up after `storeTimeoutMs`, with `signal`, or when the manager has closed. */
   async call<T>(
     what: string,
     work: (options: { readonly signal: AbortSignal }) => Promise<T>,
     signal?: AbortSignal,
   ): Promise<T> {
-    const { runtime, callTimeoutMs: timeoutMs } = this.options;
+    const { runtime, storeTimeoutMs: timeoutMs } = this.options;
     using wanted = linkSignals(this.halted, signal);
-    return await withDeadline(runtime, { timeoutMs, what, signal: wanted.signal }, (signal) => work({ signal }));
+    return await withDeadline(runtime, { timeoutMs, what, signal: wanted.signal }, (signal) =>
+      work({ signal }),
+    );
   }
 
   /** Names a new transaction, which counts as running until {@link Coordinator.end}. */
@@ -143,7 +145,10 @@ export class Coordinator {
 
   /** Reports a participant that ended its branch against the decision. */
   heuristic(id: string, participant: string): void {
-    this.options.report(new HeuristicOutcomeError(id, [participant]), 'a participant did not follow a decision');
+    this.options.report(
+      new HeuristicOutcomeError(id, [participant]),
+      'a participant did not follow a decision',
+    );
     if (atomicCommitEvents.heuristic.active) atomicCommitEvents.heuristic.publish({ id, participant });
   }
 }

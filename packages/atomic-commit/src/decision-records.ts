@@ -56,7 +56,10 @@ export class DecisionRecords {
   async listed(participant: string, list: () => Promise<readonly string[]>): Promise<readonly string[]> {
     const beganAt = ++this.#tick;
     const ids = await list();
-    this.#listings.set(participant, { beganAt, needs: new Set(ids.flatMap((id) => [id, epochOf(id) ?? id])) });
+    this.#listings.set(participant, {
+      beganAt,
+      needs: new Set(ids.flatMap((id) => [id, epochOf(id) ?? id])),
+    });
     return ids;
   }
 
@@ -67,6 +70,7 @@ export class DecisionRecords {
     const stored = await this.#read(signal);
     const failures: unknown[] = [];
     for (const record of [...this.#open.values()]) {
+      if (isEpochRecord(record.id) && !stored.has(record.id)) this.#open.delete(record.id);
       if (this.coordinator.isRunning(record.id) || this.#isNeededHere(record)) continue;
       if (!stored.has(record.id)) this.#open.delete(record.id);
       else if (this.#mayComplete(record))
@@ -114,7 +118,8 @@ export class DecisionRecords {
 
   #mayComplete({ id, receipts }: OpenRecord): boolean {
     const { participants, runtime } = this.coordinator.options;
-    if (!Object.keys(receipts).every((named) => participants.some(({ name }) => name === named))) return false;
+    if (!Object.keys(receipts).every((named) => participants.some(({ name }) => name === named)))
+      return false;
     if (!isEpochRecord(id)) return true;
     const whose = id.startsWith(epochRecord(this.coordinator.own)) ? 'own' : 'other';
     return runtime.now() - epochStartMs(id) >= EPOCH_OVER_MS[whose];

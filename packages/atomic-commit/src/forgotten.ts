@@ -3,7 +3,7 @@
 import { type Outcome, sqlDecisions, sqlParticipant } from '@quorate/atomic-commit';
 import { InvalidOptionError } from '@quorate/runtime';
 import { mysqlErrorNumber, type SqlDatabase } from '@quorate/sql';
-import { coordinatorName, prefixOf } from './core/names.js';
+import { coordinatorName, epochOf, prefixOf } from './core/names.js';
 import { sql } from './sql.gen.js';
 
 /** A prepared transaction, of whatever tool. */
@@ -113,7 +113,7 @@ export async function endByHand(db: SqlDatabase, name: string, outcome: Outcome)
 
 /**
  * Ends the transactions of one coordinator that are older than `olderThanS`, as its decisions say; those without a record are
- * rolled back. Returns what was done with each.
+ * rolled back, unless the log lacks their epoch too. Returns what was done with each.
  */
 export async function endForgotten(
   databases: readonly SqlDatabase[],
@@ -130,6 +130,16 @@ export async function endForgotten(
       if (!here || !name.startsWith(prefix) || id === undefined || participant === undefined) continue;
       // The age of an XA transaction is not known; the write-once record keeps a live one from being torn.
       if (ageS !== undefined && ageS < olderThanS) continue;
+      const epoch = epochOf(id);
+      if (
+        epoch !== undefined &&
+        (await decisions.find(id)) === undefined &&
+        !(await decisions.hasEpoch(epoch, id))
+      ) {
+        done[name] =
+          'left alone: begun with other decisions, or these were emptied or restored; end it with --id';
+        continue;
+      }
       const outcome = await decisions.decide({ id, receipts: {} }, 'abort');
       await sqlParticipant(participant, db).finish(id, outcome);
       done[name] = outcome === 'commit' ? 'committed' : 'rolled back';

@@ -81,7 +81,10 @@ export class GlobalTransaction {
       return;
     }
     if (first.do !== 'prepare') return;
-    await abortable(Promise.all([this.coordinator.recordEpoch(this.id), decisions.announce?.(this.id)]), signal);
+    await abortable(
+      Promise.all([this.coordinator.recordEpoch(this.id), decisions.announce?.(this.id)]),
+      signal,
+    );
     let command = afterVotes(first, await onEach(first.writers, (name) => this.#vote(name)));
     // From here on the outcome belongs to the decision log, and no time limit changes it.
     this.limit[Symbol.dispose]();
@@ -117,7 +120,8 @@ export class GlobalTransaction {
     this.#point('deciding');
     try {
       return await this.coordinator.call(`committing ${this.id} at ${last}`, async ({ signal }) => {
-        if ((await lastResource?.decide(this.#branch(last).tx, this.#decision())) !== 'commit') return 'abort';
+        if ((await lastResource?.decide(this.#branch(last).tx, this.#decision())) !== 'commit')
+          return 'abort';
         signal.throwIfAborted();
         await this.#commitAlone(last, signal);
         this.#point('decided');
@@ -133,11 +137,11 @@ export class GlobalTransaction {
 
   /** Stores an outcome, again and again while it is not known whether one is stored. */
   async #store(proposed: Outcome, prepared: readonly string[]): Promise<Outcome> {
-    const { decisions, runtime, report, callTimeoutMs } = this.coordinator.options;
+    const { decisions, runtime, report, storeTimeoutMs } = this.coordinator.options;
     const what = `storing the decision on ${this.id}`;
-    using limit = deadline(runtime, 2 * callTimeoutMs, { what, signal: this.coordinator.halted });
+    using limit = deadline(runtime, 2 * storeTimeoutMs, { what, signal: this.coordinator.halted });
     const write = async (): Promise<Outcome> => {
-      using attempt = deadline(runtime, callTimeoutMs, { what, signal: limit.signal });
+      using attempt = deadline(runtime, storeTimeoutMs, { what, signal: limit.signal });
       const writing = decisions.decide(this.#decision(), proposed, { signal: attempt.signal });
       return await abortable(writing, limit.signal);
     };
@@ -164,7 +168,9 @@ export class GlobalTransaction {
     try {
       await abortable(this.#branch(name).commitAlone(), signal);
     } catch (error) {
-      throw signal.aborted && !(error instanceof UnknownOutcomeError) ? new UnknownOutcomeError(error) : error;
+      throw signal.aborted && !(error instanceof UnknownOutcomeError)
+        ? new UnknownOutcomeError(error)
+        : error;
     }
     this.#open.delete(name);
   }

@@ -5,13 +5,13 @@ import type { ServerDialect, SqlConnection, SqlDatabase, SqlResult, SqlRow } fro
 export class HeldSession implements SqlConnection {
   /** A statement that undoes our settings before the pool gets the connection back. */
   reset: string | undefined;
-  readonly #ended = new AbortController();
   #inFlight = 0;
   #unwatch: (() => void) | undefined;
 
-  /** Settling `given` ends the session of the database, and `over` follows. */
+  /** Resolving `given` or aborting `request` ends the session of the database, and `over` follows. */
   constructor(
     private readonly connection: SqlConnection,
+    private readonly request: AbortController,
     private readonly given: Deferred<void>,
     private readonly over: Promise<void>,
   ) {}
@@ -27,10 +27,10 @@ export class HeldSession implements SqlConnection {
 
   /** Rejects as soon as the session is ended, also on a connection that will never answer. */
   async query<Row = SqlRow>(...statement: Parameters<SqlConnection['query']>): Promise<SqlResult<Row>> {
-    this.#ended.signal.throwIfAborted();
+    this.request.signal.throwIfAborted();
     this.#inFlight++;
     try {
-      return await abortable(this.connection.query<Row>(...statement), this.#ended.signal);
+      return await abortable(this.connection.query<Row>(...statement), this.request.signal);
     } finally {
       this.#inFlight--;
     }
@@ -61,8 +61,7 @@ export class HeldSession implements SqlConnection {
   /** Cancels the statement in flight, and ends the connection with all that is left on it. Never rejects. */
   end(reason: unknown): Promise<void> {
     this.#unwatch?.();
-    this.given.reject(asError(reason));
-    this.#ended.abort(asError(reason));
+    this.request.abort(asError(reason));
     return this.over;
   }
 
@@ -123,8 +122,8 @@ export class SessionQueue {
       // `over` is not set yet where the database calls this at once.
       await Promise.resolve();
       if (!this.#requests.delete(request)) return;
-      this.#waiting.shift()?.resolve(new HeldSession(connection, given, over));
-      await given.promise;
+      this.#waiting.shift()?.resolve(new HeldSession(connection, request, given, over));
+      await abortable(given.promise, request.signal);
     };
     // The holder of a session learns of a failure from its next statement.
     const over: Promise<void> = this.db.session(hand, { signal: request.signal }).catch((error: unknown) => {

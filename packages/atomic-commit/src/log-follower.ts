@@ -1,18 +1,26 @@
 import { AtomicCommitError } from '@quorate/atomic-commit';
 import {
   abortable,
+  deferred,
+  describeValue,
+  drainOption,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
+  type Health,
+  type HealthSource,
   identifierOption,
   linkSignals,
+  numberOption,
   optionNames,
-  retry,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { databaseOption, type SqlDatabase, type SqlTransaction, withSchema } from '@quorate/sql';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
+import { databaseOption, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
 import type { LogMachine } from './log-machine.js';
+import { lockPosition, type LogPosition, savePosition } from './log-position.js';
 
 /** One key's newest value. */
 export interface RowChange {
@@ -26,7 +34,7 @@ export interface RowChange {
 export interface FollowOptions extends ErrorReportOptions {
   /** The state machine of a node in this process. */
   readonly machine: LogMachine;
-  /** The database that follows, with the table `tx_log_position`: `migrate(db, followerSchema)`. */
+  /** The database that follows, with the tables of `migrate(db, followerSchema)`. */
   readonly db: SqlDatabase;
   /** The keys that belong to this database begin with this, such as `orders/`. */
   readonly prefix: string;
@@ -39,19 +47,27 @@ export interface FollowOptions extends ErrorReportOptions {
     changes: readonly RowChange[],
     context: { readonly reset: boolean },
   ) => Promise<void>;
+  /**
+   * How long one statement, also of `apply`, and each pause between two may take, in milliseconds. The server ends the
+   * transaction of a silent process after as long. An idle follower checks its database twice in this time.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
 
 /** A database that follows the log. Made by {@link followLog}. */
-export interface LogFollower extends AsyncDisposable {
+export interface LogFollower extends AsyncDisposable, HealthSource {
   /**
    * Resolves once the database holds everything up to a position of the log, such as the result of `transact`.
    * @throws AtomicCommitError with the code `FOLLOWER_CLOSED` if the follower is closed before that
    */
   reached(index: number, options?: { readonly signal?: AbortSignal }): Promise<void>;
-  /** Lets the transaction under way end. */
-  close(): Promise<void>;
+  /** Not `working` while the database fails, or holds another history than the log (`LOG_HISTORY_CHANGED`, `LOG_BEHIND`). */
+  health(): Health;
+  /** Lets the transaction in flight end, for up to `drainMs` (5000 by default). */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
 /**
@@ -64,6 +80,7 @@ export function followLog(options: FollowOptions): LogFollower {
     db: true,
     prefix: true,
     apply: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -74,91 +91,142 @@ export function followLog(options: FollowOptions): LogFollower {
   return new Follower(options);
 }
 
-const AGAIN = { attempts: Number.POSITIVE_INFINITY, minMs: 100, maxMs: 5_000 };
+/** Each statement has its own deadline; this one ends an `apply` that hangs elsewhere, and allows for a copy of all keys. */
+const STEP_TIMEOUT_MS = 600_000;
+/** A position before every log, which an operator sets to have the database copied anew. */
+const COPY_ANEW = -1;
 
 class Follower implements LogFollower {
   readonly #options: FollowOptions;
   readonly #runtime: Runtime;
-  readonly #stop = new AbortController();
-  readonly #running: Promise<void>;
+  readonly #timeoutMs: number;
+  readonly #db: SqlDatabase;
+  readonly #loop: Loop;
+  readonly #closed = new AbortController();
+  /** The database holds this log up to here. */
   #position = 0;
-  #waiting: { readonly index: number; readonly resolve: () => void }[] = [];
+  /** A position that another process has taken the database to, and that this node has yet to reach. */
+  #ahead: (LogPosition & { readonly since: number }) | undefined;
+  readonly #waiting = new Set<{ readonly index: number; readonly resolve: () => void }>();
 
   constructor(options: FollowOptions) {
+    const { runtime = systemRuntime, prefix } = options;
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
     this.#options = options;
-    this.#runtime = options.runtime ?? systemRuntime;
-    this.#running = this.#run();
+    this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
+    this.#db = boundedDatabase(options.db, {
+      statementTimeoutMs: timeoutMs,
+      idleTimeoutMs: timeoutMs,
+      runtime,
+    });
+    this.#loop = startLoop({
+      runtime,
+      what: `following the log for ${prefix}`,
+      report: errorReporter(runtime, options),
+      turnTimeoutMs: Math.max(STEP_TIMEOUT_MS, timeoutMs),
+      keepAlive: false,
+      turn: async ({ signal }) => {
+        const position = await this.#db.transaction((tx) => this.#step(tx), { signal });
+        if (position !== undefined) this.#reach(position);
+        return timeoutMs / 2;
+      },
+    });
+    this.#wakeOnChanges().catch(() => undefined);
   }
 
   async reached(index: number, { signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
     if (this.#position >= index) return;
-    const there = new Promise<void>((resolve) => this.#waiting.push({ index, resolve }));
-    using wanted = linkSignals(this.#stop.signal, signal);
-    await abortable(there, wanted.signal);
+    const { promise, resolve } = deferred();
+    const waiter = { index, resolve };
+    this.#waiting.add(waiter);
+    using wanted = linkSignals(this.#closed.signal, signal);
+    // The loop keeps no process alive, but a caller that waits for it does.
+    const alive = this.#runtime.setTimer(2 ** 31 - 1, () => undefined, { keepAlive: true });
+    await abortable(promise, wanted.signal).finally(() => {
+      alive.cancel();
+      this.#waiting.delete(waiter);
+    });
   }
 
-  async close(): Promise<void> {
-    this.#stop.abort(
+  health(): Health {
+    return this.#loop.health();
+  }
+
+  async close(options?: { readonly drainMs?: number }): Promise<void> {
+    const drainMs = drainOption(options?.drainMs);
+    this.#closed.abort(
       new AtomicCommitError('FOLLOWER_CLOSED', 'this follower is closed; wait at another one'),
     );
-    await this.#running;
+    await this.#loop.stop(drainMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  async #run(): Promise<void> {
-    const { machine, prefix } = this.#options;
-    const { signal } = this.#stop;
-    const report = errorReporter(this.#runtime, this.#options);
-    try {
-      for (;;) {
-        const news = machine.changed();
-        this.#position = await retry(this.#runtime, () => this.#step(), {
-          ...AGAIN,
-          signal,
-          onRetry: (error) => {
-            report(error, `following the log for ${prefix} failed`);
-          },
-        });
-        const there = this.#waiting.filter(({ index }) => index <= this.#position);
-        this.#waiting = this.#waiting.filter(({ index }) => index > this.#position);
-        for (const { resolve } of there) resolve();
-        await abortable(news, signal);
-      }
-    } catch (error) {
-      if (!signal.aborted) throw error;
+  /** Rejects when the follower closes. */
+  async #wakeOnChanges(): Promise<never> {
+    for (;;) {
+      await abortable(this.#options.machine.changed(), this.#closed.signal);
+      this.#loop.wake();
     }
   }
 
-  /** Moves the database to the newest state that this node knows, and returns its position. */
-  async #step(): Promise<number> {
-    const { machine, db, prefix, apply } = this.#options;
-    const place = db.dialect === 'postgres' ? '$1' : '?';
-    const insert =
-      db.dialect === 'postgres'
-        ? 'insert into tx_log_position values ($1, 0) on conflict do nothing'
-        : 'insert ignore into tx_log_position values (?, 0)';
-    return db.transaction(async (tx) => {
-      await withSchema('followerSchema', () => tx.query(insert, [prefix]));
-      // The lock makes followers of the same database take turns.
-      const { rows } = await tx.query(
-        `select log_index from tx_log_position where prefix = ${place} for update`,
-        [prefix],
-      );
-      const position = Number(rows[0]?.['log_index']);
-      const { at, reset, changes } = machine.changesSince(position, prefix);
-      if (at <= position) return position;
-      const changed = changes.map(([key, { value }]) => ({
-        key: key.slice(prefix.length),
-        value: value === undefined ? undefined : (JSON.parse(value) as unknown),
-      }));
-      if (reset || changed.length > 0) await apply(tx, changed, { reset });
-      await tx.query(`update tx_log_position set log_index = ${String(at)} where prefix = ${place}`, [
-        prefix,
-      ]);
-      return at;
-    });
+  #reach(position: number): void {
+    this.#position = position;
+    for (const { index, resolve } of this.#waiting) if (index <= position) resolve();
+  }
+
+  /** Moves the database to the newest state that this node knows. Returns how far it holds this log, if that is known. */
+  async #step(tx: SqlTransaction): Promise<number | undefined> {
+    const { machine, prefix, apply } = this.#options;
+    const stored = await lockPosition(tx, prefix);
+    const { at, written, mark } = machine.head();
+    if (at < stored.index) return this.#catchUp(stored, at);
+    this.#ahead = undefined;
+    if (stored.index !== COPY_ANEW) this.#checkHistory(stored);
+    if (written <= stored.index) return at;
+    const { reset, changes } = machine.changesSince(stored.index, prefix);
+    const changed = changes.map(([key, { value }]) => ({
+      key: key.slice(prefix.length),
+      value: value === undefined ? undefined : (JSON.parse(value) as unknown),
+    }));
+    if (reset || changed.length > 0) await apply(tx, changed, { reset });
+    // Not `at`: the mark vouches only for entries up to its own.
+    await savePosition(tx, prefix, { index: written, mark });
+    return at;
+  }
+
+  /** The database is ahead of this node: either the node lags, or the log has lost its end. Only time tells which. */
+  #catchUp(stored: LogPosition, at: number): number | undefined {
+    const now = this.#runtime.monotonic();
+    const ahead = (this.#ahead ??= { ...stored, since: now });
+    if (at >= ahead.index) {
+      this.#ahead = { ...stored, since: now };
+      this.#checkHistory(ahead);
+      return ahead.index;
+    }
+    if (now - ahead.since < this.#timeoutMs) return undefined;
+    const problem = `is at index ${String(stored.index)}, and this node only at ${String(at)}: the node lags, or`;
+    throw this.#refusal('LOG_BEHIND', problem);
+  }
+
+  #checkHistory({ mark }: LogPosition): void {
+    if (mark === undefined || this.#options.machine.hasPassed(mark)) return;
+    throw this.#refusal(
+      'LOG_HISTORY_CHANGED',
+      `holds a commit at index ${String(mark.version)} that this log lacks:`,
+    );
+  }
+
+  #refusal(code: string, problem: string): AtomicCommitError {
+    this.#position = 0;
+    return new AtomicCommitError(
+      code,
+      `the database that follows ${describeValue(this.#options.prefix)} ${problem} the log was emptied, restored or swapped. ` +
+        `Nothing was changed. Use the right log, or have the database copied anew from this one: set log_index to ` +
+        `${String(COPY_ANEW)} in its row of tx_log_position`,
+    );
   }
 }

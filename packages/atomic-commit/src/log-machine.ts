@@ -2,7 +2,14 @@ import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replica
 import { type Deferred, deferred } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { decodeIntention, decodeState, encodeState } from './core/log-format.js';
-import { type Intention, type LogChanges, type LogItem, LogState } from './core/log-state.js';
+import {
+  type Intention,
+  type LogChanges,
+  type LogItem,
+  type LogMark,
+  LogState,
+  markKey,
+} from './core/log-state.js';
 
 /** The outcome of an intention. */
 export interface LogCommit {
@@ -81,6 +88,17 @@ export class LogMachine implements StateMachine<LogCommit, LogQuery, LogAnswer> 
   /** The changes of the keys below `prefix` after a position of the log, as far as this node knows. */
   changesSince(position: number, prefix: string): LogChanges {
     return this.#state.changesSince(position, prefix);
+  }
+
+  /** The index of the last entry, that of the last write, and the newest mark. @internal */
+  head(): { readonly at: number; readonly written: number; readonly mark: LogMark | undefined } {
+    const { at, written, mark } = this.#state;
+    return { at, written, mark };
+  }
+
+  /** Whether the history of this log has passed a mark. @internal */
+  hasPassed({ client, version }: LogMark): boolean {
+    return this.#state.versionOf(markKey(client)) >= version;
   }
 
   /** Resolves with the next change. */

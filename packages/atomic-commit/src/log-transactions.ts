@@ -6,14 +6,20 @@ import {
   integerOption,
   InvalidOptionError,
   optionNames,
+  randomId,
+  type Runtime,
+  systemRuntime,
 } from '@quorate/runtime';
 import { encodeIntention, MAX_KEY_BYTES } from './core/log-format.js';
+import { markKey } from './core/log-state.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';
 
 /** Options of {@link createLogTransactions}. */
 export interface LogTransactionsOptions {
   /** A node whose state machine is a `LogMachine`. The caller closes it. */
   readonly log: ReplicatedLog<LogCommit, LogQuery, LogAnswer>;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
 }
 
 /** Options of {@link LogTransactions.transact}. */
@@ -55,14 +61,21 @@ export interface LogTransactions extends AsyncDisposable {
 
 /** Makes a client for transactions over the log of this node. */
 export function createLogTransactions(options: LogTransactionsOptions): LogTransactions {
-  optionNames('options', options, { log: true });
-  return new LogClient(options.log);
+  optionNames('options', options, { log: true, runtime: true });
+  return new LogClient(options.log, options.runtime ?? systemRuntime);
 }
 
 class LogClient implements LogTransactions {
   #session: Promise<Session<LogCommit>> | undefined;
+  /** The key by which followers know this history, and the index at which this client last wrote it. */
+  #mark: { readonly key: string; version: number };
 
-  constructor(private readonly log: LogTransactionsOptions['log']) {}
+  constructor(
+    private readonly log: LogTransactionsOptions['log'],
+    private readonly runtime: Runtime,
+  ) {
+    this.#mark = this.#newMark();
+  }
 
   async transact<T>(
     work: (tx: LogTransaction) => Promise<T>,
@@ -73,7 +86,10 @@ class LogClient implements LogTransactions {
     const retries = integerOption('retries', options.retries ?? 100);
     for (let attempt = 0; attempt <= retries; attempt++) {
       // Everything that was acknowledged before is visible from here on.
-      await this.log.read({ type: 'current', reads: [], scans: [] }, 'linearizable');
+      const { key, version } = this.#mark;
+      const { items } = await this.log.read({ type: 'get', key }, 'linearizable');
+      // The log has lost commits of this client. Writing the same mark again would hide that from followers.
+      if ((items[0]?.[1].version ?? 0) < version) this.#mark = this.#newMark();
       const tx = new OpenTransaction(this.log);
       let result: T;
       try {
@@ -114,12 +130,19 @@ class LogClient implements LogTransactions {
   async #commit(tx: OpenTransaction): Promise<LogCommit> {
     const { reads, scans, writes } = tx;
     if (writes.size === 0) return this.#validate(tx);
-    const intention = { reads: [...reads], scans: [...scans], writes: [...writes] };
+    const mark = this.#mark;
+    const intention = { reads: [...reads], scans: [...scans], writes: [...writes, [mark.key, '0'] as const] };
     // A session makes it take effect once, however often it has to be sent.
     if (this.#session !== undefined && (await this.#session.catch(() => undefined))?.ended.aborted !== false)
       this.#session = undefined;
     this.#session ??= this.log.openSession();
-    return (await this.#session).propose(encodeIntention(intention));
+    const commit = await (await this.#session).propose(encodeIntention(intention));
+    if (commit.committed) mark.version = Math.max(mark.version, commit.index);
+    return commit;
+  }
+
+  #newMark(): { readonly key: string; version: number } {
+    return { key: markKey(randomId(this.runtime).slice(0, 16)), version: 0 };
   }
 }
 

@@ -160,9 +160,15 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
   }
 
   async #refuseStandby(connection: SqlConnection): Promise<void> {
-    const { rows } = await connection.query<{ readonly standby: unknown }>('select pg_is_in_recovery() as standby');
-    if (rows[0]?.standby === true)
-      throw new ParticipantSetupError('PARTICIPANT_READ_ONLY', this.name, 'is a standby: connect to the primary');
+    const { rows } = await connection.query<{ readonly standby: unknown }>(
+      'select pg_is_in_recovery()::int as standby',
+    );
+    if (Number(rows[0]?.standby) === 1)
+      throw new ParticipantSetupError(
+        'PARTICIPANT_READ_ONLY',
+        this.name,
+        'is a standby: connect to the primary',
+      );
   }
 }
 
@@ -193,8 +199,8 @@ class PostgresBranch implements Branch<SqlTransaction> {
     // A failed transaction answers no more queries, and its vote reports that.
     if (this.#work.failure !== undefined || this.#work.changed || this.#work.isMisused) return true;
     // A SELECT may have called a function that writes.
-    const { rows } = await this.session.query<{ readonly changed: boolean }>(sql['changed-postgres']);
-    return rows[0]?.changed === true;
+    const { rows } = await this.session.query<{ readonly changed: unknown }>(sql['changed-postgres']);
+    return Number(rows[0]?.changed) !== 0;
   }
 
   async prepare(): Promise<string | undefined> {
@@ -222,7 +228,8 @@ class PostgresBranch implements Branch<SqlTransaction> {
     const state = this.#state;
     this.#state = 'ended';
     if (state !== 'voted') {
-      if (state === 'ended' || this.session.busy) await this.session.end(new Error('its transaction was given up'));
+      if (state === 'ended' || this.session.busy)
+        await this.session.end(new Error('its transaction was given up'));
       else await this.session.last(() => this.session.query('rollback')).catch(() => undefined);
       return state === 'open' ? 'done' : 'missing';
     }

@@ -86,14 +86,18 @@ export class Recovery {
         turn: ({ signal }) => turn(signal),
       });
     this.#loops = [
-      loop('closing the records of ended transactions', (signal) => this.#completeRecords(signal).then(() => everyMs)),
+      loop('closing the records of ended transactions', (signal) =>
+        this.#completeRecords(signal).then(() => everyMs),
+      ),
       ...participants.map((participant) =>
         loop(`recovery at ${participant.name}`, async (signal) => {
           const { verdicts, failure } = await this.#sweep(participant, signal);
           // eslint-disable-next-line @typescript-eslint/only-throw-error -- passed on as it came
           if (failure !== undefined) throw failure;
           // Soon again for those whose time is not up yet.
-          return [...(verdicts?.values() ?? [])].includes('waiting') ? Math.min(everyMs, COURTESY_MS) : everyMs;
+          return [...(verdicts?.values() ?? [])].includes('waiting')
+            ? Math.min(everyMs, COURTESY_MS)
+            : everyMs;
         }),
       ),
     ];
@@ -111,14 +115,18 @@ export class Recovery {
     });
     const having = (wanted: Verdict): BranchInDoubt[] =>
       sweeps.flatMap(({ participant, verdicts }) =>
-        [...(verdicts ?? [])].filter(([, verdict]) => verdict === wanted).map(([id]) => ({ id, participant })),
+        [...(verdicts ?? [])]
+          .filter(([, verdict]) => verdict === wanted)
+          .map(([id]) => ({ id, participant })),
       );
     const foreign = having('foreign');
     return {
       committed: having('commit'),
       aborted: having('abort'),
       waiting: having('waiting'),
-      unreachable: sweeps.filter(({ verdicts }) => verdicts === undefined).map(({ participant }) => participant),
+      unreachable: sweeps
+        .filter(({ verdicts }) => verdicts === undefined)
+        .map(({ participant }) => participant),
       ...(foreign.length > 0 && { foreign }),
     };
   }
@@ -126,7 +134,9 @@ export class Recovery {
   /** A foreign branch only degrades it: it may be a neighbour's, and a restart would not help. */
   health(): Health {
     const [first, ...others] = this.#loops;
-    const foreign = [...this.#sightings.values()].flatMap((seen) => [...seen.values()].map((one) => one.foreign));
+    const foreign = [...this.#sightings.values()].flatMap((seen) =>
+      [...seen.values()].map((one) => one.foreign),
+    );
     return worstHealth(first.health(), ...others.map((loop) => loop.health()), ...foreign);
   }
 
@@ -143,7 +153,8 @@ export class Recovery {
 
   #sweep(participant: Participant, signal?: AbortSignal): Promise<Sweep> {
     const { name } = participant;
-    const sweep = this.#sweeps.get(name) ?? this.#search(participant, signal).finally(() => this.#sweeps.delete(name));
+    const sweep =
+      this.#sweeps.get(name) ?? this.#search(participant, signal).finally(() => this.#sweeps.delete(name));
     this.#sweeps.set(name, sweep);
     return sweep;
   }
@@ -207,7 +218,9 @@ export class Recovery {
       if (!hasEpoch) return this.#leaveForeign(id, participant.name, sighting);
     }
     // An outcome that was read is stored again: only the answer to a write says that it is durable.
-    const outcome = await call((options) => decisions.decide(commit ?? { id, receipts: {} }, stored ?? 'abort', options));
+    const outcome = await call((options) =>
+      decisions.decide(commit ?? { id, receipts: {} }, stored ?? 'abort', options),
+    );
     await call((options) => participant.finish(id, outcome, options));
     if (atomicCommitEvents.recovered.active)
       atomicCommitEvents.recovered.publish({ id, participant: participant.name, outcome });

@@ -13,7 +13,7 @@ export const decisionSchema: MigrationSet = {
   ],
 };
 
-/** The table `tx_log_position` of a database that follows an ordered log: `migrate(db, followerSchema)`. */
+/** The tables `tx_log_position` and `tx_log_history` of a database that follows an ordered log: `migrate(db, followerSchema)`. */
 export const followerSchema: MigrationSet = {
   name: 'quorate_log_follower',
   migrations: [
@@ -21,6 +21,11 @@ export const followerSchema: MigrationSet = {
       id: 1,
       name: 'tx_log_position',
       sql: { postgres: sql['001-follower-postgres'], mysql: sql['001-follower-mysql'] },
+    },
+    {
+      id: 2,
+      name: 'tx_log_history',
+      sql: { postgres: sql['002-follower-postgres'], mysql: sql['002-follower-mysql'] },
     },
   ],
 };

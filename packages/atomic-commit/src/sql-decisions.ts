@@ -8,7 +8,7 @@ import {
   type SqlTransaction,
   withSchema,
 } from '@quorate/sql';
-import { inDialect } from '@quorate/sql/internal';
+import { withPlaceholders } from '@quorate/sql/internal';
 import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from './contract.js';
 import type { Outcome } from './core/two-phase.js';
 import { sql } from './sql.gen.js';
@@ -73,7 +73,7 @@ export class SqlDecisions implements DecisionLog {
   async find(id: string, options?: CallOptions): Promise<Outcome | undefined> {
     // All columns, so that a table of another version is found out before anything depends on it.
     const select = 'select id, outcome, receipts, completed_at from tx_decision where id = ?';
-    const [row] = await rowsOf(this.#db, inDialect(this.#db.dialect, select), [id], options);
+    const [row] = await rowsOf(this.#db, withPlaceholders(this.#db.dialect, select), [id], options);
     return row === undefined ? undefined : outcomeOf(row);
   }
 
@@ -149,7 +149,9 @@ async function rowsOf(
   values: readonly unknown[],
   options: CallOptions | undefined,
 ): Promise<readonly DecisionRow[]> {
-  const { rows } = await withSchema('decisionSchema', () => connection.query<DecisionRow>(text, values, options));
+  const { rows } = await withSchema('decisionSchema', () =>
+    connection.query<DecisionRow>(text, values, options),
+  );
   return rows;
 }
 

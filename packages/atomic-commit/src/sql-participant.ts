@@ -32,7 +32,9 @@ export function sqlParticipant(
   optionNames('options', options, { recovery: true });
   const branches = new SessionQueue(databaseOption('db', db));
   const recovery =
-    options.recovery === undefined ? branches : new SessionQueue(databaseOption('recovery', options.recovery, db.dialect));
+    options.recovery === undefined
+      ? branches
+      : new SessionQueue(databaseOption('recovery', options.recovery, db.dialect));
   const Kind = db.dialect === 'postgres' ? PostgresParticipant : XaParticipant;
   return new Kind(name, branches, recovery);
 }

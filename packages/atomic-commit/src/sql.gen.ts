@@ -37,6 +37,18 @@ create table tx_log_position (
   prefix text primary key,
   log_index bigint not null
 )`,
+  '002-follower-mysql': `-- The history that a position in \`tx_log_position\` belongs to: in that log, this client committed at \`log_index\`.
+create table tx_log_history (
+  prefix varbinary(255) not null primary key,
+  client varbinary(64) not null,
+  log_index bigint not null
+) engine = InnoDB`,
+  '002-follower-postgres': `-- The history that a position in \`tx_log_position\` belongs to: in that log, this client committed at \`log_index\`.
+create table tx_log_history (
+  prefix text primary key,
+  client text not null,
+  log_index bigint not null
+)`,
   'changed-postgres': `-- Tells whether this transaction has changes. A write to a foreign table takes no transaction id, only a lock.
 select case
   when pg_current_xact_id_if_assigned() is not null then true
@@ -45,7 +57,7 @@ select case
     select from pg_locks join pg_foreign_table on ftrelid = relation
     where pid = pg_backend_pid() and mode in ('RowExclusiveLock', 'AccessExclusiveLock')
   )
-end as changed`,
+end::int as changed`,
   'decide-postgres': `-- Stores an outcome unless one is stored, and returns the stored one.
 -- A decision is durable before anybody follows it, also where \`synchronous_commit\` is off. A stored one is written again,
 -- so that this waits for a synchronous standby: a commit whose wait was cancelled is visible before the standby has it.

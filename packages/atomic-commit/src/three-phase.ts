@@ -9,8 +9,15 @@
 import { AtomicCommitError, type Decision, type DecisionLog, type Outcome } from '@quorate/atomic-commit';
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import type { LogStorage } from '@quorate/durable-log';
-import { InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import {
+  type Health,
+  type HealthSource,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+} from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import { HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Transport } from '@quorate/transport';
 import {
   type Answers,
@@ -37,7 +44,9 @@ export interface ThreePhaseOptions {
 }
 
 /** Decisions that live with their members. Made by {@link threePhaseDecisions}. */
-export interface ThreePhaseDecisions extends DecisionLog {
+export interface ThreePhaseDecisions extends DecisionLog, HealthSource {
+  /** `degraded` while the last message found a member silent. */
+  health(): Health;
   /** Answers the other members no more. */
   close(): void;
 }
@@ -72,6 +81,7 @@ const MAX_TEXT = 255;
 class Member implements ThreePhaseDecisions {
   readonly exclusive = false;
   readonly close: () => void;
+  readonly #health: HealthTracker;
   readonly #transport: Transport;
   readonly #members: readonly NodeId[];
   readonly #timeoutMs: number;
@@ -80,13 +90,16 @@ class Member implements ThreePhaseDecisions {
   readonly #uncertain = new Set<string>();
   /** Messages about one transaction take turns. */
   readonly #turns = new Map<string, Promise<unknown>>();
+  #isClosed = false;
 
   constructor({ transport, members, storage }: ThreePhaseOptions, timeoutMs: number) {
     this.#transport = transport;
     this.#members = members;
     this.#timeoutMs = timeoutMs;
     this.#stored = logDecisions(storage);
-    this.close = transport.respond(CHANNEL, async ({ body }) => {
+    // The protocol goes on without silent members, so they never stall it.
+    this.#health = new HealthTracker(transport.runtime, { stalledAfterMs: Infinity });
+    const stop = transport.respond(CHANNEL, async ({ body }) => {
       const reader = new ByteReader(body);
       if (reader.u8() !== VERSION) reader.fail('a message of an unknown version', 0);
       const message = MESSAGES[reader.u8()] ?? reader.fail('an unknown message', 1);
@@ -98,6 +111,39 @@ class Member implements ThreePhaseDecisions {
       const state = await this.#receive(message, { id, receipts: Object.fromEntries(receipts) });
       return Uint8Array.of(STATES.indexOf(state));
     });
+    this.close = () => {
+      stop();
+      this.#health.stopped();
+      this.#isClosed = true;
+    };
+  }
+
+  health(): Health {
+    return this.#health.health();
+  }
+
+  /** Only this member keeps its epochs. The others know a transaction by its announcement. */
+  async openEpoch(epoch: Decision): Promise<void> {
+    await this.#stored.decide(epoch, 'commit');
+  }
+
+  async hasEpoch(epoch: string, id: string): Promise<boolean> {
+    const names = [id, epoch];
+    for (const name of names) if ((await this.#stateOf(name)) !== 'unknown') return true;
+    const asked = names.flatMap((name) => this.#send('state', { id: name, receipts: {} }));
+    // The first member that knows is enough, and a dead one is not waited for.
+    const knowing = asked.map(async (answer) => {
+      if (['unknown', 'silent'].includes(await answer)) throw new Error('not known there');
+    });
+    if (
+      await Promise.any(knowing).then(
+        () => true,
+        () => false,
+      )
+    )
+      return true;
+    if ((await Promise.all(asked)).includes('silent')) throw this.#membersMissing(id);
+    return false;
   }
 
   async announce(id: string): Promise<void> {
@@ -105,15 +151,16 @@ class Member implements ThreePhaseDecisions {
   }
 
   async decide(decision: Decision, outcome: Outcome): Promise<Outcome> {
+    const stored = await this.#stored.find(decision.id);
+    if (stored !== undefined) return stored;
+    // Recovery does not know who voted. Without their names the decision could be completed too early.
+    const [preCommitted] = outcome === 'abort' ? await this.#stored.unfinished(decision.id + PRE_COMMIT) : [];
+    const told = { id: decision.id, receipts: preCommitted?.receipts ?? decision.receipts };
     const protocol = outcome === 'commit' ? preCommit() : terminate();
     let step = protocol.next();
-    while (step.done !== true) step = protocol.next(await this.#tell(step.value, decision));
-    if (step.value !== 'wait') return step.value;
-    throw new AtomicCommitError(
-      'MEMBERS_MISSING',
-      `every member that answers has restarted since ${decision.id} began, so the outcome may be known only to one that ` +
-        `is away; start all of ${this.#members.join(', ')}`,
-    );
+    while (step.done !== true) step = protocol.next(await this.#tell(step.value, told));
+    if (step.value === 'wait') throw this.#membersMissing(decision.id);
+    return step.value;
   }
 
   async find(id: string): Promise<Outcome | undefined> {
@@ -128,25 +175,41 @@ class Member implements ThreePhaseDecisions {
     await this.#stored.complete(ids);
   }
 
-  /** Sends a message to every member, this one included. */
+  #membersMissing(id: string): AtomicCommitError {
+    return new AtomicCommitError(
+      'MEMBERS_MISSING',
+      `every member that answers has restarted since ${id} began, so the outcome may be known only to one that ` +
+        `is away; start all of ${this.#members.join(', ')}`,
+    );
+  }
+
+  /** Sends a message to every member, and waits for each to answer or to be taken for dead. */
   async #tell(message: MemberMessage, decision: Decision): Promise<Answers> {
+    const answers = await Promise.all(this.#send(message, decision));
+    if (this.#isClosed) return answers;
+    const silent = this.#members.filter((_, index) => answers[index] === 'silent');
+    if (silent.length === 0) this.#health.succeeded();
+    else this.#health.failed(new AtomicCommitError('MEMBERS_MISSING', `no answer from ${silent.join(', ')}`));
+    return answers;
+  }
+
+  /** Sends a message to every member, this one included. */
+  #send(message: MemberMessage, decision: Decision): Promise<Answers[number]>[] {
     const writer = new ByteWriter().u8(VERSION).u8(MESSAGES.indexOf(message)).string(decision.id);
     const receipts = Object.entries(decision.receipts);
     writer.varint(receipts.length);
     for (const [name, receipt] of receipts) writer.string(name).string(receipt);
     const body = writer.finish();
-    return Promise.all(
-      this.#members.map(async (member) => {
-        if (member === this.#transport.self) return this.#receive(message, decision);
-        try {
-          const answer = await this.#transport.request(member, CHANNEL, body, { timeoutMs: this.#timeoutMs });
-          return STATES[answer[0] ?? -1] ?? 'silent';
-        } catch {
-          // Within the assumption, a member that gives no answer is dead.
-          return 'silent';
-        }
-      }),
-    );
+    return this.#members.map(async (member) => {
+      if (member === this.#transport.self) return this.#receive(message, decision);
+      try {
+        const answer = await this.#transport.request(member, CHANNEL, body, { timeoutMs: this.#timeoutMs });
+        return STATES[answer[0] ?? -1] ?? 'silent';
+      } catch {
+        // Within the assumption, a member that gives no answer is dead.
+        return 'silent';
+      }
+    });
   }
 
   async #receive(message: MemberMessage, decision: Decision): Promise<MemberState> {

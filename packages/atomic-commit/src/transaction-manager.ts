@@ -56,7 +56,7 @@ export interface TransactionManagerOptions extends ErrorReportOptions {
    * milliseconds. The connection is then dropped. Storing a decision is tried for twice as long.
    * @defaultValue 5000
    */
-  readonly callTimeoutMs?: number;
+  readonly storeTimeoutMs?: number;
 }
 
 /** Options of {@link TransactionManager.atomic}. */
@@ -152,7 +152,7 @@ class TwoPhaseManager implements TransactionManager {
       runtime: true,
       recoverEveryMs: true,
       abandonedAfterMs: true,
-      callTimeoutMs: true,
+      storeTimeoutMs: true,
       onError: true,
       logger: true,
     });
@@ -174,7 +174,7 @@ class TwoPhaseManager implements TransactionManager {
       abandonedAfterMs: numberOption('abandonedAfterMs', options.abandonedAfterMs ?? 10_000, {
         max: 86_400_000,
       }),
-      callTimeoutMs: numberOption('callTimeoutMs', options.callTimeoutMs ?? 5000, hourAtMost),
+      storeTimeoutMs: numberOption('storeTimeoutMs', options.storeTimeoutMs ?? 5000, hourAtMost),
     });
     this.#recovery = new Recovery(this.#coordinator, everyMs);
   }

@@ -65,7 +65,9 @@ export class XaParticipant implements Participant<SqlTransaction> {
     try {
       const denied = this.#isChecked ? undefined : await this.#check(session);
       if (timeoutMs !== undefined) {
-        await session.query(`set @quorate_wait = @@session.wait_timeout, ${waitTimeout('@@session.wait_timeout', timeoutMs)}`);
+        await session.query(
+          `set @quorate_wait = @@session.wait_timeout, ${waitTimeout('@@session.wait_timeout', timeoutMs)}`,
+        );
         session.reset = 'set session wait_timeout = @quorate_wait';
       }
       if (isolation !== undefined) await session.query(`set transaction isolation level ${isolation}`);
@@ -86,7 +88,8 @@ export class XaParticipant implements Participant<SqlTransaction> {
   }
 
   finish(id: string, outcome: Outcome, { signal }: CallOptions = {}): Promise<BranchEnd> {
-    const attempt = (): Promise<BranchEnd> => this.recovery.first(signal, (session) => this.#end(session, id, outcome));
+    const attempt = (): Promise<BranchEnd> =>
+      this.recovery.first(signal, (session) => this.#end(session, id, outcome));
     return retry(systemRuntime, attempt, { ...WHILE_ATTACHED, signal });
   }
 
@@ -131,7 +134,9 @@ export class XaParticipant implements Participant<SqlTransaction> {
   /** Refuses a server that cannot take part. Returns the reason where it can only commit in one phase. */
   async #check(connection: SqlConnection): Promise<ParticipantSetupError | undefined> {
     await this.#refuseReplica(connection);
-    const { rows } = await connection.query<{ readonly flush: unknown }>('select @@innodb_flush_log_at_trx_commit as flush');
+    const { rows } = await connection.query<{ readonly flush: unknown }>(
+      'select @@innodb_flush_log_at_trx_commit as flush',
+    );
     if (Number(rows[0]?.flush) === 0) {
       throw new ParticipantSetupError(
         'VOTES_NOT_DURABLE',

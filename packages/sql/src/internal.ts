@@ -2,3 +2,6 @@
 export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
 export { DIALECTS, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
+export { type TransactionControl, transactionControl } from './core/transaction-control.js';
+export { driverCallOf } from './driver-call.js';
+export { LentMysqlClient, LentPgClient, LentPool } from './lent-clients.js';

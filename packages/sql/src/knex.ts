@@ -1,4 +1,4 @@
-import { InvalidOptionError } from '@quorate/runtime';
+import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import {
   adoptTransaction,
   arraysAsText,
@@ -6,6 +6,7 @@ import {
   type SqlTransaction,
   type StatementResult,
 } from '@quorate/sql';
+import { LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
 
 /** A transaction of Knex. */
 export interface KnexTransaction {
@@ -32,6 +33,33 @@ export function knexTransaction(trx: KnexTransaction): SqlTransaction {
     dialect: mysql ? 'mysql' : 'postgres',
     run: (_, text, values) => run(text, values),
   });
+}
+
+/** An instance of Knex, whose transactions are of the type `Trx`. */
+export interface KnexInstance<Trx> {
+  readonly client: { readonly dialect: string };
+  transactionProvider(): () => Promise<Trx>;
+  transaction(work: never, config: never): PromiseLike<unknown>;
+}
+
+/**
+ * Runs `work` with a transaction of `knex` that is a savepoint of `tx`, such as a branch of `atomic`. The settings of `knex`
+ * apply, and its pool is not used. Inside, `tx` works too.
+ */
+export async function knexOn<Trx, T>(
+  tx: SqlTransaction,
+  knex: KnexInstance<Trx>,
+  work: (trx: Trx) => PromiseLike<T>,
+): Promise<T> {
+  functionOption('work', work);
+  const connection = knex.client.dialect.startsWith('mysql') ? new LentMysqlClient(tx) : new LentPgClient(tx);
+  // Knex runs a query when it is awaited, which must happen inside as well.
+  const inside = (trx: Trx): Promise<T> => connection.lent.inside(async () => work(trx));
+  try {
+    return (await knex.transaction(inside as never, { connection } as never)) as T;
+  } finally {
+    await connection.lent.end(false);
+  }
 }
 
 function runOnPostgres(trx: KnexTransaction): RunStatement {

@@ -20,7 +20,13 @@ import {
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
-import { destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import {
+  destroySocketSoon,
+  driverCallOf,
+  LentMysqlClient,
+  LentPool,
+  PING_TIMEOUT_MS,
+} from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -117,6 +123,17 @@ export function mysqlTransaction(
   return adoptTransaction(connection, { dialect: 'mysql', run: (_, text, values) => run(text, values) });
 }
 
+/**
+ * A pool for an ORM whose every statement runs in `tx`, such as a branch of `atomic`. The ORM's `transaction()` becomes a
+ * savepoint. Make the ORM's instance inside the work: `drizzle(mysqlPoolOn<Pool>(tx))`.
+ *
+ * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
+ */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
+export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction): Pool {
+  return new LentPool(() => new LentMysqlClient(tx)) as Pool;
+}
+
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {
   const given = 'promise' in client ? client.promise() : client;
   if (typeof (given as Partial<MysqlQueryable>).execute !== 'function') {
@@ -136,6 +153,8 @@ function isPool(client: MysqlPool | MysqlConnection): client is MysqlPool {
 function runOn(client: MysqlQueryable): RunStatement {
   const inside = callbacksOf(client);
   return (text, values) => {
+    const call = driverCallOf(values);
+    if (call !== undefined) return call(client as never);
     const statement: Statement = { sql: text, rowsAsArray: false, nestTables: false };
     // Statements about transactions and DDL cannot all be prepared; those with values can.
     const bound = values === undefined || values.length === 0 ? undefined : (values.map(bindable) as never[]);

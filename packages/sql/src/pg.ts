@@ -11,7 +11,7 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { destroySocketSoon } from '@quorate/sql/internal';
+import { destroySocketSoon, driverCallOf, LentPgClient, LentPool } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
 
@@ -56,6 +56,17 @@ export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
   });
 }
 
+/**
+ * A pool for an ORM whose every statement runs in `tx`, such as a branch of `atomic`. The ORM's `transaction()` becomes a
+ * savepoint. Make the ORM's instance inside the work: `drizzle(pgPoolOn<Pool>(tx))`.
+ *
+ * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
+ */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
+export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction): Pool {
+  return new LentPool(() => new LentPgClient(tx)) as Pool;
+}
+
 function notBegun(client: unknown): InvalidOptionError {
   return new InvalidOptionError(
     'client',
@@ -76,7 +87,8 @@ function isPool(client: PgPool | PgClient | PgPoolClient): client is PgPool {
 }
 
 function runOn(client: PgQueryable): RunStatement {
-  return (text, values) => client.query(text, values as unknown[] | undefined);
+  return (text, values) =>
+    driverCallOf(values)?.(client as never) ?? client.query(text, values as unknown[] | undefined);
 }
 
 async function borrow(pool: PgPool, signal: AbortSignal | undefined): Promise<Session> {

@@ -8,6 +8,9 @@
  * The version of a key is the index of the entry that wrote it last. Deleted keys are remembered for a while, so that readers
  * of ranges and followers hear of them.
  *
+ * An index means something only in its own history. So every client also writes its mark, a key of its own that no prefix
+ * matches, with each transaction. A log that was emptied, set back or swapped lacks the mark at that version for good.
+ *
  * After P. Bernstein, C. Reid, S. Das, "Hyder - A Transactional Record Manager for Shared Flash" (CIDR 2011).
  */
 
@@ -36,6 +39,20 @@ export interface LogChanges {
   readonly changes: readonly (readonly [key: string, item: LogItem])[];
 }
 
+/** A point in the history of a log: a client, and the index of one of its commits. */
+export interface LogMark {
+  readonly client: string;
+  readonly version: number;
+}
+
+/** A control character, which the keys of users never have. */
+const MARK = '\u0001';
+
+/** The key of a client's mark. */
+export function markKey(client: string): string {
+  return MARK + client;
+}
+
 /** Deleted keys that are remembered. */
 const MAX_DELETED = 10_000;
 
@@ -46,13 +63,17 @@ export class LogState {
   at: number;
   /** Deletions up to this index may be forgotten. */
   forgotten: number;
+  /** The index of the last entry that committed a write. */
+  written = 0;
+  /** The newest mark; undefined until a client has written one. */
+  mark: LogMark | undefined;
   #deleted = 0;
 
   constructor(items: Iterable<readonly [string, LogItem]> = [], at = 0, forgotten = 0) {
     this.items = new Map(items);
     this.at = at;
     this.forgotten = forgotten;
-    for (const { value } of this.items.values()) if (value === undefined) this.#deleted++;
+    for (const [key, item] of this.items) this.#count(key, item);
   }
 
   /** Applies the entry at `index`; whether its transaction committed. */
@@ -64,7 +85,7 @@ export class LogState {
       // Moves the key to the end.
       this.items.delete(key);
       this.items.set(key, { value, version: index });
-      if (value === undefined) this.#deleted++;
+      this.#count(key, { value, version: index });
     }
     if (this.#deleted > MAX_DELETED) this.#forget();
     return true;
@@ -95,6 +116,13 @@ export class LogState {
         key.startsWith(prefix) && (reset ? value !== undefined : version > position),
     );
     return { at: this.at, reset, changes };
+  }
+
+  /** Notes the key that was written last. */
+  #count(key: string, { value, version }: LogItem): void {
+    this.written = version;
+    if (value === undefined) this.#deleted++;
+    if (key.startsWith(MARK)) this.mark = { client: key.slice(MARK.length), version };
   }
 
   /** Forgets the older half of the deleted keys. */

@@ -6,4 +6,4 @@ select case
     select from pg_locks join pg_foreign_table on ftrelid = relation
     where pid = pg_backend_pid() and mode in ('RowExclusiveLock', 'AccessExclusiveLock')
   )
-end as changed
+end::int as changed

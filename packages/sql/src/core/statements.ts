@@ -40,6 +40,26 @@ export function splitStatements(dialect: Dialect, script: string): string[] {
   return statements;
 }
 
+/**
+ * Up to `count` first words of each statement of a script, without comments. A quoted name is one word. What follows a quote
+ * or comment that has no end is left out, because the server will refuse it.
+ */
+export function firstWords(dialect: Dialect, script: string, count: number): string[][] {
+  const statements: string[][] = [[]];
+  try {
+    for (let at = 0; at < script.length;) {
+      const { kind, end } = tokenAt(dialect, script, at);
+      const words = statements.at(-1) ?? [];
+      if (kind === 'semicolon') statements.push([]);
+      else if (kind === 'content' && words.length < count) words.push(script.slice(at, end));
+      at = end;
+    }
+  } catch (error) {
+    if (!(error instanceof SqlError)) throw error;
+  }
+  return statements;
+}
+
 interface Token {
   readonly kind: 'content' | 'blank' | 'semicolon';
   readonly end: number;

@@ -1,0 +1,58 @@
+/** The requests to a served participant, and its answers. Both are JSON; a field that a release does not know is ignored. */
+
+import { AtomicCommitError, type BranchOptions, type Outcome } from '@quorate/atomic-commit';
+import { describeValue } from '@quorate/runtime';
+
+/** A request of a coordinator. */
+export type Request =
+  | ({ readonly do: 'begin'; readonly id: string } & Omit<BranchOptions, 'signal'>)
+  | { readonly do: 'call'; readonly id: string; readonly operation: string; readonly input: unknown }
+  | { readonly do: 'changes' | 'prepare' | 'commit-alone' | 'leave'; readonly id: string }
+  | { readonly do: 'finish'; readonly id: string; readonly outcome: Outcome }
+  | { readonly do: 'in-doubt'; readonly prefix: string }
+  | { readonly do: 'outcome-of'; readonly receipt: string };
+
+/** The answer. `undone` says of a failed call that nothing of it remains in the branch. */
+export type Answer =
+  | { readonly value?: unknown }
+  | { readonly error: { readonly code: string; readonly message: string }; readonly undone?: boolean };
+
+/** The channel on which a participant is served. */
+export function channelOf(participant: string): string {
+  return `atomic-commit/${participant}`;
+}
+
+const REQUESTS: readonly string[] = [
+  'begin',
+  'call',
+  'changes',
+  'prepare',
+  'commit-alone',
+  'leave',
+  'finish',
+  'in-doubt',
+  'outcome-of',
+];
+const ID = /^quorate\/[a-z0-9_/-]{1,56}$/i;
+
+/** Checks what another node sent. Identifiers go into statements, so they may hold nothing else. */
+export function parseRequest(body: Uint8Array): Request {
+  const request = JSON.parse(Buffer.from(body).toString()) as Partial<Record<string, unknown>> | null;
+  const id = request?.['id'] ?? request?.['prefix'];
+  const outcome = request?.['outcome'];
+  const isolation = request?.['isolation'];
+  const known =
+    REQUESTS.includes(String(request?.['do'])) &&
+    (request?.['do'] === 'outcome-of' || (typeof id === 'string' && ID.test(id))) &&
+    (outcome === undefined ? request?.['do'] !== 'finish' : outcome === 'commit' || outcome === 'abort') &&
+    [request?.['timeoutMs'], request?.['abandonedAfterMs']].every(isWait) &&
+    (isolation === undefined ||
+      (typeof isolation === 'string' && /^(read committed|repeatable read|serializable)$/.test(isolation)));
+  if (!known)
+    throw new AtomicCommitError('MALFORMED_REQUEST', `${describeValue(body)} are no request of this version`);
+  return request as unknown as Request;
+}
+
+function isWait(value: unknown): boolean {
+  return value === undefined || (typeof value === 'number' && value >= 0 && value <= 86_400_000);
+}
