@@ -8,8 +8,8 @@
 
 import { abortable, type ErrorReporter, linkSignals, randomId, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
-import type { DecisionLog, Participant } from './contract.js';
-import { epochPrefix, epochRecord, processPrefix } from './core/names.js';
+import type { CallOptions, DecisionLog, Participant } from './contract.js';
+import { epochOf, epochPrefix, epochRecord, processPrefix } from './core/names.js';
 import { HeuristicOutcomeError, ManagerClosedError } from './errors.js';
 import { atomicCommitEvents } from './events.js';
 
@@ -133,6 +133,16 @@ export class Coordinator {
       throw error;
     });
     await epoch.written;
+  }
+
+  /** Whether the log is the one in which a transaction was to be decided. True for a name without an epoch. */
+  async logKnows(id: string, signal?: AbortSignal): Promise<boolean> {
+    const { decisions } = this.options;
+    const epoch = epochOf(id);
+    if (epoch === undefined) return true;
+    const has = async (call: CallOptions): Promise<boolean> =>
+      decisions.hasEpoch?.(epoch, id, call) ?? (await decisions.find(epoch, call)) !== undefined;
+    return this.call(`reading the epoch of ${id}`, has, signal);
   }
 
   /** Forgets the epochs that are over, and returns the records of those that left no branch behind. */

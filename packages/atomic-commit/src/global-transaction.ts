@@ -85,10 +85,15 @@ export class GlobalTransaction {
       Promise.all([this.coordinator.recordEpoch(this.id), decisions.announce?.(this.id)]),
       signal,
     );
+    const votingSince = this.coordinator.options.runtime.monotonic();
     let command = afterVotes(first, await onEach(first.writers, (name) => this.#vote(name)));
     // From here on the outcome belongs to the decision log, and no time limit changes it.
     this.limit[Symbol.dispose]();
-    if (command.do === 'decide') command = afterDecision(first, await this.#decide(first));
+    if (command.do === 'decide')
+      command = afterDecision(
+        first,
+        (await this.#mayDecide(votingSince)) ? await this.#decide(first) : 'abort',
+      );
     if (command.do !== 'finish' || command.outcome === 'abort')
       throw asError(this.#refusal ?? new AbandonedError(this.id));
 
@@ -111,6 +116,12 @@ export class GlobalTransaction {
       this.#refusal ??= signal.aborted ? signal.reason : new VotedNoError(name, error);
       return 'no';
     }
+  }
+
+  /** After slow votes another process may have stored "abort". A log that was replaced since would not show that. */
+  async #mayDecide(votingSince: number): Promise<boolean> {
+    const { runtime, abandonedAfterMs } = this.coordinator.options;
+    return runtime.monotonic() - votingSince < abandonedAfterMs / 2 || this.coordinator.logKnows(this.id);
   }
 
   /** Stores "commit", with the commit of the last resource if there is one, and returns the stored outcome. */

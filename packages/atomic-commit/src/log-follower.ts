@@ -118,7 +118,6 @@ class Follower implements LogFollower {
     this.#db = boundedDatabase(options.db, {
       statementTimeoutMs: timeoutMs,
       idleTimeoutMs: timeoutMs,
-      runtime,
     });
     this.#loop = startLoop({
       runtime,

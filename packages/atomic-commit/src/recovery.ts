@@ -8,7 +8,6 @@ import type { Health } from '@quorate/runtime';
 import { type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
 import type { Participant } from './contract.js';
 import type { Coordinator } from './coordinator.js';
-import { epochOf } from './core/names.js';
 import { type Outcome, recover } from './core/two-phase.js';
 import { DecisionRecords } from './decision-records.js';
 import { ForeignBranchError } from './errors.js';
@@ -208,20 +207,16 @@ export class Recovery {
     const stored = commit === undefined ? await call((options) => decisions.find(id, options)) : 'commit';
     const next = recover(stored, ageMs >= abandonedAfterMs);
     if (next === 'wait') return 'waiting';
-    const epoch = epochOf(id);
-    if (next === 'store-abort' && epoch !== undefined) {
-      const hasEpoch = await call(async (options) =>
-        decisions.hasEpoch === undefined
-          ? (await decisions.find(epoch, options)) !== undefined
-          : decisions.hasEpoch(epoch, id, options),
-      );
-      if (!hasEpoch) return this.#leaveForeign(id, participant.name, sighting);
-    }
+    const isForeign = async (): Promise<boolean> => !(await this.coordinator.logKnows(id, signal));
+    if (next !== 'commit' && (await isForeign())) return this.#leaveForeign(id, participant.name, sighting);
     // An outcome that was read is stored again: only the answer to a write says that it is durable.
     const outcome = await call((options) =>
       decisions.decide(commit ?? { id, receipts: {} }, stored ?? 'abort', options),
     );
-    await call((options) => participant.finish(id, outcome, options));
+    // The log may have changed between the check and the write.
+    if (outcome === 'abort' && (await isForeign())) return this.#leaveForeign(id, participant.name, sighting);
+    const end = await call((options) => participant.finish(id, outcome, options));
+    if (end === 'heuristic') this.coordinator.heuristic(id, participant.name);
     if (atomicCommitEvents.recovered.active)
       atomicCommitEvents.recovered.publish({ id, participant: participant.name, outcome });
     return outcome;

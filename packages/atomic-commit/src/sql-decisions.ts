@@ -3,7 +3,6 @@ import {
   databaseOption,
   pruneInBatches,
   type PruneOptions,
-  type SqlConnection,
   type SqlDatabase,
   type SqlTransaction,
   withSchema,
@@ -125,7 +124,7 @@ export class SqlDecisions implements DecisionLog {
 
 /** Stores an outcome unless one is stored, and returns the stored one. */
 async function store(
-  connection: SqlConnection,
+  connection: Pick<SqlDatabase, 'dialect' | 'query'>,
   id: string,
   outcome: Outcome,
   receipts: string,
@@ -144,7 +143,7 @@ async function store(
 }
 
 async function rowsOf(
-  connection: SqlConnection,
+  connection: Pick<SqlDatabase, 'dialect' | 'query'>,
   text: string,
   values: readonly unknown[],
   options: CallOptions | undefined,

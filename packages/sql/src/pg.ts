@@ -67,6 +67,12 @@ export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction): Pool
   return new LentPool(() => new LentPgClient(tx)) as Pool;
 }
 
+/** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
+export function pgConnection(client: PgQueryable): SqlTransaction {
+  checkClient(client);
+  return sqlConnection('postgres', runOn(client));
+}
+
 function notBegun(client: unknown): InvalidOptionError {
   return new InvalidOptionError(
     'client',
