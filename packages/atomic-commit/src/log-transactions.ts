@@ -1,6 +1,7 @@
 import { AtomicCommitError } from '@quorate/atomic-commit';
 import type { ReplicatedLog, Session } from '@quorate/replicated-log';
 import {
+  drainOption,
   functionOption,
   identifierOption,
   integerOption,
@@ -10,6 +11,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from './core/log-format.js';
 import { markKey } from './core/log-state.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';
@@ -55,8 +57,8 @@ export interface LogTransactions extends AsyncDisposable {
     work: (tx: LogTransaction) => Promise<T>,
     options?: LogTransactOptions,
   ): Promise<{ readonly result: T; readonly index: number }>;
-  /** Ends its session in the log. */
-  close(): Promise<void>;
+  /** Ends its session in the log, and waits up to `drainMs` (5000 by default) for that. The session otherwise expires. */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
 /** Makes a client for transactions over the log of this node. */
@@ -108,10 +110,11 @@ class LogClient implements LogTransactions {
     );
   }
 
-  async close(): Promise<void> {
-    const session = await this.#session?.catch(() => undefined);
+  async close(options?: { readonly drainMs?: number }): Promise<void> {
+    const drainMs = drainOption(options?.drainMs);
+    const closing = this.#session?.then((session) => session.close());
     this.#session = undefined;
-    await session?.close();
+    await settleWithin(this.runtime, drainMs, closing);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -210,14 +210,18 @@ class PostgresBranch implements Branch<SqlTransaction> {
   }
 
   async commitAlone(): Promise<void> {
-    const { command } = await this.session.last(async () => {
+    try {
       await this.#work.seal();
-      this.#state = 'ended';
-      // The server rolls back when it loses the connection, so only a loss from here on leaves the outcome unknown.
-      return this.session.query('commit').catch((error: unknown) => {
+    } catch (error) {
+      await this.finish('abort');
+      throw error;
+    }
+    this.#state = 'ended';
+    const { command } = await this.session
+      .last(() => this.session.query('commit'))
+      .catch((error: unknown) => {
         throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
       });
-    });
     if (command === 'ROLLBACK') throw new TransactionAbortedError(this.#work.failure);
   }
 

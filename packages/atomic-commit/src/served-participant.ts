@@ -85,6 +85,7 @@ interface OpenBranch<Tx> {
   /** The signal of the branch. */
   readonly abandon: AbortController;
   readonly ended: Deferred<void>;
+  hasBegun?: boolean;
   /** Ends the branch when its coordinator is silent for too long. */
   idle?: Timer;
   /** The end of its last operation. */
@@ -186,11 +187,12 @@ class ParticipantServer<Tx> {
     const limits = { timeoutMs: Math.min(timeoutMs, idleMs, 86_400_000), abandonedAfterMs };
     const branch = participant.begin(id, { isolation, signal: abandon.signal, ...limits });
     this.#open.set(id, { branch, abandon, ended: deferred(), turn: Promise.resolve() });
-    this.#working(id);
+    const open = this.#working(id);
     await branch.catch((error: unknown) => {
       this.#take(id)?.ended.resolve();
       throw error;
     });
+    open.hasBegun = true;
   }
 
   /** Runs an operation, in a savepoint where the transaction has them. */
@@ -243,8 +245,9 @@ class ParticipantServer<Tx> {
     const open = this.#take(id);
     if (open === undefined)
       return this.#call(what, (signal) => this.options.participant.finish(id, outcome, { signal }));
-    // A branch that has yet to begin, or runs an operation, must not be waited for.
-    if (open.vote === undefined) open.abandon.abort(new Error('its transaction was rolled back'));
+    const rolledBack = new Error('its transaction was rolled back');
+    // A branch that has yet to begin must not be waited for.
+    if (open.hasBegun !== true) open.abandon.abort(rolledBack);
     try {
       return await this.#call(what, async (signal) => {
         const branch = await open.branch.catch(() => undefined);
@@ -255,6 +258,8 @@ class ParticipantServer<Tx> {
       await leave(open);
       throw error;
     } finally {
+      // Requests that still wait for their turn must not run.
+      if (open.vote === undefined) open.abandon.abort(rolledBack);
       open.ended.resolve();
     }
   }

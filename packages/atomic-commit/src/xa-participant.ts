@@ -204,19 +204,21 @@ class XaBranch implements Branch<SqlTransaction> {
     return undefined;
   }
 
-  commitAlone(): Promise<void> {
-    return this.session.last(async () => {
+  async commitAlone(): Promise<void> {
+    try {
       await this.#seal();
       await this.session.query(`xa end ${this.#xid}`);
-      this.#state = 'ended';
-      try {
-        await this.session.query(`xa commit ${this.#xid} one phase`);
-      } catch (error) {
-        await this.session.end(error);
-        if (mysqlErrorNumber(error) === XA_RBROLLBACK && !this.#work.changed) return;
-        throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
-      }
-    });
+    } catch (error) {
+      await this.finish('abort');
+      throw error;
+    }
+    this.#state = 'ended';
+    try {
+      await this.session.last(() => this.session.query(`xa commit ${this.#xid} one phase`));
+    } catch (error) {
+      if (mysqlErrorNumber(error) === XA_RBROLLBACK && !this.#work.changed) return;
+      throw isDefiniteCommitFailure(error) ? error : new UnknownOutcomeError(error);
+    }
   }
 
   async finish(outcome: Outcome, options?: CallOptions): Promise<BranchEnd> {

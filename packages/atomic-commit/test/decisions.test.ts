@@ -1,14 +1,57 @@
+import { decisionConformance } from '@quorate/atomic-commit/conformance';
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import { replicatedDecisions } from '@quorate/atomic-commit/replicated-log';
+import { threePhaseDecisions } from '@quorate/atomic-commit/three-phase';
 import { createMemoryLog, createMemoryMedium } from '@quorate/durable-log';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { createKvClient, type KvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import fc from 'fast-check';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { decodeDecision, encodeDecision } from '../src/core/decision-format.js';
 import { decisionRules } from './decisions-suite.js';
+
+const runner = { describe, it };
+
+decisionConformance({
+  name: 'a log',
+  runner,
+  emptyLog: () => Promise.resolve(logDecisions(createMemoryLog())),
+});
+
+decisionConformance({
+  name: 'three-phase commit',
+  runner,
+  async emptyLog() {
+    const network = createMemoryNetwork();
+    const members = ['a', 'b'];
+    const logs = members.map(async (member) => {
+      const transport = createTransport(network.link(member));
+      onTestFinished(() => transport.close());
+      await transport.start();
+      return threePhaseDecisions({ transport, members, storage: createMemoryLog(), timeoutMs: 60_000 });
+    });
+    return (await Promise.all(logs))[0]!;
+  },
+});
+
+it('three-phase commit says that a member is silent, and calls no branch foreign that this member may know', async () => {
+  await using transport = createTransport(createMemoryNetwork().link('a'));
+  await transport.start();
+  const member = threePhaseDecisions({
+    transport,
+    members: ['a', 'b'],
+    storage: createMemoryLog(),
+    timeoutMs: 10,
+  });
+  await member.announce?.('quorate/a/1-0');
+  expect(member.health()).toMatchObject({ status: 'degraded', lastError: { code: 'MEMBERS_MISSING' } });
+  expect(await member.hasEpoch?.('quorate-epoch/a/1', 'quorate/a/1-0')).toBe(true);
+  await expect(member.hasEpoch?.('quorate-epoch/a/1', 'quorate/a/1-1')).rejects.toThrow('MEMBERS_MISSING');
+  member.close();
+  expect(member.health().status).toBe('stalled');
+});
 
 describe('decisions in a log on this machine', () => {
   decisionRules(() => Promise.resolve(logDecisions(createMemoryLog())));
@@ -71,6 +114,15 @@ describe('decisions in a replicated log', () => {
   afterAll(() => close());
 
   decisionRules(() => Promise.resolve(replicatedDecisions(kv)));
+
+  decisionConformance({
+    name: 'a replicated log',
+    runner,
+    async emptyLog() {
+      for (const [key] of await kv.list('decision/')) await kv.delete(key);
+      return replicatedDecisions(kv);
+    },
+  });
 });
 
 describe('the format of decisions', () => {

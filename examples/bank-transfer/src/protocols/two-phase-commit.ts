@@ -6,7 +6,9 @@ import {
   sqlParticipant,
 } from '@quorate/atomic-commit';
 import { sleep, systemRuntime } from '@quorate/runtime';
-import { migrate, type SqlConnection } from '@quorate/sql';
+import { migrate, type SqlConnection, type SqlTransaction } from '@quorate/sql';
+import { pgPoolOn } from '@quorate/sql/pg';
+import { Kysely, PostgresDialect } from 'kysely';
 import { type Bank, moneyIn } from '../bank.js';
 import type { Transfers } from '../protocol.js';
 
@@ -31,7 +33,7 @@ export function atomicTransfers({ postgres, mysql }: Bank, decisions: DecisionLo
   return {
     async transfer(id, amount) {
       await manager.atomic([left, right], async ([left, right]) => {
-        await book(left, id, -amount);
+        await bookWithKysely(left, id, -amount);
         await book(right, id, amount);
       });
     },
@@ -52,6 +54,27 @@ export function atomicTransfers({ postgres, mysql }: Bank, decisions: DecisionLo
   };
 }
 
+interface Tables {
+  readonly account: { readonly id: number; readonly balance: number };
+  readonly transfer: { readonly id: string; readonly amount: number };
+}
+
+/** PostgreSQL's side uses an ORM. Its `transaction()` is a savepoint here, and commits only with the other database. */
+async function bookWithKysely(branch: SqlTransaction, id: string, amount: number): Promise<void> {
+  const db = new Kysely<Tables>({ dialect: new PostgresDialect({ pool: pgPoolOn(branch) }) });
+  await db.transaction().execute(async (trx) => {
+    const { numUpdatedRows } = await trx
+      .updateTable('account')
+      .set((row) => ({ balance: row('balance', '+', amount) }))
+      .where('id', '=', 1)
+      .where('balance', '>=', -amount)
+      .executeTakeFirstOrThrow();
+    if (numUpdatedRows === 0n) throw new Error('not enough money');
+    await trx.insertInto('transfer').values({ id, amount }).execute();
+  });
+}
+
+/** MariaDB's side uses plain SQL. */
 async function book(tx: SqlConnection, id: string, amount: number): Promise<void> {
   const { rowCount } = await tx.query(
     `update account set balance = balance + (${String(amount)}) where id = 1 and balance + (${String(amount)}) >= 0`,

@@ -1,4 +1,5 @@
 import { decisionSchema, sqlDecisions } from '@quorate/atomic-commit';
+import { decisionConformance } from '@quorate/atomic-commit/conformance';
 import { migrate } from '@quorate/sql';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { decisionRules } from '../decisions-suite.js';
@@ -15,6 +16,15 @@ afterAll(() => bank.close());
 
 describe.each(['postgres', 'mysql'] as const)('decisions in a table of %s', (kind) => {
   decisionRules(() => Promise.resolve(sqlDecisions(bank[kind])));
+
+  decisionConformance({
+    name: kind,
+    runner: { describe, it },
+    async emptyLog() {
+      await bank[kind].query('delete from tx_decision');
+      return sqlDecisions(bank[kind]);
+    },
+  });
 
   it('can be pruned once they are completed', async () => {
     const log = sqlDecisions(bank[kind]);

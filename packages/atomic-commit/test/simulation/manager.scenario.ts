@@ -10,6 +10,7 @@ import { errorCode, type Runtime, sleep } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import type { Scenario } from '@quorate/simulator';
 import { UnknownOutcomeError } from '@quorate/sql';
+import { epochOf } from '../../src/core/names.js';
 import { type BranchState, finishBranch, prepareBranch } from '../../src/core/two-phase.js';
 
 /** A process that may die; whatever it waits for then never comes. */
@@ -29,11 +30,18 @@ class World {
   /** The answers that clients got, by transaction. */
   readonly told = new Map<string, Outcome>();
   readonly violations: string[] = [];
+  /** The codes of the failures that no caller saw. */
+  readonly reported = new Set<unknown>();
   faulty = true;
 
   constructor(seed: number) {
     this.runtime = createVirtualRuntime({ seed });
     for (const name of ['a', 'b', 'c']) this.branches.set(name, new Map());
+  }
+
+  /** The store of the decisions comes back empty, or as another deployment's, which is the same to us. */
+  loseDecisions(): void {
+    this.#decisions.clear();
   }
 
   start(): Process {
@@ -53,7 +61,7 @@ class World {
       runtime,
       recoverEveryMs: 500,
       abandonedAfterMs: 300,
-      onError: () => undefined,
+      onError: (error) => this.reported.add(errorCode(error.cause)),
     });
     const work = async (): Promise<void> => {
       for (let left = 4; left > 0; left--) {
@@ -71,7 +79,8 @@ class World {
           )
           .then(() => 'commit' as const, errorCode);
         if (end === 'commit') this.told.set(id, 'commit');
-        else if (end !== 'OUTCOME_UNKNOWN' && end !== 'UNKNOWN_OUTCOME') this.told.set(id, 'abort');
+        else if (!['OUTCOME_UNKNOWN', 'UNKNOWN_OUTCOME', 'HEURISTIC_OUTCOME'].includes(end ?? ''))
+          this.told.set(id, 'abort');
       }
     };
     void work();
@@ -150,17 +159,26 @@ class World {
           return stored.outcome;
         }),
       find: (id) => this.#call(process, () => this.#decisions.get(id)?.outcome),
-      unfinished: () =>
+      unfinished: (prefix) =>
         this.#call(process, () =>
-          [...this.#decisions].filter(([, { complete }]) => !complete).map(([id]) => ({ id, receipts: {} })),
+          [...this.#decisions]
+            .filter(([id, { complete }]) => !complete && id.startsWith(prefix))
+            .map(([id]) => ({ id, receipts: {} })),
         ),
+      openEpoch: ({ id }) =>
+        this.#call(process, () => void this.#decisions.set(id, { outcome: 'commit', complete: false })),
+      hasEpoch: (epoch) => this.#call(process, () => this.#decisions.has(epoch)),
       complete: (ids) =>
         this.#call(process, () => {
           for (const id of ids) {
             const found = this.#decisions.get(id);
             if (found === undefined) continue;
             found.complete = true;
-            const waiting = [...this.branches.values()].some((branches) => branches.get(id) === 'prepared');
+            const waiting = [...this.branches.values()].some((branches) =>
+              [...branches].some(
+                ([one, state]) => state === 'prepared' && (one === id || epochOf(one) === id),
+              ),
+            );
             if (waiting) this.violations.push(`${id} was closed while somebody waits for it`);
           }
         }),
@@ -172,7 +190,7 @@ class World {
 export const told = { commit: 0, abort: 0 };
 
 /** Returns what went wrong. */
-async function run(seed: number): Promise<string | undefined> {
+async function run(seed: number, losesDecisions: boolean): Promise<string | undefined> {
   const world = new World(seed);
   const { runtime, violations } = world;
   const processes = [world.start(), world.start()];
@@ -180,6 +198,7 @@ async function run(seed: number): Promise<string | undefined> {
     await runtime.advance(runtime.random() * 700);
     const [victim] = processes.splice(Math.floor(runtime.random() * processes.length), 1);
     if (victim !== undefined) victim.alive = false;
+    if (losesDecisions && deaths === 2) world.loseDecisions();
     processes.push(world.start());
   }
   await runtime.advance(3000);
@@ -192,22 +211,23 @@ async function run(seed: number): Promise<string | undefined> {
     const committed = states.includes('committed');
     const answer = world.told.get(id);
     if (answer !== undefined) told[answer]++;
+    // Only a log that lost its history may leave a branch prepared, and only with an error.
+    const isRefused = losesDecisions && world.reported.has('FOREIGN_BRANCH');
     const wrong =
-      states.includes('prepared') ||
-      (committed && states.some((state) => state !== 'committed')) ||
-      (answer !== undefined && committed !== (answer === 'commit'));
+      (states.includes('prepared') && !isRefused) ||
+      (committed && states.some((state) => state !== 'committed' && state !== 'prepared')) ||
+      (answer === 'abort' && committed) ||
+      (answer === 'commit' && (states.includes('aborted') || states.includes('working')));
     if (wrong) violations.push(`${id}: ${states.join(', ')}, and its client was told ${answer ?? 'nothing'}`);
   }
   for (const process of processes) process.alive = false;
   return violations[0];
 }
 
-export const scenarios: readonly Scenario[] = [
-  {
-    name: 'atomic-commit-manager',
-    async run(simulation) {
-      const found = await run(simulation.seed);
-      if (found !== undefined) simulation.fail('atomicity', found);
-    },
+export const scenarios: readonly Scenario[] = [false, true].map((losesDecisions) => ({
+  name: losesDecisions ? 'atomic-commit-lost-decisions' : 'atomic-commit-manager',
+  async run(simulation) {
+    const found = await run(simulation.seed, losesDecisions);
+    if (found !== undefined) simulation.fail('atomicity', found);
   },
-];
+}));
