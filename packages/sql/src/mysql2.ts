@@ -21,6 +21,7 @@ import {
   tracedToCaller,
 } from '@quorate/sql';
 import {
+  checkedConnection,
   destroySocketSoon,
   driverCallOf,
   LentMysqlClient,
@@ -138,7 +139,7 @@ export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction)
 export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
 ): SqlTransaction {
-  return sqlConnection('mysql', runOn(withPromises(client)));
+  return checkedConnection('mysql', runOn(withPromises(client)));
 }
 
 function withPromises<Client extends MysqlQueryable>(client: Client | MysqlCallbackClient<Client>): Client {

@@ -11,7 +11,13 @@ import {
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { destroySocketSoon, driverCallOf, LentPgClient, LentPool } from '@quorate/sql/internal';
+import {
+  checkedConnection,
+  destroySocketSoon,
+  driverCallOf,
+  LentPgClient,
+  LentPool,
+} from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
 
@@ -70,7 +76,7 @@ export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction): Pool
 /** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
 export function pgConnection(client: PgQueryable): SqlTransaction {
   checkClient(client);
-  return sqlConnection('postgres', runOn(client));
+  return checkedConnection('postgres', runOn(client));
 }
 
 function notBegun(client: unknown): InvalidOptionError {
