@@ -1,5 +1,5 @@
 import { abortable, backoffDelayMs, deadline, describeValue, onAbort, validUntilMs } from '@quorate/runtime';
-import { attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
+import { adviceOf, attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
 import type { ClaimNews } from './claim-news.js';
 import type { BackendCall, ClaimGrant, ClaimRequest, ConvertResult, RenewResult } from './contract.js';
@@ -133,7 +133,7 @@ function stillValid({ settings }: Shared, { request }: PendingClaim, sentAtMs: n
 /** Cancels `stop` when the wait has to end, with the error for the caller. Returns a function that stops listening. */
 function listen(
   stop: Cancellation,
-  { backend, settings, closing }: Shared,
+  { backend, settings, closing, health }: Shared,
   { request: { key }, whileHeld }: PendingClaim,
   { waitMs, signal }: WaitOptions,
   hasAnswered: () => boolean,
@@ -144,8 +144,10 @@ function listen(
   const isTimed = waitMs > 0 && waitMs < Number.POSITIVE_INFINITY;
   const timeOut = (): void => {
     const isSilent = waitMs >= MIN_SILENCE_MS && !hasAnswered();
-    const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms`;
-    stop.cancel(isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs));
+    const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms${adviceOf(backend)}`;
+    const error = isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs);
+    if (isSilent) health.failed(error);
+    stop.cancel(error);
   };
   const timer = isTimed ? settings.runtime.setTimer(waitMs, timeOut, { keepAlive: true }) : undefined;
   return () => {

@@ -6,3 +6,4 @@ export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
 export { driverCallOf } from './driver-call.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './lent-clients.js';
+export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
