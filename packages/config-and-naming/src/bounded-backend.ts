@@ -19,8 +19,10 @@ export function silenceMs({ confirmMs = 5_000 }: Backend, timeoutMs: number): nu
 export function boundedBackend(backend: Backend, runtime: Runtime, timeoutMs: number): Backend {
   const { name, capabilities, confirmMs } = backend;
   const inTime = <T>(what: string, call: BackendCall | undefined, work: (call: BackendCall) => Promise<T>) =>
-    withDeadline(runtime, { timeoutMs: timeoutMs + HEAD_START_MS, what: `${what} ${name}`, signal: call?.signal }, (signal) =>
-      work({ signal }),
+    withDeadline(
+      runtime,
+      { timeoutMs: timeoutMs + HEAD_START_MS, what: `${what} ${name}`, signal: call?.signal },
+      (signal) => work({ signal }),
     );
   return {
     name,

@@ -154,7 +154,9 @@ export function broadcastBackend(
         tracker.succeeded();
         inBackground(sendAll(peer));
       } else if (!transport.peers().some(({ id, up }) => up && id !== peer))
-        tracker.failed(new ConfigError('CONFIG_UNREACHABLE', `${self} reaches no other node, and goes on alone`));
+        tracker.failed(
+          new ConfigError('CONFIG_UNREACHABLE', `${self} reaches no other node, and goes on alone`),
+        );
     }),
   ];
 

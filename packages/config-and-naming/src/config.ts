@@ -326,7 +326,8 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   }
 
   async unset(keys: readonly string[], options: PublishOptions = {}): Promise<Release> {
-    if (!Array.isArray(keys as unknown) || keys.length === 0 || keys.some((key) => typeof key !== 'string'))
+    const given: unknown = keys;
+    if (!Array.isArray(given) || keys.length === 0 || keys.some((key) => typeof key !== 'string'))
       throw new InvalidOptionError('keys', keys, 'a list of at least one key');
     const published = newestValues((await this.#history.newest()) ?? this.#follower.release);
     const unset = (some: readonly string[]) => Object.fromEntries(some.map((key) => [key, undefined]));

@@ -1,13 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type {
-  Audience,
-  Backend,
-  Config,
-  Instance,
-  PublishOptions,
-  Release,
-  Schemas,
-} from '@quorate/config-and-naming';
+import type { Backend, Config, Instance, PublishOptions, Release, Schemas } from '@quorate/config-and-naming';
 import {
   describeError,
   errorCode,
@@ -121,16 +113,16 @@ const ROUTES: Readonly<Record<string, Route>> = {
   'POST config/*': {
     takes: ['values', 'to', ...DETAILS],
     answer(call) {
-      const { values, to } = call.body;
+      const { values = {}, to } = call.body;
       // No values would promote a trial, which a request must not do by leaving something out.
-      if (values === undefined && to === undefined)
-        throw new InvalidOptionError('values', values, 'an object with a value for each key');
-      return methodOf(call, 'publish')(values === undefined ? {} : values, optionsOf(call));
+      if (call.body.values === undefined && to === undefined)
+        throw new InvalidOptionError('values', undefined, 'an object with a value for each key');
+      return methodOf(call, 'publish')(values, optionsOf(call));
     },
   },
   'POST config/*/preview': {
     takes: ['values'],
-    answer: (call) => methodOf(call, 'preview')(call.body.values as Release['values']),
+    answer: (call) => methodOf(call, 'preview')(call.body.values ?? {}),
   },
   'POST config/*/unset': {
     takes: ['keys', 'to', ...DETAILS],
@@ -146,7 +138,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   },
   'POST config/*/widen': {
     takes: ['key', 'to', ...DETAILS],
-    answer: (call) => historyOf(call).widen(call.body.key, call.body.to as Audience, detailsOf(call)),
+    answer: (call) => historyOf(call).widen(call.body.key, call.body.to ?? missing('to'), detailsOf(call)),
   },
   'POST config/*/promote': {
     takes: ['key', ...DETAILS],
@@ -248,6 +240,10 @@ async function answer(host: Host, request: IncomingMessage, response: ServerResp
     stop.abort();
     events.return?.().catch(() => undefined);
   }
+}
+
+function missing(member: string): never {
+  throw new InvalidOptionError(member, undefined, 'given');
 }
 
 function routeOf({ url, method = '' }: IncomingMessage): {

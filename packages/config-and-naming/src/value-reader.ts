@@ -92,9 +92,11 @@ export class ValueReader {
     return Object.fromEntries(published);
   }
 
-  /** Throws unless the key has a schema. */
-  checkKey(key: string): void {
-    if (this.keys.includes(key)) return;
+  /** Returns the schema of a key. Throws if it has none. */
+  checkKey(key: string): Schema {
+    const { schemas } = this.#sources;
+    const schema = Object.hasOwn(schemas, key) ? schemas[key] : undefined;
+    if (schema !== undefined) return schema;
     const meant = typeof key === 'string' ? nearest(key, this.keys) : undefined;
     const hint = meant === undefined ? '' : `; did you mean ${meant}?`;
     throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}${hint}`);
@@ -147,9 +149,10 @@ export class ValueReader {
 
   /** The first reading that fits. The error says nothing about a secret value, which a schema may quote. */
   async #parse(key: string, readings: readonly unknown[], place?: string): Promise<Parsed> {
+    const schema = this.checkKey(key);
     const problems = new Set<string>();
     for (const given of readings) {
-      const result = await validate(this.#sources.schemas[key] as Schema, given, key);
+      const result = await validate(schema, given, key);
       if (result.problem === undefined)
         return { value: result.value, json: JSON.stringify(throughJson(given)) };
       problems.add(this.#secrets.isSecret(key) ? `${key}: does not fit its schema` : result.problem);

@@ -123,7 +123,9 @@ it('a provider follows again when it is set after its shutdown', async () => {
   await OpenFeature.clearProviders();
   await OpenFeature.setProviderAndWait('again', provider);
   let changes = 0;
-  provider.events?.addHandler(ProviderEvents.ConfigurationChanged, () => void changes++);
+  provider.events?.addHandler(ProviderEvents.ConfigurationChanged, () => {
+    changes++;
+  });
   await publish(10);
   expect(changes).toBe(1);
 });

@@ -75,7 +75,8 @@ describe('a store that is emptied', () => {
     const saved: number[] = [];
     const copy = {
       ...memoryCopy(),
-      save: async (text: string) => void saved.push((JSON.parse(text) as { entries: [] }).entries.length),
+      save: (text: string) =>
+        Promise.resolve(void saved.push((JSON.parse(text) as { entries: [] }).entries.length)),
     };
     await using naming = await openNaming({ backend, runtime, onError, copy });
     await naming.register('stock', { address: 'a', ttlMs: 60_000 });

@@ -18,12 +18,16 @@ async function world() {
   const fleet = await Promise.all(
     IDS.map((id) => openConfig({ backend, runtime, namespace: 'shop', schemas, instance: { id } })),
   );
-  onTestFinished(async () => void (await Promise.all(fleet.map((one) => one.close()))));
+  onTestFinished(async () => {
+    await Promise.all(fleet.map((one) => one.close()));
+  });
+  const [config] = fleet;
+  if (config === undefined) throw new Error('there are 100');
   const having = async (key: keyof typeof schemas, value: unknown): Promise<string[]> => {
     await runtime.advance(10);
     return IDS.filter((_, index) => fleet[index]?.get(key) === value);
   };
-  return { backend, config: fleet[0]!, having };
+  return { backend, config, having };
 }
 
 describe('a trial', () => {

@@ -37,7 +37,7 @@ describe('a publish', () => {
     ['300 kB', z.string().optional(), 'x'.repeat(300_000), /at most 262144 bytes/],
   ])('of %s is refused', async (_, schema, value, message) => {
     const config = await world().open({ key: schema });
-    await expect(config.publish({ key: value as never })).rejects.toThrow(message);
+    await expect(config.publish({ key: value })).rejects.toThrow(message);
     expect(await config.history()).toEqual([]);
   });
 
@@ -47,7 +47,7 @@ describe('a publish', () => {
     ['100 levels', z.unknown().optional(), nested(100)],
   ])('of %s arrives', async (_, schema, value) => {
     const { open } = world();
-    await (await open({ key: schema })).publish({ key: value as never });
+    await (await open({ key: schema })).publish({ key: value });
     expect((await open({ key: schema })).get('key')).toEqual(value);
   });
 

@@ -23,7 +23,7 @@ it.each(['above', 'below'])(
       }
     }
     const decorators = [Interval(INTERVAL_MS), OncePerTick() as MethodDecorator];
-    const descriptor = Object.getOwnPropertyDescriptor(Jobs.prototype, 'bill') as PropertyDescriptor;
+    const descriptor = Object.getOwnPropertyDescriptor(Jobs.prototype, 'bill') ?? {};
     for (const decorate of place === 'above' ? decorators.reverse() : decorators)
       decorate(Jobs.prototype, 'bill', descriptor);
     Object.defineProperty(Jobs.prototype, 'bill', descriptor);
@@ -34,6 +34,6 @@ it.each(['above', 'below'])(
         void replica.bill();
         await runtime.advance(INTERVAL_MS / replicas.length);
       }
-    expect(runs.map((at) => at - runs[0]!)).toEqual([0, 1, 2, 3].map((tick) => tick * INTERVAL_MS));
+    expect(runs.map((at) => at - (runs[0] ?? 0))).toEqual([0, 1, 2, 3].map((tick) => tick * INTERVAL_MS));
   },
 );

@@ -50,7 +50,9 @@ async function startVoter(defer: Site['defer']): Promise<string> {
 const BACKENDS = {
   async 'replicated-log'({ url, directUrl, defer }: Site): Promise<Backend[]> {
     const { backend } = await logNode('learner', { peers: { voter: new URL(url).host } }, defer);
-    return [backend, voters.get(directUrl) as Backend];
+    const voter = voters.get(directUrl);
+    if (voter === undefined) throw new Error(`no voter runs at ${directUrl}`);
+    return [backend, voter];
   },
   async postgres({ db, directDb, timeoutMs }: Site): Promise<Backend[]> {
     await migrate(directDb(), configSchema);
@@ -74,66 +76,72 @@ const BACKENDS = {
     }),
 };
 
-export const rows: Row[] = (['postgres', 'redis', 'etcd', 'replicated-log'] as const).flatMap((name): Row[] => {
-  const server = name === 'replicated-log' ? startVoter : name;
-  const open = async (site: Site) => {
-    const [backend, direct] = (await BACKENDS[name](site)) as [Backend, Backend];
-    const common = { startTimeoutMs: 60_000, onError: () => undefined };
-    return {
-      own: { ...common, backend, timeoutMs: site.timeoutMs, onError: site.tell },
-      outside: { ...common, backend: direct },
+export const rows: Row[] = (['postgres', 'redis', 'etcd', 'replicated-log'] as const).flatMap(
+  (name): Row[] => {
+    const server = name === 'replicated-log' ? startVoter : name;
+    const open = async (site: Site) => {
+      const [backend, direct] = (await BACKENDS[name](site)) as [Backend, Backend];
+      const common = { startTimeoutMs: 60_000, onError: () => undefined };
+      return {
+        own: { ...common, backend, timeoutMs: site.timeoutMs, onError: site.tell },
+        outside: { ...common, backend: direct },
+      };
     };
-  };
-  return [
-    {
-      parts: ['Config'],
-      backend: name,
-      server,
-      async start(site) {
-        const { own, outside } = await open(site);
-        const shop = { namespace: 'shop', schemas: { count: z.number().default(0) } };
-        const [config, publisher] = [
-          await openConfig({ ...shop, ...own }),
-          await openConfig({ ...shop, ...outside }),
-        ];
-        site.defer(() => publisher.close());
-        let last = 0;
-        return {
-          health: () => config.health(),
-          close: (options) => config.close(options),
-          async work() {
-            const count = ++last;
-            await publisher.publish({ count });
-            return () => config.get('count') === count;
-          },
-        };
+    return [
+      {
+        parts: ['Config'],
+        backend: name,
+        server,
+        async start(site) {
+          const { own, outside } = await open(site);
+          const shop = { namespace: 'shop', schemas: { count: z.number().default(0) } };
+          const [config, publisher] = [
+            await openConfig({ ...shop, ...own }),
+            await openConfig({ ...shop, ...outside }),
+          ];
+          site.defer(() => publisher.close());
+          let last = 0;
+          return {
+            health: () => config.health(),
+            close: (options) => config.close(options),
+            async work() {
+              const count = ++last;
+              await publisher.publish({ count });
+              return () => config.get('count') === count;
+            },
+          };
+        },
       },
-    },
-    {
-      parts: ['Naming', 'Registration'],
-      backend: name,
-      server,
-      // The process vanishes while it holds the row that every publish needs.
-      ...(server === 'postgres' && { takeover: { after: /config_revision for update/ } }),
-      async start(site) {
-        const { own, outside } = await open(site);
-        const naming = await openNaming(own);
-        const id = `copy-${String(site.copy)}`;
-        // A busy machine may miss the short deadline before any fault.
-        await retry(systemRuntime, () => naming.register('stock', { id, address: id, ttlMs: site.leaseMs }), {
-          attempts: 20,
-        });
-        const key = `naming/stock/${id}`;
-        return {
-          health: () => naming.health(),
-          close: (options) => naming.close(options),
-          // The registration has to notice that its entry is gone, and write it again.
-          async work() {
-            await outside.backend.publish([{ key, value: null }]);
-            return async () => (await outside.backend.get(key)).entries.length === 1;
-          },
-        };
+      {
+        parts: ['Naming', 'Registration'],
+        backend: name,
+        server,
+        // The process vanishes while it holds the row that every publish needs.
+        ...(server === 'postgres' && { takeover: { after: /config_revision for update/ } }),
+        async start(site) {
+          const { own, outside } = await open(site);
+          const naming = await openNaming(own);
+          const id = `copy-${String(site.copy)}`;
+          // A busy machine may miss the short deadline before any fault.
+          await retry(
+            systemRuntime,
+            () => naming.register('stock', { id, address: id, ttlMs: site.leaseMs }),
+            {
+              attempts: 20,
+            },
+          );
+          const key = `naming/stock/${id}`;
+          return {
+            health: () => naming.health(),
+            close: (options) => naming.close(options),
+            // The registration has to notice that its entry is gone, and write it again.
+            async work() {
+              await outside.backend.publish([{ key, value: null }]);
+              return async () => (await outside.backend.get(key)).entries.length === 1;
+            },
+          };
+        },
       },
-    },
-  ];
-});
+    ];
+  },
+);

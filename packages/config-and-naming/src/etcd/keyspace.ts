@@ -79,7 +79,7 @@ export class Keyspace {
       const names = await kv.range(rest, this.limit());
       for (const batch of chunksOf(chunksOf(names.kvs, ENTRIES_PER_PAGE), PAGES_AT_ONCE)) {
         const reads = batch.map((page) =>
-          kv.range({ key: (page[0] as IKeyValue).key, range_end: behind(page), revision }, this.limit()),
+          kv.range({ key: page[0]?.key ?? range.key, range_end: behind(page), revision }, this.limit()),
         );
         for (const { kvs } of await Promise.all(reads)) stored.push(...kvs);
       }
@@ -112,7 +112,7 @@ function isEntry({ key }: Entry): boolean {
 
 /** The first possible key after the last of these. */
 function behind(stored: readonly IKeyValue[]): Buffer {
-  return Buffer.concat([(stored.at(-1) as IKeyValue).key, Uint8Array.of(0)]);
+  return Buffer.concat([...stored.slice(-1).map(({ key }) => key), Uint8Array.of(0)]);
 }
 
 function chunksOf<T>(items: readonly T[], size: number): T[][] {

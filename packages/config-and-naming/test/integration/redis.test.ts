@@ -25,8 +25,7 @@ for (const subscribes of [true, false])
           );
           return () => {
             const restoring = client.multi().del(...keys);
-            for (const [at, dump] of dumps.entries())
-              if (dump !== null) restoring.restore(keys[at]!, 0, dump);
+            for (const [at, key] of keys.entries()) if (dumps[at]) restoring.restore(key, 0, dumps[at]);
             return restoring.exec();
           };
         },

@@ -98,7 +98,7 @@ class World {
       [last, toldBefore] = [now, told.count];
     };
     check();
-    for await (const _ of config.watch()) check();
+    for await (const { changed } of config.watch()) if (changed.length > 0) check();
   }
 
   /** Whether each service has what the store has, or else says so. */

@@ -371,7 +371,8 @@ class GossipNode implements Gossip {
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
     if (!swim.cutOff) this.#health.succeeded();
-    else if (this.health().status === 'working') this.#health.failed(new Error(`${this.self} reaches no other member`));
+    else if (this.health().status === 'working')
+      this.#health.failed(new Error(`${this.self} reaches no other member`));
     if (this.#flapping.settle(this.#period)) this.#changed();
     this.#after(swim);
     if (swim.rival === undefined || !this.#joined) return;
