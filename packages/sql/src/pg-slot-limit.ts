@@ -1,6 +1,7 @@
-import { abortable, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
 import { SqlError, sqlStateOf } from '@quorate/sql';
-import type { PgReplicationClient } from './pg-replication-client.js';
+import type { ReaderSettings } from './pg-changes-settings.js';
+import { ReplicationSession } from './pg-replication-session.js';
 
 const CHECK_MS = 10_000;
 const UNDEFINED_OBJECT = '42704';
@@ -16,73 +17,58 @@ export class SlotLimit {
   readonly exceeded: AbortSignal = this.#exceeded.signal;
   /** The names of the slots to check. */
   readonly slots = new Set<string>();
-  readonly #stop = new AbortController();
-  readonly #watching: Promise<void>;
+  readonly #loop: Loop;
   #isBehind = false;
 
   constructor(
     private readonly maxBytes: number,
-    private readonly connect: () => PgReplicationClient,
-    private readonly runtime: Runtime,
-    private readonly report: ErrorReporter,
+    private readonly settings: Omit<ReaderSettings, 'signal'>,
   ) {
-    this.#watching = this.#watch();
+    const { runtime, report, timeoutMs } = settings;
+    this.#loop = startLoop({
+      runtime,
+      report,
+      what: 'checking how much log a slot holds back',
+      turnTimeoutMs: timeoutMs,
+      backoff: { minMs: CHECK_MS, maxMs: CHECK_MS },
+      turn: async ({ signal }) => {
+        await ReplicationSession.once({ ...settings, signal }, (session) => this.#check(session));
+        return this.exceeded.aborted ? Infinity : CHECK_MS;
+      },
+    });
   }
 
-  /** Resolves when no check is under way any more. */
+  /** Ends the checks. A slot that is being dropped gets time for that. */
   stop(): Promise<void> {
-    this.#stop.abort();
-    return this.#watching;
+    return this.#loop.stop(this.exceeded.aborted ? Infinity : 0);
   }
 
-  async #watch(): Promise<void> {
-    const { signal } = this.#stop;
-    try {
-      while (!this.exceeded.aborted) {
-        await this.#check(signal).catch((error: unknown) => {
-          if (signal.aborted) throw error;
-          this.report(error, 'checking how much log a slot holds back failed');
-        });
-        await sleep(this.runtime, CHECK_MS, { signal });
+  async #check(session: ReplicationSession): Promise<void> {
+    const names = [...this.slots].map((name) => `'${name}'`).join(', ');
+    const rows = await session.query<{ name: string; pid: string | null; bytes: string | null }>(
+      `select slot_name as name, active_pid as pid, pg_wal_lsn_diff(
+         case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end, restart_lsn
+       ) as bytes
+       from pg_replication_slots where slot_name in (${names})`,
+    );
+    for (const { name, pid, bytes: text } of rows) {
+      const bytes = Number(text);
+      const figures = `it held back ${String(bytes)} bytes of log, and maxRetainedBytes is ${String(this.maxBytes)}`;
+      if (bytes > this.maxBytes) {
+        this.#exceeded.abort(figures);
+        await drop(session, name, pid);
+      } else if (bytes > this.maxBytes / 2 && !this.#isBehind) {
+        this.settings.report(new SqlError('SLOT_BEHIND', figures), `the consumer of slot ${name} is far behind`);
       }
-    } catch {
-      // It was stopped.
-    }
-  }
-
-  async #check(signal: AbortSignal): Promise<void> {
-    const client = this.connect();
-    // A lost connection also fails the query under way.
-    client.on('error', () => undefined);
-    try {
-      await abortable(client.connect(), signal);
-      const names = [...this.slots].map((name) => `'${name}'`).join(', ');
-      const { rows } = await client.query(
-        `select slot_name as name, active_pid as pid, pg_wal_lsn_diff(
-           case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end, restart_lsn
-         )::float8 as bytes
-         from pg_replication_slots where slot_name in (${names})`,
-      );
-      for (const { name, pid, bytes } of rows as { name: string; pid: number | null; bytes: number }[]) {
-        const figures = `it held back ${String(bytes)} bytes of log, and maxRetainedBytes is ${String(this.maxBytes)}`;
-        if (bytes > this.maxBytes) {
-          this.#exceeded.abort(figures);
-          await drop(client, name, pid);
-        } else if (bytes > this.maxBytes / 2 && !this.#isBehind) {
-          this.report(new SqlError('SLOT_BEHIND', figures), `the consumer of slot ${name} is far behind`);
-        }
-        this.#isBehind = bytes > this.maxBytes / 2;
-      }
-    } finally {
-      await client.end().catch(() => undefined);
+      this.#isBehind = bytes > this.maxBytes / 2;
     }
   }
 }
 
 /** Drops a slot, also one that is being read. A temporary one ends with its reader. */
-async function drop(client: PgReplicationClient, name: string, pid: number | null): Promise<void> {
-  if (pid !== null) await client.query(`select pg_terminate_backend(${String(pid)})`);
-  await client.query(`DROP_REPLICATION_SLOT ${name} WAIT`).catch((error: unknown) => {
+async function drop(session: ReplicationSession, name: string, pid: string | null): Promise<void> {
+  if (pid !== null) await session.query(`select pg_terminate_backend(${pid})`);
+  await session.query(`DROP_REPLICATION_SLOT ${name} WAIT`).catch((error: unknown) => {
     if (sqlStateOf(error) !== UNDEFINED_OBJECT) throw error;
   });
 }

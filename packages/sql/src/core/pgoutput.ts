@@ -20,6 +20,8 @@ export interface PgTable {
   readonly schema: string;
   readonly name: string;
   readonly columns: readonly PgColumn[];
+  /** The columns of its primary key, which `replica identity full` hides. Given with the option `checkpoint` or `tables`. */
+  readonly primaryKey?: readonly string[];
 }
 
 /**
@@ -51,7 +53,8 @@ export type PgChange =
 /** A decoded message. */
 export type PgoutputMessage =
   | PgChange
-  | { readonly kind: 'begin'; readonly committedAtMs: number }
+  /** `commitPosition` is the start of its commit record in the log. */
+  | { readonly kind: 'begin'; readonly committedAtMs: number; readonly commitPosition: bigint }
   /** `position` is the end of the transaction in the log. */
   | { readonly kind: 'commit'; readonly position: bigint };
 
@@ -67,6 +70,8 @@ export class MalformedMessageError extends SqlError {
   }
 }
 
+type PrimaryKeyOf = (table: PgTable) => readonly string[] | undefined;
+
 interface KnownTable extends PgTable {
   /** One for each column; undefined where the text stays as it is. */
   readonly parsers: readonly ((text: string) => unknown)[] | undefined;
@@ -81,11 +86,13 @@ const KEY = 1;
 export class PgoutputDecoder {
   readonly #tables = new Map<number, KnownTable>();
   readonly #parserOf: ParserOf | undefined;
+  readonly #primaryKeyOf: PrimaryKeyOf | undefined;
   #bytes: Buffer = Buffer.alloc(0);
   #at = 0;
 
-  constructor(parserOf: ParserOf | undefined) {
+  constructor(parserOf: ParserOf | undefined, primaryKeyOf?: PrimaryKeyOf) {
     this.#parserOf = parserOf;
+    this.#primaryKeyOf = primaryKeyOf;
   }
 
   /**
@@ -118,9 +125,9 @@ export class PgoutputDecoder {
         return { kind: 'delete', table, old: this.#oldRow(table, String.fromCharCode(this.#byte())) };
       }
       case 'B': {
-        this.#skip(8);
+        const commitPosition = this.#int64();
         const committedAtMs = Number((this.#int64() + POSTGRES_EPOCH_US) / 1000n);
-        return { kind: 'begin', committedAtMs };
+        return { kind: 'begin', committedAtMs, commitPosition };
       }
       case 'C':
         this.#skip(9);
@@ -163,13 +170,15 @@ export class PgoutputDecoder {
     const columns: PgColumn[] = [];
     for (let index = 0; index < count; index++) {
       const key = (this.#byte() & KEY) !== 0;
-      const column = { name: this.#name(), typeOid: this.#int32(), key };
+      const column = { name: this.#name(), typeOid: this.#int32() >>> 0, key };
       this.#skip(4);
       columns.push(column);
     }
     const parserOf = this.#parserOf;
     const parsers = parserOf === undefined ? undefined : columns.map(({ typeOid }) => parserOf(typeOid));
-    this.#tables.set(id, { schema: schema === '' ? 'pg_catalog' : schema, name, columns, parsers });
+    const table = { schema: schema === '' ? 'pg_catalog' : schema, name, columns, parsers };
+    const primaryKey = this.#primaryKeyOf?.(table);
+    this.#tables.set(id, primaryKey === undefined ? table : { ...table, primaryKey });
   }
 
   #table(): KnownTable {
@@ -198,7 +207,8 @@ export class PgoutputDecoder {
         const start = this.#at;
         this.#skip(length);
         const text = this.#bytes.toString('utf8', start, this.#at);
-        row[name] = parsers?.[index]?.(text) ?? text;
+        const parse = parsers?.[index];
+        row[name] = parse === undefined ? text : parse(text);
       } else if (kind === 0x6e /* n */) row[name] = null;
       else if (kind === 0x75 /* u */) row[name] = UNCHANGED;
       else throw new MalformedMessageError('a value has an unknown format');

@@ -216,6 +216,7 @@ describe('a limit for the log that a slot holds back', () => {
       connect: connectTo(small.url),
       maxRetainedBytes: 4 * ONE_MB,
       runtime: hurried,
+      timeoutMs: 500 * 30_000,
       onError: ({ message }) => problems.push(message),
     });
     await next(changes);

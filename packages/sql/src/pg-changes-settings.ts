@@ -1,0 +1,74 @@
+/** The options of `pgChanges`, checked and with their defaults. */
+import {
+  booleanOption,
+  type ErrorReporter,
+  errorReporter,
+  functionOption,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { HealthTracker } from '@quorate/runtime/internal';
+import { quoteIdentifier } from '@quorate/sql';
+import type { PgChangesOptions } from './pg-changes-contract.js';
+import type { SlotLimit } from './pg-slot-limit.js';
+
+/** The settings of one reader. */
+export interface ReaderSettings extends PgChangesOptions {
+  readonly maxChanges: number;
+  readonly maxBufferedBytes: number;
+  readonly timeoutMs: number;
+  readonly runtime: Runtime;
+  readonly signal: AbortSignal;
+  readonly report: ErrorReporter;
+  readonly health: HealthTracker;
+  readonly limit?: SlotLimit | undefined;
+}
+
+const OPTIONS = {
+  connect: true,
+  slot: true,
+  publication: true,
+  snapshot: true,
+  checkpoint: true,
+  tables: true,
+  timeZone: true,
+  types: true,
+  maxChanges: true,
+  combine: true,
+  maxBufferedBytes: true,
+  timeoutMs: true,
+  maxRetainedBytes: true,
+  signal: true,
+  runtime: true,
+  onError: true,
+  logger: true,
+} as const;
+const SLOT_NAME = /^[a-z0-9_]{1,63}$/;
+
+/** Checks the options. */
+export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 'signal'> {
+  optionNames('options', options, OPTIONS);
+  const { slot, checkpoint, tables, timeZone, maxRetainedBytes, runtime = systemRuntime } = options;
+  functionOption('connect', options.connect);
+  if (typeof slot !== 'string' || !SLOT_NAME.test(slot))
+    throw new InvalidOptionError('slot', slot, 'made of a to z, 0 to 9 and _, of at most 63 characters');
+  quoteIdentifier('postgres', options.publication);
+  if (checkpoint !== undefined) functionOption('checkpoint', checkpoint);
+  if (tables !== undefined) functionOption('tables', tables);
+  if (timeZone !== undefined) identifierOption('timeZone', timeZone);
+  if (maxRetainedBytes !== undefined) integerOption('maxRetainedBytes', maxRetainedBytes, { min: 1 });
+  return {
+    ...options,
+    runtime,
+    combine: booleanOption('combine', options.combine ?? false),
+    maxChanges: integerOption('maxChanges', options.maxChanges ?? 1_000, { min: 1 }),
+    maxBufferedBytes: integerOption('maxBufferedBytes', options.maxBufferedBytes ?? 16 * 2 ** 20, { min: 1 }),
+    timeoutMs: integerOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 2 ** 31 - 1 }),
+    report: errorReporter(runtime, options),
+    health: new HealthTracker(runtime),
+  };
+}

@@ -1,0 +1,130 @@
+/** The tables of a publication, and changes of them that the log does not show. */
+import { createHash } from 'node:crypto';
+import { quoteIdentifier } from '@quorate/sql';
+import { parentsFirst } from './core/parents-first.js';
+import type { PgTable } from './core/pgoutput.js';
+import { PgChangesError, type PgChangesOptions, type PgPublishedTable } from './pg-changes-contract.js';
+import { literal, type ReplicationSession } from './pg-replication-session.js';
+
+interface CatalogColumn {
+  readonly name: string;
+  readonly typeOid: number;
+  readonly key: boolean;
+  /** Its number and the modifier of its type. */
+  readonly definition: string;
+  /** Whether adding it gave values to the rows that were there. */
+  readonly filled: boolean;
+}
+
+interface CatalogTable extends PgPublishedTable {
+  readonly oid: string;
+  readonly columns: readonly CatalogColumn[];
+  readonly partitioned: boolean;
+  readonly filter: string | null;
+  readonly parents: readonly string[];
+}
+
+/** `attnames` and `rowfilter` exist from PostgreSQL 15 on, and stored generated columns can be published from 18 on. */
+const catalog = (publication: string): string => `
+  select (select json_agg(json_build_object(
+    'oid', c.oid::text, 'schema', t.schemaname, 'name', t.tablename, 'visible', pg_table_is_visible(c.oid),
+    'partitioned', c.relkind = 'p', 'filter', to_jsonb(t) ->> 'rowfilter',
+    'unpublished', array_remove(array[case when not p.pubinsert then 'insert' end, case when not p.pubupdate then 'update' end,
+      case when not p.pubdelete then 'delete' end, case when not p.pubtruncate then 'truncate' end], null),
+    'root', (select json_build_object('schema', rn.nspname, 'name', r.relname) from pg_class r
+      join pg_namespace rn on rn.oid = r.relnamespace where c.relispartition and r.oid = pg_partition_root(c.oid)),
+    'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
+    'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
+      where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
+    'columns', array(select json_build_object('name', a.attname, 'typeOid', a.atttypid::int8,
+        'definition', concat(a.attnum, ' ', a.atttypmod),
+        'filled', a.atthasdef or a.atthasmissing or a.attnotnull or (select typtype = 'd' from pg_type where oid = a.atttypid),
+        'key', c.relreplident = 'f' or exists (select from pg_index i where i.indrelid = c.oid
+          and a.attnum = any((i.indkey::int2[])[:i.indnkeyatts - 1]) and (i.indisreplident or (c.relreplident = 'd' and i.indisprimary))))
+      from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+        and coalesce(to_jsonb(t) -> 'attnames' ? a.attname::text, true)
+        and (a.attgenerated = '' or (a.attgenerated = 's' and current_setting('server_version_num')::int >= 180000))
+      order by a.attnum)
+  ) order by t.schemaname, t.tablename)
+  from pg_publication_tables t join pg_namespace n on n.nspname = t.schemaname
+    join pg_class c on c.relnamespace = n.oid and c.relname = t.tablename where t.pubname = p.pubname) as tables
+  from pg_publication p where p.pubname = ${literal(publication)}`;
+
+const nameOf = ({ schema, name }: PgTable): string => `${schema}\0${name}`;
+
+/** The error for a publication that does not exist. */
+export function missingPublication(publication: string): PgChangesError {
+  return new PgChangesError(
+    'PUBLICATION_MISSING',
+    `there is no publication ${publication}: run \`create publication ${quoteIdentifier('postgres', publication)} ` +
+      'for table …` with the tables to read',
+  );
+}
+
+/** The tables that are read, as the catalog has them at one moment. */
+export class Publication {
+  readonly #tables: ReadonlyMap<string, CatalogTable>;
+  /** Published tables that the consumer did not pick. */
+  readonly #ignored: ReadonlySet<string>;
+  /** A fingerprint: a hash, and the number of columns of each table. */
+  readonly shape: string;
+
+  private constructor(all: readonly CatalogTable[], picked: readonly PgPublishedTable[]) {
+    const names = new Set(picked.map(nameOf));
+    const tables = all.filter((table) => names.has(nameOf(table)));
+    this.#tables = new Map(tables.map((table) => [nameOf(table), table]));
+    this.#ignored = new Set(all.map(nameOf).filter((name) => !names.has(name)));
+    this.shape = this.#shapeWith(tables.map(({ columns }) => columns.length));
+  }
+
+  static async read(
+    session: ReplicationSession,
+    { publication, tables: pick }: Pick<PgChangesOptions, 'publication' | 'tables'>,
+  ): Promise<Publication> {
+    const [found] = await session.query(catalog(publication));
+    if (found === undefined) throw missingPublication(publication);
+    const tables = JSON.parse(found['tables'] ?? '[]') as CatalogTable[];
+    const all = tables.map((table) => ({ ...table, root: table.root ?? undefined }));
+    return new Publication(all, pick?.(all) ?? all);
+  }
+
+  /** Whether a copy of that shape only lacks columns that were added without values. */
+  continues(shape: string): boolean {
+    const widths = shape.split(',').slice(1).map(Number);
+    const added = [...this.#tables.values()].flatMap(({ columns }, index) => columns.slice(widths[index]));
+    return this.#shapeWith(widths) === shape && !added.some(({ filled }) => filled);
+  }
+
+  /** Whether the stream describes a table as the catalog did. */
+  knows(table: PgTable): boolean {
+    const known = this.#tables.get(nameOf(table));
+    if (known === undefined) return this.#ignored.has(nameOf(table));
+    const list = ({ columns }: PgTable): string => JSON.stringify(columns.map(({ name, typeOid }) => [name, typeOid]));
+    return list(known) === list(table);
+  }
+
+  /** The primary key of a table that is read; undefined for other tables. */
+  primaryKeyOf(table: PgTable): readonly string[] | undefined {
+    return this.#tables.get(nameOf(table))?.primaryKey;
+  }
+
+  /** Each table with the query that reads it as the publication has it, in an order that foreign keys accept. */
+  queries(): { readonly table: PgTable; readonly query: string }[] {
+    const tables = parentsFirst([...this.#tables.values()], (child, { oid }) => child.parents.includes(oid));
+    return tables.map(({ schema, name, primaryKey, partitioned, filter, columns: all }) => {
+      const columns = all.map((column) => ({ name: column.name, typeOid: column.typeOid, key: column.key }));
+      const list = columns.map((column) => quoteIdentifier('postgres', column.name)).join(', ');
+      const from = `${partitioned ? '' : 'only '}${quoteIdentifier('postgres', schema, name)}`;
+      const query = `select ${list} from ${from}${filter === null ? '' : ` where ${filter}`}`;
+      return { table: { schema, name, columns, primaryKey }, query };
+    });
+  }
+
+  #shapeWith(widths: readonly number[]): string {
+    const described = [...this.#tables.values()].map((table, index) => [
+      [table.oid, table.schema, table.name, table.filter, table.primaryKey, table.unpublished],
+      table.columns.slice(0, widths[index]).map(({ name, typeOid, definition }) => [name, typeOid, definition]),
+    ]);
+    return [createHash('sha256').update(JSON.stringify(described)).digest('hex').slice(0, 16), ...widths].join();
+  }
+}
