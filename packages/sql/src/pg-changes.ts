@@ -20,7 +20,7 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
-import { type Checkpoint, decodeCheckpoint, encodeCheckpoint, Replay, startingAt } from './core/pg-checkpoint.js';
+import { type Checkpoint, decodeCheckpoint, encodeCheckpoint, Replay, startingAt, trustedAt } from './core/pg-checkpoint.js';
 import {
   lostSlot,
   type PgChangeBatch,
@@ -173,7 +173,7 @@ class SlotReader {
       return yield* this.#begin(session, server);
     }
     if (reached !== undefined && !(await reaches(session, server, reached))) throw lostSlot(slot, SET_BACK);
-    return { checkpoint: reached ?? startingAt(server, '', server.slot), confirmed: server.slot };
+    return { checkpoint: reached ?? trustedAt(server, '', server.slot), confirmed: server.slot };
   }
 
   /** Goes on behind the consumer's checkpoint, or with a new copy if the slot cannot. */
@@ -188,7 +188,7 @@ class SlotReader {
     let why = this.#outdated;
     if (typeof confirmed !== 'bigint') why ??= `the slot is ${confirmed}`;
     else if (why === undefined) {
-      if (trustsSlot) return { checkpoint: startingAt(server, shape, confirmed), confirmed };
+      if (trustsSlot) return { checkpoint: trustedAt(server, shape, confirmed), confirmed };
       if (saved === undefined) why = 'the consumer has no checkpoint';
       else if (saved.copying !== undefined) why = 'the last copy was interrupted';
       else if (confirmed > saved.position) why = 'the consumer went back in time, or somebody else moved the slot';

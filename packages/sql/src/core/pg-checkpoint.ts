@@ -37,6 +37,7 @@ export interface Checkpoint extends History {
   readonly copying?: string | undefined;
 }
 
+const UNKNOWN = -1;
 const FORMAT = /^pg1 (\d+\/\d+) (\d+) (\S+) (\d+) (\d+)@(-?\d+)(?: part (\d+)@(-?\d+) (\d+))?(?: copying (\S+))?$/;
 
 /** Writes a checkpoint as `docs/formats.md` describes. */
@@ -73,6 +74,11 @@ export function startingAt({ source, timeline }: History, shape: string, positio
   return { source, timeline, shape, position, last: { commitPosition: position - 1n, committedAtMs: 0 } };
 }
 
+/** The checkpoint of a consumer that is trusted to have everything before `position`. Its last transaction is unknown. */
+export function trustedAt(history: History, shape: string, position: bigint): Checkpoint {
+  return { ...startingAt(history, shape, position), last: { commitPosition: position - 1n, committedAtMs: UNKNOWN } };
+}
+
 /** The furthest byte of the log that a checkpoint relies on. */
 export function reachOf({ position, part }: Checkpoint): bigint {
   return part === undefined ? position : part.commitPosition + 1n;
@@ -101,7 +107,7 @@ export class Replay {
   /** `confirmed` is the slot's position, from which the server sends. */
   constructor(checkpoint: Checkpoint, confirmed: bigint) {
     this.#checkpoint = checkpoint;
-    this.#awaitsLast = confirmed <= checkpoint.last.commitPosition;
+    this.#awaitsLast = checkpoint.last.committedAtMs !== UNKNOWN && confirmed <= checkpoint.last.commitPosition;
     this.#partLeft = checkpoint.part?.changes ?? 0;
     this.#isPast = confirmed >= checkpoint.position;
   }
