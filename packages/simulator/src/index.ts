@@ -30,6 +30,14 @@ export { SimulationStateError, ViolationError, type ViolationPlace } from './err
 export type { FaultKind, FaultName, Target } from './fault-kinds.js';
 export type { Fault, FaultRecord } from './faults.js';
 export { History, type HistoryEvent, type OpenCall } from './history.js';
+export {
+  type FaultyStore,
+  type HistoryFault,
+  type HistoryFaultKind,
+  type HistoryFaultMoment,
+  type HistoryFaultOptions,
+  historyFaults,
+} from './history-faults.js';
 export { nemesis, type NemesisOptions } from './nemesis.js';
 export type { SimNetwork } from './network.js';
 export type { FrameScope, NetworkFaults, NetworkOptions } from './network-options.js';
