@@ -27,7 +27,7 @@ export interface ListDeadOptions {
   /** @defaultValue all topics */
   readonly topic?: string;
   /** Begins after this message, the last of the page before. */
-  readonly after?: Pick<DeadMessage, 'partition' | 'seq' | 'id'>;
+  readonly after?: Pick<DeadMessage, 'partition' | 'seq'> & { readonly id?: string };
   /** @defaultValue 100 */
   readonly limit?: number;
 }
@@ -35,14 +35,14 @@ export interface ListDeadOptions {
 type Text = string | Uint8Array;
 
 interface DeadColumns {
-  readonly partition: number;
+  readonly partition: number | string;
   readonly seq: number | string;
   readonly id: Text;
   readonly topic: Text;
   readonly key: Text;
   readonly payload: string;
   readonly headers: string;
-  readonly attempts: number;
+  readonly attempts: number | string;
   readonly reason: string;
   readonly created_at: number | string;
   readonly died_at: number | string;
@@ -57,8 +57,10 @@ export async function listDead(
   const { after } = options;
   const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
   const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);
-  const seq = after === undefined ? 0 : integerOption('after.seq', after.seq);
-  const id = after === undefined ? '' : identifierOption('after.id', after.id);
+  // Without an id, the page begins after every message of that number.
+  const seq =
+    after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
+  const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const { rows } =
     dialect === 'postgres'
@@ -79,11 +81,11 @@ export async function listDead(
     key: textOf(row.key),
     payload: JSON.parse(row.payload) as unknown,
     headers: JSON.parse(row.headers) as Record<string, string>,
-    attempts: row.attempts,
+    attempts: Number(row.attempts),
     reason: row.reason,
     createdAt: Number(row.created_at),
     diedAt: Number(row.died_at),
-    partition: row.partition,
+    partition: Number(row.partition),
     seq: Number(row.seq),
   }));
 }
@@ -110,8 +112,8 @@ export async function discardDead(
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
-  const { rows } = await connection.query<{ discarded: number }>(sql['discard.postgres'], [wanted]);
-  return rows[0]?.discarded ?? 0;
+  const { rows } = await connection.query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
+  return Number(rows[0]?.discarded ?? 0);
 }
 
 type Place = readonly [partition: number, seq: number, id: string];
@@ -131,7 +133,7 @@ async function takeDead(
         [id],
       );
       for (const { partition, seq, topic, key } of rows) {
-        const place: Place = [partition, Number(seq), id];
+        const place: Place = [Number(partition), Number(seq), id];
         await keep(tx, place);
         await runPlain(tx, 'delete from outbox_dead where `partition` = ? and seq = ? and id = ?', place);
         await runPlain(tx, 'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ?', [

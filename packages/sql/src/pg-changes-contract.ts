@@ -108,6 +108,8 @@ export interface PgChangeBatch {
   readonly committedAtMs: number | undefined;
   /** A copy of the tables, made of inserts. It replaces everything that the consumer had. */
   readonly snapshot: boolean;
+  /** In a copy: the slot was there before, so some consumer had an earlier one. */
+  readonly again?: boolean;
   /** Begins a transaction or copy. Parts of one that was interrupted come again, from this one on, unless their `checkpoint` was stored. */
   readonly first: boolean;
   /**

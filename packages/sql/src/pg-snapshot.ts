@@ -41,6 +41,7 @@ export async function* copyTables(
     changes,
     committedAtMs: undefined,
     snapshot: true,
+    ...(server.slot !== 'missing' && { again: true }),
     first: count++ === 0,
     position: undefined,
     ...(settings.checkpoint && { checkpoint: encodeCheckpoint({ ...checkpoint, copying }) }),

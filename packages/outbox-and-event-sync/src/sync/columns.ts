@@ -1,0 +1,200 @@
+/**
+ * The values of columns. Between databases each travels as PostgreSQL's text of it, with times in UTC. Pure.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { describeValue } from '@quorate/runtime';
+import type { ServerDialect } from '@quorate/sql';
+import { exactText } from './exact-values.js';
+
+/** Types that are written and compared alike. An `instant` has a time zone, and a `datetime` has none. */
+export type Kind =
+  | 'text'
+  | 'integer'
+  | 'decimal'
+  | 'float4'
+  | 'float8'
+  | 'boolean'
+  | 'bits'
+  | 'bytes'
+  | 'json'
+  | 'instant'
+  | 'datetime'
+  | 'date'
+  | 'time'
+  | 'array'
+  | 'other';
+
+/** A column as the catalog has it. */
+export interface Column {
+  readonly name: string;
+  readonly quoted: string;
+  readonly dialect: ServerDialect;
+  readonly kind: Kind;
+  /** Its type as SQL. In PostgreSQL it has no length, because a cast to a length cuts without an error. */
+  readonly type: string;
+  /** The digits after the point that it keeps; for `bits` in MySQL, their number. */
+  readonly scale: number | undefined;
+  /** The server computes it. */
+  readonly generated: boolean;
+}
+
+const TIMES: readonly Kind[] = ['instant', 'datetime', 'time'];
+const HEX = /^\\x[\da-f]*$/i;
+const TRUTH: Readonly<Record<string, string>> = { t: '1', true: '1', f: '0', false: '0' };
+
+/** SQL for the exact text of a column. */
+export function textSql({ dialect, kind, quoted, scale = 1 }: Column): string {
+  if (dialect === 'postgres') return `${quoted}::text`;
+  const asText = (value: string): string => `convert(${value} using utf8mb4)`;
+  switch (kind) {
+    case 'bytes':
+      return asText(`concat(char(92), 'x', lower(hex(${quoted})))`);
+    case 'bits':
+      return asText(`lpad(bin(${quoted}), ${scale}, '0')`);
+    // A float alone is written with six digits, and zerofill pads numbers.
+    case 'float4':
+    case 'float8':
+      return asText(`${quoted} + 0e0`);
+    case 'integer':
+    case 'decimal':
+      return asText(`${quoted} + 0`);
+    case 'instant':
+      return asText(`concat(${quoted}, '+00')`);
+    default:
+      return asText(quoted);
+  }
+}
+
+/** SQL for a text that differs for different values, and that both servers mostly write alike for the same one. */
+export function comparableSql(column: Column): string {
+  const { dialect, kind, quoted } = column;
+  if (kind === 'boolean') return `${quoted}::bool::int::text`;
+  if (dialect === 'postgres' && (kind === 'float4' || kind === 'float8')) return `replace(${quoted}::float8::text, 'e+', 'e')`;
+  const text = kind === 'instant' ? `replace(${textSql(column)}, '+00', '')` : textSql(column);
+  if (kind !== 'decimal' && (dialect === 'postgres' || !TIMES.includes(kind))) return text;
+  return `case when ${text} like '%.%' then trim(trailing '.' from trim(trailing '0' from ${text})) else ${text} end`;
+}
+
+/** Spells a text as {@link comparableSql} does. */
+export function comparableText(kind: Kind, text: string): string {
+  if (kind === 'boolean' || kind === 'integer' || kind === 'bits') return TRUTH[text] ?? text;
+  if (kind !== 'decimal' && !TIMES.includes(kind)) return text;
+  const bare = text.replace('+00', '');
+  return bare.includes('.') ? bare.replace(/\.?0*$/, '') : bare;
+}
+
+/** Whether two columns, perhaps of different servers, hold the same value. */
+export function sameValue(a: Column, first: unknown, b: Column, second: unknown): boolean {
+  const [one, two] = [toText(a, first), toText(b, second)];
+  if (one === two || one === null || two === null) return one === two;
+  const has = (kind: Kind): boolean => a.kind === kind || b.kind === kind;
+  if (has('float4')) return Math.fround(Number(one)) === Math.fround(Number(two));
+  if (a.kind === 'float8') return Number(one) === Number(two);
+  if (has('json')) return isDeepStrictEqual(exactJson(one), exactJson(two));
+  const kind = a.kind === 'text' || a.kind === 'integer' ? b.kind : a.kind;
+  return comparableText(kind, one) === comparableText(kind, two);
+}
+
+/** Parses JSON with its numbers as text. Other text stays as it is. */
+function exactJson(text: string): unknown {
+  try {
+    return JSON.parse(
+      text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi, (token) => (token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`)),
+    );
+  } catch {
+    return text;
+  }
+}
+
+/** The text of a value in a row, for a column. */
+export function toText({ kind }: Pick<Column, 'kind'>, value: unknown): string | null {
+  if (typeof value === 'string') return value;
+  if (value === null || value === undefined) return null;
+  if (typeof value === 'number') return Object.is(value, -0) ? '-0' : String(value);
+  if (typeof value === 'boolean' || typeof value === 'bigint') return String(value);
+  const text = exactText(value);
+  if (text !== undefined) return text;
+  if (kind === 'json') return JSON.stringify(value);
+  if (value instanceof Uint8Array)
+    return kind === 'text' ? Buffer.from(value).toString() : `\\x${Buffer.from(value).toString('hex')}`;
+  if (value instanceof Date) return kind === 'instant' ? value.toISOString() : wallClock(value, kind);
+  if (Array.isArray(value) && kind === 'array') return `{${value.map(element).join()}}`;
+  const { toPostgres } = value as { readonly toPostgres?: () => unknown };
+  return typeof toPostgres === 'function' ? toText({ kind }, toPostgres.call(value)) : JSON.stringify(value);
+}
+
+function element(value: unknown): string {
+  const text = toText({ kind: 'array' }, value);
+  if (text === null) return 'NULL';
+  return Array.isArray(value) ? text : `"${text.replace(/["\\]/g, '\\$&')}"`;
+}
+
+/** A `Date` of the application is written by the process's clock, as the drivers do. */
+function wallClock(date: Date, kind: Kind): string {
+  const offset = -date.getTimezoneOffset();
+  const local = new Date(date.getTime() + offset * 60_000).toISOString();
+  if (kind === 'date') return local.slice(0, 10);
+  const zone = new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16);
+  return `${local.slice(0, -1)}${offset < 0 ? '-' : '+'}${zone}`;
+}
+
+/** The parameter that writes a value to a column. Throws `VALUE_DOES_NOT_FIT` where the server would round it in silence. */
+export function toParameter(column: Column, value: unknown, table: string): unknown {
+  const { dialect, kind } = column;
+  const isOwnDate = value instanceof Date && exactText(value) === undefined;
+  if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
+  if (dialect === 'mysql' && value instanceof Uint8Array && exactText(value) === undefined) return value;
+  const text = toText(column, value);
+  if (text === null || kind === 'text') return text;
+  if (!isOwnDate && !fits(column, text))
+    throw new OutboxError(
+      'VALUE_DOES_NOT_FIT',
+      `column ${column.name} of ${table} would round ${describeValue(text)}; give it a type with as many digits as the source's`,
+    );
+  return dialect === 'postgres' ? text : forMysql(column, text, typeof value === 'string');
+}
+
+function fits({ kind, scale, dialect }: Column, text: string): boolean {
+  if (kind === 'date') return !/\d:\d/.test(text) || /[ T]00:00:00(?:\.0*)?(?:$|[Z+ -])/.test(text);
+  if (kind === 'float4' || kind === 'float8') {
+    const number = Number(text);
+    if (!Number.isFinite(number)) return true;
+    if (scale !== undefined && Number(number.toFixed(scale)) !== number) return fitsAsFloat4(number, scale);
+    const digits = text.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '').length;
+    if (kind === 'float8') return digits <= 17;
+    const stored = Math.fround(number);
+    return stored === number || (digits <= 9 && Number(stored.toPrecision(digits)) === number);
+  }
+  const kept = kind === 'integer' && dialect === 'mysql' ? 0 : scale;
+  if (kept === undefined || kind === 'bits') return true;
+  const fraction = /\.(\d*[1-9])/.exec(text)?.[1] ?? '';
+  const exponent = /\de([+-]?\d+)$/i.exec(text)?.[1] ?? 0;
+  return fraction.length - Number(exponent) <= Math.max(0, kept);
+}
+
+/** A `float(7, 2)` of MySQL holds 0.1 as the nearest float, which is read with more digits. */
+function fitsAsFloat4(number: number, scale: number): boolean {
+  return Math.fround(Number(number.toFixed(scale))) === number;
+}
+
+function forMysql({ kind, scale }: Column, text: string, wasText: boolean): unknown {
+  if (kind === 'integer') return TRUTH[text] ?? text;
+  if (kind === 'bytes') return HEX.test(text) ? Buffer.from(text.slice(2), 'hex') : text;
+  if (kind === 'bits') {
+    const digits = TRUTH[text] ?? text;
+    const isBinary = /^[01]+$/.test(digits) && (wasText || digits.length === scale);
+    return Buffer.from(BigInt(isBinary ? `0b${digits}` : digits).toString(16).padStart(16, '0'), 'hex');
+  }
+  return kind === 'instant' || kind === 'datetime' ? inUtc(text) : text;
+}
+
+/** MySQL takes no offset. */
+function inUtc(text: string): string {
+  const match = /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d:\d\d)(\.\d+)?(Z|[+-]\d\d(?::\d\d)?)$/.exec(text);
+  if (match === null) return text;
+  const [, day = '', time = '', fraction = '', zone = ''] = match;
+  if (zone === 'Z' || zone === '+00') return `${day} ${time}${fraction}`;
+  const utc = new Date(`${day}T${time}${zone.length === 3 ? `${zone}:00` : zone}`).toISOString();
+  return `${utc.slice(0, 10)} ${utc.slice(11, 19)}${fraction}`;
+}

@@ -1,0 +1,69 @@
+/** Hashes of rows, and sums of them over ranges of hashed keys. Both servers compute them alike. */
+import type { SqlConnection } from '@quorate/sql';
+import { type Column, comparableSql } from './columns.js';
+import { verb } from './statements.js';
+import { keyOf, keySql } from './table-rows.js';
+import type { Table } from './table.js';
+
+/** The keys whose hash begins with one of `ranges`, which have `bits` bits each. */
+export interface Ranges {
+  readonly bits: number;
+  readonly ranges: readonly number[];
+}
+
+/** The rows of a range. */
+export interface Digest {
+  readonly count: number;
+  readonly sum: string;
+}
+
+export const KEY_BITS = 32;
+/** The one range that holds every key. */
+export const ALL_KEYS: Ranges = { bits: 0, ranges: [0] };
+
+/** The first bits of SHA-256 over some columns, as an integer. */
+function hashSql({ dialect }: Table, columns: readonly Column[], bits: number): string {
+  const texts = columns.map(comparableSql);
+  if (dialect === 'postgres') {
+    const text = texts.map((one) => `coalesce('+' || ${one}, '-')`).join(' || chr(31) || ');
+    return `('x' || left(encode(sha256(convert_to(${text}, 'UTF8')), 'hex'), ${bits / 4}))::bit(${bits})::bigint`;
+  }
+  const text = `concat_ws(char(31 using utf8mb4), ${texts.map((one) => `coalesce(concat('+', ${one}), '-')`).join(', ')})`;
+  return `cast(conv(left(sha2(${text}, 256), ${bits / 4}), 16, 10) as unsigned)`;
+}
+
+const rangeSql = (table: Table, bits: number): string => `(${hashSql(table, table.key, KEY_BITS)} >> ${KEY_BITS - bits})`;
+const rowSql = (table: Table, columns: readonly Column[]): string => hashSql(table, [...table.key, ...columns], 60);
+
+function fromSql(table: Table, { bits, ranges }: Ranges): string {
+  const list = ranges.map(Number).join() || 'null';
+  return `from ${table.path}${bits === 0 ? '' : ` where ${rangeSql(table, bits)} in (${list})`}`;
+}
+
+/** The digests of the ranges of `bits` bits that lie `within` larger ones. Scans the table. */
+export async function readDigests(
+  db: SqlConnection,
+  table: Table,
+  columns: readonly Column[],
+  within: Ranges,
+  bits: number,
+): Promise<Map<number, Digest>> {
+  const { rows } = await db.query(
+    `${verb(table.dialect, 'select')} ${rangeSql(table, bits)} as part, count(*) as size,
+     concat(sum(${rowSql(table, columns)})) as total ${fromSql(table, within)} group by 1`,
+  );
+  return new Map(rows.map(({ part, size, total }) => [Number(part), { count: Number(size), sum: String(total) }]));
+}
+
+/** The hash of every row in some ranges, or with `shown` the text of that column. Scans the table. */
+export async function readHashes(
+  db: SqlConnection,
+  table: Table,
+  columns: readonly Column[],
+  within: Ranges,
+  shown?: Column,
+): Promise<Map<string, string>> {
+  const value = shown === undefined ? `concat(${rowSql(table, columns)})` : comparableSql(shown);
+  const { rows } = await db.query(`${verb(table.dialect, 'select')} ${keySql(table)}, ${value} as sync_hash ${fromSql(table, within)}`);
+  return new Map(rows.map((row) => [keyOf(table, row), String(row['sync_hash'])]));
+}

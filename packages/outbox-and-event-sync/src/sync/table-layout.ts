@@ -1,0 +1,165 @@
+/** The columns and keys of a table, from the catalog of PostgreSQL, MySQL or MariaDB. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { quoteIdentifier, type ServerDialect, type SqlConnection } from '@quorate/sql';
+import type { Column, Kind } from './columns.js';
+
+/** The names of a table and its columns. */
+export interface TableNames {
+  readonly table: string;
+  /** The column with the primary key. */
+  readonly key: string;
+  /** A column with an integer that rises with every change of the row: a counter, or a hybrid time. */
+  readonly version: string;
+  /**
+   * The other columns to synchronise. In a JSON column a string is JSON text: `'"a"'` is the JSON string, `'null'` is JSON's
+   * null, and `null` is SQL's.
+   */
+  readonly columns: readonly string[];
+  /**
+   * A column without nulls that rises over the whole table, such as `updated_at`; index it together with the key. Each run then
+   * collects the rows that changed since the last. It misses deletions, and transactions that commit after a higher value was
+   * read; `reconcile` repairs both.
+   * @defaultValue rows are collected once, in the order of their keys
+   */
+  readonly watermark?: string;
+}
+
+/** A table as its server describes it. */
+export interface Layout {
+  readonly id: string;
+  readonly columns: readonly Column[];
+  /** Empty if it has none. */
+  readonly primaryKey: readonly string[];
+  readonly uniqueKeys: readonly (readonly string[])[];
+  /** The `id`s of the tables that its foreign keys refer to. */
+  readonly parents: readonly string[];
+  /** Whether a foreign key refers to it. */
+  readonly isReferenced: boolean;
+  /** Whether row-level security hides rows from this role. */
+  readonly isFiltered: boolean;
+}
+
+const KINDS: Readonly<Record<ServerDialect, readonly (readonly [RegExp, Kind])[]>> = {
+  postgres: [
+    [/\[\]$/, 'array'],
+    [/^(?:text|character varying)$/, 'text'],
+    [/^(?:smallint|integer|bigint)$/, 'integer'],
+    [/^numeric$/, 'decimal'],
+    [/^real$/, 'float4'],
+    [/^double precision$/, 'float8'],
+    [/^boolean$/, 'boolean'],
+    [/^bytea$/, 'bytes'],
+    [/^jsonb?$/, 'json'],
+    [/^timestamp with time zone$/, 'instant'],
+    [/^timestamp without time zone$/, 'datetime'],
+    [/^time without time zone$/, 'time'],
+    [/^date$/, 'date'],
+  ],
+  mysql: [
+    [/^(?:\w*char|\w*text|enum|set)\b/, 'text'],
+    [/^(?:(?:tiny|small|medium|big)?int|year)\b/, 'integer'],
+    [/^decimal\b/, 'decimal'],
+    [/^float\b/, 'float4'],
+    [/^double\b/, 'float8'],
+    [/^bit\b/, 'bits'],
+    [/^(?:\w*binary|\w*blob|geom\w+|\w*point|\w*linestring|\w*polygon|vector)\b/, 'bytes'],
+    [/^json\b/, 'json'],
+    [/^timestamp\b/, 'instant'],
+    [/^datetime\b/, 'datetime'],
+    [/^time\b/, 'time'],
+    [/^date\b/, 'date'],
+  ],
+};
+
+const kindOf = (dialect: ServerDialect, type: string): Kind =>
+  KINDS[dialect].find(([pattern]) => pattern.test(type))?.[1] ?? 'other';
+
+const POSTGRES = `
+  select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
+    'isReferenced', exists (select from pg_constraint where confrelid = c.oid),
+    'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
+    'keys', array(select json_build_object('isPrimary', i.indisprimary, 'columns', array(
+        select a.attname from unnest(i.indkey::int2[]) with ordinality as u (number, place)
+        join pg_attribute a on a.attrelid = c.oid and a.attnum = u.number where u.place <= i.indnkeyatts order by u.place))
+      from pg_index i where i.indrelid = c.oid and i.indisunique and i.indpred is null and i.indexprs is null),
+    'columns', array(select json_build_object('name', a.attname, 'generated', a.attgenerated <> '',
+        'type', format_type(coalesce(nullif(t.typbasetype, 0), t.oid), -1),
+        'declared', format_type(coalesce(nullif(t.typbasetype, 0), t.oid), greatest(a.atttypmod, t.typtypmod)))
+      from pg_attribute a join pg_type t on t.oid = a.atttypid
+      where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped order by a.attnum)
+  )::text as layout from pg_class c where c.oid = to_regclass($1::text)`;
+
+interface PostgresLayout extends Omit<Layout, 'columns' | 'primaryKey' | 'uniqueKeys'> {
+  readonly keys: readonly { readonly isPrimary: boolean; readonly columns: readonly string[] }[];
+  readonly columns: readonly (Pick<Column, 'name' | 'generated' | 'type'> & { readonly declared: string })[];
+}
+
+/** Reads the layout of a table. Throws `TABLE_MISSING`. */
+export async function readLayout(db: SqlConnection, table: string, schema: string | undefined): Promise<Layout> {
+  const path = tablePath(db.dialect, table, schema);
+  const layout = await (db.dialect === 'postgres' ? postgresLayout(db, path) : mysqlLayout(db, table, schema));
+  if (layout !== undefined) return layout;
+  throw new OutboxError('TABLE_MISSING', `there is no table ${path}; create it, or grant this role access to it`);
+}
+
+/** The name of a table in a statement. */
+export function tablePath(dialect: ServerDialect, table: string, schema: string | undefined): string {
+  return schema === undefined ? quoteIdentifier(dialect, table) : quoteIdentifier(dialect, schema, table);
+}
+
+async function postgresLayout(db: SqlConnection, path: string): Promise<Layout | undefined> {
+  const [found] = (await db.query<{ layout: string }>(POSTGRES, [path])).rows;
+  if (found === undefined) return undefined;
+  const { keys, columns, ...rest } = JSON.parse(found.layout) as PostgresLayout;
+  return {
+    ...rest,
+    primaryKey: keys.find(({ isPrimary }) => isPrimary)?.columns ?? [],
+    uniqueKeys: keys.map((key) => key.columns),
+    columns: columns.map(({ declared, ...column }) => {
+      const kind = kindOf('postgres', column.type);
+      const digits = /^(?:numeric\(\d+,|time(?:stamp)?\(|interval[a-z ]*\()(-?\d+)\)/.exec(declared)?.[1];
+      const scale = digits === undefined || kind === 'array' ? undefined : Number(digits);
+      return { ...column, quoted: quoteIdentifier('postgres', column.name), dialect: 'postgres', kind, scale };
+    }),
+  };
+}
+
+async function mysqlLayout(db: SqlConnection, table: string, schema: string | undefined): Promise<Layout | undefined> {
+  const select = async (columns: string, view: string, where: string): Promise<string[][]> => {
+    const list = columns.split(', ').map((column, index) => `convert(${column} using utf8mb4) as c${index}`);
+    const { rows } = await db.query(`select ${list.join(', ')} from information_schema.${view} where ${where}`, [
+      schema ?? null,
+      table,
+    ]);
+    return rows.map((row) => Object.values(row).map(String));
+  };
+  const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
+  const columns = await select('column_name, column_type, extra', 'columns', `${ours} order by ordinal_position`);
+  if (columns.length === 0) return undefined;
+  const indexed = await select('index_name, column_name', 'statistics', `${ours} and non_unique = 0 order by seq_in_index`);
+  const keyOf = (index: string | undefined): string[] => indexed.flatMap(([name, column = '']) => (name === index ? [column] : []));
+  const references = await select(
+    'table_name, referenced_table_name',
+    'referential_constraints',
+    'constraint_schema = coalesce(?, database()) and ? in (table_name, referenced_table_name)',
+  );
+  // JSON is a type in MySQL and a constraint in MariaDB; only the definition shows that.
+  const { rows } = await db.query<{ 'Create Table'?: string }>(`show create table ${tablePath('mysql', table, schema)}`);
+  const definition = rows[0]?.['Create Table'] ?? '';
+  return {
+    id: table,
+    primaryKey: keyOf('PRIMARY'),
+    uniqueKeys: [...new Set(indexed.map(([name]) => name))].map(keyOf),
+    parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
+    isReferenced: references.some(([, parent]) => parent === table),
+    isFiltered: false,
+    columns: columns.map(([name = '', type = '', extra = '']) => {
+      const quoted = quoteIdentifier('mysql', name);
+      const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
+      const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(type)?.[1];
+      const scale = digits ?? (/^(?:datetime|time)/.test(type) ? 0 : undefined);
+      const generated = /(?:virtual|stored|persistent) generated/i.test(extra);
+      return { name, quoted, dialect: 'mysql', kind, type, scale: scale === undefined ? undefined : Number(scale), generated };
+    }),
+  };
+}
