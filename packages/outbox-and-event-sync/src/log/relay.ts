@@ -6,10 +6,12 @@ import {
   drainOption,
   errorReporter,
   functionOption,
+  type Health,
   InvalidOptionError,
   linkSignals,
   sleep,
 } from '@quorate/runtime';
+import { HealthTracker } from '@quorate/runtime/internal';
 import { databaseOption, type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { pgChanges, type PgReplicationClient } from '@quorate/sql/pg-changes';
 import { LeaseLostError, RelayStateError } from '../errors.js';
@@ -71,6 +73,7 @@ class LogRelay<T extends object> implements Relay {
   readonly #connect: () => PgReplicationClient;
   readonly #settings: LogSettings<T>;
   readonly #stop = new AbortController();
+  readonly #health: HealthTracker;
   #state: RelayStatus['state'] = 'new';
   #paused = false;
   /** Present from the first transaction of a connection to its end. */
@@ -82,6 +85,8 @@ class LogRelay<T extends object> implements Relay {
     this.#db = db;
     this.#connect = connect;
     this.#settings = settings;
+    this.#health = new HealthTracker(settings.runtime);
+    this.#health.stopped();
   }
 
   async start({ signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
@@ -95,6 +100,10 @@ class LogRelay<T extends object> implements Relay {
       throw error;
     }
     this.#loop = this.#run();
+  }
+
+  health(): Health {
+    return this.#health.health();
   }
 
   wake(): void {
@@ -132,6 +141,7 @@ class LogRelay<T extends object> implements Relay {
     await this.#dispatcher?.drain(drainMs);
     this.#stop.abort();
     await this.#loop;
+    this.#health.stopped();
     this.#state = 'closed';
   }
 
@@ -144,9 +154,13 @@ class LogRelay<T extends object> implements Relay {
       try {
         // This also reports a slot that was dropped, which pgChanges would replace in silence.
         const { active } = await abortable(outboxSlotStatus(this.#db, slot), signal);
+        this.#health.succeeded();
         if (!active) await this.#read(delays);
       } catch (error) {
-        if (!signal.aborted && sqlStateOf(error) !== OBJECT_IN_USE) failures.error('fetch', error);
+        if (!signal.aborted && sqlStateOf(error) !== OBJECT_IN_USE) {
+          this.#health.failed(error);
+          failures.error('fetch', error);
+        }
       }
       await sleep(runtime, delays.nextMs(), { signal, keepAlive: true }).catch(() => undefined);
     }
