@@ -55,6 +55,11 @@ export interface TopicMessage<K extends string, P> {
   readonly topic: K;
   readonly key: string;
   readonly payload: P;
+  /**
+   * The payload as it was written, where `payload` holds one of its numbers rounded or with other digits, as with a 64-bit id
+   * from a trigger. Brokers send this text.
+   */
+  readonly payloadJson?: string;
   readonly headers: Readonly<Record<string, string>>;
   /** When it was published: milliseconds since the Unix epoch by the database's clock. */
   readonly createdAt: number;

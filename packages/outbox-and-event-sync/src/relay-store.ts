@@ -2,6 +2,7 @@ import type { Runtime } from '@quorate/runtime';
 import { isDataError } from '@quorate/sql';
 import type { Deliverable, Verdict } from './core/delivery.js';
 import type { Message, Topics } from './message.js';
+import { parsePayload } from './payload-json.js';
 
 /** A message in the hands of a relay. */
 export interface Fetched<T extends object = Topics> extends Deliverable {
@@ -174,7 +175,7 @@ export function fetchedMessage<T extends object>(row: MessageColumns, leases: Le
       id,
       topic,
       key,
-      payload: JSON.parse(row.payload) as unknown,
+      ...parsePayload(row.payload),
       headers: JSON.parse(row.headers) as Record<string, string>,
       createdAt: Number(row.createdAt),
       attempts,

@@ -3,5 +3,5 @@
  *
  * @packageDocumentation
  */
-export { followPostgres, type FollowPostgresOptions, type PostgresTarget } from './follow-postgres.js';
+export { type Following, followPostgres, type FollowPostgresOptions, type PostgresTarget } from './follow-postgres.js';
 export { readYourWrites, type ReadYourWrites, type ReadYourWritesOptions } from './read-your-writes.js';

@@ -1,132 +1,100 @@
-import { InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { QuorateError } from '@quorate/runtime';
+import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
-import { type PgChange, type PgRow, type PgTable, UNCHANGED } from '@quorate/sql/pg-changes';
-import type { ChainableCommander, Redis } from 'ioredis';
-import { warnOfEviction } from './redis-eviction.js';
+import type { Redis } from 'ioredis';
+import { lua } from './lua.gen.js';
+import { exactParsers, type RowChange, rowChange, tableName } from './redis-rows.js';
 
 /** Options of {@link redisTarget}. */
 export interface RedisTargetOptions {
   /** Begins the names of all keys. On a cluster it needs braces, such as `{shop}:`. @defaultValue '' */
   readonly prefix?: string;
+  /** The deadline of each call of Redis, in milliseconds. @defaultValue 10_000 */
+  readonly timeoutMs?: number;
 }
 
-/** Rows that are deleted at once. */
-const PAGE = 1_000;
+/** One run of the script. */
+interface Call {
+  /** Belongs to a copy. */
+  readonly copying: boolean;
+  /** Begins that copy. */
+  readonly begins?: boolean;
+  /** The table of which a page of rows is removed, from `cursor` on. */
+  readonly sweep?: string;
+  readonly cursor?: string;
+  readonly changes?: readonly RowChange[];
+  readonly position?: string | undefined;
+  readonly checkpoint?: string | undefined;
+}
+
+const APPLY = redisScript(lua['target-apply']);
+const EVICTION = { code: 'QUORATE_REPLICA_EVICTION', what: 'parts of a copy, which then lacks them', keysExpire: false };
 
 /**
  * Keeps PostgreSQL rows in Redis for `followPostgres`: each is a hash of its columns, such as `product:7`, without those that
- * are null. Rows of other schemas than `public` begin with it, and several key columns are joined by `:`.
+ * are null. Rows of other schemas than `public` begin with it, and several key columns are joined by `:`. A row whose name is
+ * taken, by another row or by a key of ours such as `product:rows`, is `product#["rows"]`: its key as JSON.
  *
  * The changes of a batch and the position in PostgreSQL's log are written in one atomic step. The position is in
  * `<prefix>postgres:position`. While a copy is made anew, the old rows stay until they are replaced. If Redis has
- * lost its data, the next batch rejects with `COPY_LOST`, and `followPostgres` makes a new copy.
+ * lost its data or gone back in time, the next batch rejects with `COPY_LOST`, and `followPostgres` makes a new copy.
  *
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
  * nobody notices. A warning says so.
  */
-export function redisTarget(client: Redis, { prefix = '' }: RedisTargetOptions = {}): PostgresTarget {
-  const position = `${prefix}postgres:position`;
-  /** Exists while a copy is made, and then becomes the position. */
-  const begun = `${prefix}postgres:copying`;
-  const tables = `${prefix}postgres:tables`;
-  const nameOf = ({ schema, name }: PgTable): string =>
-    `${prefix}${schema === 'public' ? '' : `${schema}.`}${name}`;
-  /** The names of all rows of a table, and those that a new copy has so far. */
-  const rowsOf = (table: string): string => `${table}:rows`;
-  const copiedOf = (table: string): string => `${table}:copied`;
+export function redisTarget(client: Redis, { prefix = '', timeoutMs }: RedisTargetOptions = {}): PostgresTarget {
+  const redis = openRedis(client, { timeoutMs });
+  const keyOf = (name: string): string => `${prefix}postgres:${name}`;
+  const keys = ['position', 'copying', 'checkpoint', 'tables'].map(keyOf);
+  /** The checkpoint that the next batch follows; undefined until it was read. */
+  let expected: string | undefined;
 
-  function set(write: ChainableCommander, table: PgTable, row: PgRow, copying: boolean): void {
-    const name = rowName(nameOf(table), table, row);
-    const columns = Object.entries(row).filter(([, value]) => value !== UNCHANGED);
-    const nulls = columns.filter(([, value]) => value === null).map(([column]) => column);
-    const values = columns
-      .filter(([, value]) => value !== null)
-      .flatMap(([column, value]) => [column, textOf(value)]);
-    if (nulls.length > 0) write.hdel(name, ...nulls);
-    if (values.length > 0) write.hset(name, ...values);
-    write.sadd(tables, nameOf(table)).sadd(rowsOf(nameOf(table)), name);
-    if (copying) write.sadd(copiedOf(nameOf(table)), name);
+  /** The client reconnects silently, so a call can reach a server that came back empty or older. That one changes nothing. */
+  async function run(call: Call, signal: AbortSignal | undefined): Promise<string> {
+    const cursor = await redis.run(APPLY, keys, [redis.keyPrefix, JSON.stringify({ changes: [], ...call, expected })], { signal });
+    if (typeof cursor !== 'string')
+      throw new QuorateError('COPY_LOST', `Redis no longer has the last batch in ${keyOf('checkpoint')}: it lost data or was replaced`);
+    if (expected !== undefined) expected = call.checkpoint ?? expected;
+    return cursor;
   }
 
-  function remove(write: ChainableCommander, table: PgTable, row: PgRow): void {
-    const name = rowName(nameOf(table), table, row);
-    write.del(name).srem(rowsOf(nameOf(table)), name);
-  }
-
-  async function removeRows(table: string, names: readonly string[]): Promise<void> {
-    for (let at = 0; at < names.length; at += PAGE) {
-      const page = names.slice(at, at + PAGE);
-      await done(
-        client
-          .multi()
-          .del(...page)
-          .srem(rowsOf(table), ...page),
-      );
-    }
-  }
-
-  async function apply(
-    change: PgChange,
-    write: ChainableCommander,
-    copying: boolean,
-  ): Promise<ChainableCommander> {
-    if (change.kind === 'insert') set(write, change.table, change.row, copying);
-    else if (change.kind === 'delete') remove(write, change.table, change.old);
-    else if (change.kind === 'update') {
-      if (change.old !== undefined) remove(write, change.table, change.old);
-      set(write, change.table, change.row, false);
-    } else if (change.kind === 'truncate') {
-      await done(write);
-      for (const table of change.tables)
-        await removeRows(nameOf(table), await client.smembers(rowsOf(nameOf(table))));
-      return client.multi();
-    }
-    return write;
+  async function sweep(table: string, copying: boolean, signal: AbortSignal | undefined): Promise<void> {
+    let cursor = '0';
+    do cursor = await run({ sweep: table, cursor, copying }, signal);
+    while (cursor !== '0');
   }
 
   return {
+    parsers: exactParsers,
     async hasCopy() {
-      void warnOfEviction(client);
-      return (await client.exists(position)) === 1;
+      void redis.warnOfEviction(EVICTION);
+      return Number(await redis.command(['exists', keyOf('position')])) === 1;
     },
-    async apply({ changes, position: reached, snapshot, first }) {
-      if (snapshot && first) {
-        const copied = (await client.smembers(tables)).map(copiedOf);
-        if (copied.length > 0) await client.del(copied);
-        await client.set(begun, '');
+    async checkpoint() {
+      void redis.warnOfEviction(EVICTION);
+      const [position, copying, checkpoint] = (await redis.command(['mget', ...keys.slice(0, 3)])) as (string | null)[];
+      expected = checkpoint ?? '';
+      return (position ?? copying) === null ? undefined : expected;
+    },
+    async apply({ changes: all, position, checkpoint, snapshot: copying, first }, signal) {
+      let changes: RowChange[] = [];
+      const emptied = new Set<string>();
+      for (const change of all) {
+        if (change.kind === 'truncate') {
+          for (const table of change.tables) emptied.add(tableName(prefix, table));
+          changes = changes.filter(({ table }) => !change.tables.some((one) => tableName(prefix, one) === table));
+        } else if (change.kind !== 'message') changes.push(rowChange(prefix, change));
       }
-      let write = client.multi();
-      for (const change of changes) write = await apply(change, write, snapshot);
-      if (snapshot && reached !== undefined) {
+      for (const table of emptied) await sweep(table, false, signal);
+      let call: Call = { copying, begins: copying && first, changes };
+      if (copying && position !== undefined) {
         // The copy is complete: what it does not have was deleted meanwhile.
-        for (const table of await client.smembers(tables)) {
-          await removeRows(table, await client.sdiff(rowsOf(table), copiedOf(table)));
-          write.del(copiedOf(table));
-        }
+        await run(call, signal);
+        for (const table of (await redis.command(['smembers', keyOf('tables')], { signal })) as string[])
+          await sweep(table, true, signal);
+        call = { copying };
       }
-      // The client reconnects silently, so a batch can reach a server that came back empty. It must not get a position.
-      const mark = snapshot ? begun : position;
-      if (reached !== undefined) write.set(mark, String(reached), 'XX');
-      if ((await done(write.exists(mark))) === 0)
-        throw new QuorateError('COPY_LOST', `Redis has lost ${mark} and its rows: it needs a new copy`);
-      if (snapshot && reached !== undefined) await client.rename(begun, position);
+      await run({ ...call, position: position?.toString(), checkpoint }, signal);
     },
   };
-}
-
-function rowName(table: string, { name, columns }: PgTable, row: PgRow): string {
-  const keys = columns.filter(({ key }) => key);
-  if (keys.length === 0)
-    throw new InvalidOptionError('publication', name, 'a publication of tables with primary keys');
-  return [table, ...keys.map((column) => textOf(row[column.name]))].join(':');
-}
-
-const textOf = (value: unknown): string =>
-  typeof value === 'string' ? value : value instanceof Date ? value.toISOString() : JSON.stringify(value);
-
-/** Runs a transaction. Returns the answer to its last command, or throws the first error. */
-async function done(write: ChainableCommander): Promise<unknown> {
-  const answers = (await write.exec()) ?? [];
-  for (const [error] of answers) if (error !== null) throw error;
-  return answers.at(-1)?.[1];
 }

@@ -39,6 +39,7 @@ export interface PgChangesOptions extends ErrorReportOptions {
    * Reading then goes on exactly behind that batch, so nothing comes twice. If the consumer or the server went back in time, the
    * slot is lost, or the tables changed in a way that the log does not show, `onError` gets `COPY_OUTDATED` and a new copy
    * begins. While nothing changes, an empty batch comes every ten seconds. A bare `position`, in digits, trusts the slot.
+   * Without a checkpoint, a slot that exists stays until the new copy is whole; an empty text drops it at once.
    * @defaultValue undefined: the slot alone remembers how far the consumer is
    */
   readonly checkpoint?: (signal: AbortSignal) => string | undefined | Promise<string | undefined>;
@@ -87,6 +88,8 @@ export interface PgChangesOptions extends ErrorReportOptions {
    * @defaultValue undefined: only the server's own `max_slot_wal_keep_size` counts, as it does while no consumer runs
    */
   readonly maxRetainedBytes?: number;
+  /** Called whenever the stream hears from the server, which is at least every ten seconds. */
+  readonly onAlive?: () => void;
   /** Ends the reading; the error is its reason. */
   readonly signal?: AbortSignal;
   /** @defaultValue systemRuntime */

@@ -42,6 +42,7 @@ const OPTIONS = {
   maxBufferedBytes: true,
   timeoutMs: true,
   maxRetainedBytes: true,
+  onAlive: true,
   signal: true,
   runtime: true,
   onError: true,
@@ -59,6 +60,7 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
   quoteIdentifier('postgres', options.publication);
   if (checkpoint !== undefined) functionOption('checkpoint', checkpoint);
   if (tables !== undefined) functionOption('tables', tables);
+  if (options.onAlive !== undefined) functionOption('onAlive', options.onAlive);
   if (timeZone !== undefined) identifierOption('timeZone', timeZone);
   if (maxRetainedBytes !== undefined) integerOption('maxRetainedBytes', maxRetainedBytes, { min: 1 });
   return {

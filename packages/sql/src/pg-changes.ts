@@ -181,8 +181,9 @@ class SlotReader {
     const { slot, snapshot = true, report } = this.#settings;
     const { shape } = await Publication.read(session, this.#settings);
     const confirmed = server.slot;
-    const trustsSlot = text === undefined ? !snapshot : /^\d+$/.test(text);
-    const saved = text === undefined || trustsSlot ? undefined : checkpointOption(text);
+    const hasNone = text === undefined || text === '';
+    const trustsSlot = hasNone ? !snapshot : /^\d+$/.test(text);
+    const saved = hasNone || trustsSlot ? undefined : checkpointOption(text);
     if (saved !== undefined) checkSource(server, saved, slot);
 
     let why = this.#outdated;
@@ -196,7 +197,7 @@ class SlotReader {
       else return { checkpoint: saved, confirmed };
     }
 
-    if (text !== undefined || confirmed !== 'missing') {
+    if (!hasNone || confirmed !== 'missing') {
       if (!snapshot) throw lostSlot(slot, why);
       report(new PgChangesError('COPY_OUTDATED', why), `slot ${slot} cannot go on, and a new copy begins`);
     }

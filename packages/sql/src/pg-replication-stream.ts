@@ -159,6 +159,7 @@ export class ReplicationStream {
     this.#unanswered = 0;
     this.#settings.health.succeeded();
     try {
+      this.#settings.onAlive?.();
       if (chunk[0] === 0x77 /* w: data */) this.#receive(chunk);
       else if (chunk[0] === 0x6b /* k: keepalive */ && chunk.length >= 18)
         this.#keepalive(chunk.readBigInt64BE(1), chunk[17] !== 0);
@@ -255,6 +256,8 @@ export class ReplicationStream {
   }
 
   #end(error: Error | undefined): void {
+    // The consumer may be busy, and meets the error later.
+    if (this.#ended === undefined && error !== undefined) this.#settings.health.failed(error);
     this.#ended ??= { error };
     this.#statusTimer?.cancel();
     this.#finished.resolve();

@@ -11,6 +11,7 @@ import {
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';
+import { stringifyPayload } from '../payload-json.js';
 import type { PublishBatch } from '../publisher.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
 import { BrokerError } from './errors.js';
@@ -170,8 +171,9 @@ export function orderOf(record: Pick<BrokerRecord, 'topic' | 'key'>): string {
   return `${record.topic}\u0000${record.key}`;
 }
 
-function toRecord({ id, topic, key, payload, headers, createdAt }: Message): BrokerRecord {
-  return { id, topic, key, payload: JSON.stringify(payload), headers, createdAt };
+function toRecord(message: Message): BrokerRecord {
+  const { id, topic, key, headers, createdAt } = message;
+  return { id, topic, key, payload: stringifyPayload(message), headers, createdAt };
 }
 
 function topicsOption(topics: readonly string[]): readonly string[] {

@@ -1,3 +1,4 @@
+import { payloadIn, stringifyPayload } from '../payload-json.js';
 import { stringsOf } from './headers.js';
 import type { BrokerRecord } from './contract.js';
 
@@ -25,7 +26,7 @@ export function fromEnvelope(bytes: Uint8Array, topic: string): BrokerRecord {
     id,
     topic,
     key,
-    payload: JSON.stringify(payload ?? null),
+    payload: stringifyPayload(payloadIn(text, payload)),
     headers: stringsOf(headers),
     createdAt: typeof createdAt === 'number' ? createdAt : 0,
   };

@@ -8,7 +8,7 @@
  * ```
  */
 import { setMaxListeners } from 'node:events';
-import { abortable, Alarm, describeValue, sleep } from '@quorate/runtime';
+import { abortable, Alarm, describeValue, type Health, sleep } from '@quorate/runtime';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
@@ -16,7 +16,7 @@ import { Courier } from '../courier.js';
 import type { Message } from '../message.js';
 import type { RelaySettings } from '../relay-options.js';
 import { type Failure, type Fetched, type Judged, type Settlement, sortVerdicts } from '../relay-store.js';
-import { decodeRecord } from './record.js';
+import { decodeRecord, type TextReader } from './record.js';
 
 /** The settings of a log relay. */
 export interface LogSettings<T extends object> extends RelaySettings<T> {
@@ -53,14 +53,20 @@ export class Dispatcher<T extends object> {
     return this.#backlog.size;
   }
 
+  /** The condition of the publisher. */
+  health(): Health {
+    return this.#courier.health();
+  }
+
   /** Takes a transaction or a part of one. Resolves when there is room for the next. */
-  async take(batch: PgChangeBatch, signal: AbortSignal): Promise<void> {
+  async take(batch: PgChangeBatch, textOf: TextReader, signal: AbortSignal): Promise<void> {
     const { slot, failures, maxInFlight, batchSize } = this.#settings;
     const messages: Fetched<T>[] = [];
     for (const change of batch.changes) {
       if (change.kind !== 'message' || change.prefix !== slot) continue;
+      const content = await textOf(change.content);
       try {
-        messages.push(decodeRecord(change.content, ++this.#seq, batch.committedAtMs ?? 0));
+        messages.push(decodeRecord(content ?? '', ++this.#seq, batch.committedAtMs ?? 0));
       } catch (error) {
         const text = describeValue(Buffer.from(change.content.subarray(0, 200)).toString());
         failures.report(error, `the relay passes over ${text} in the log, which is no message`);

@@ -1,8 +1,10 @@
 /** Messages in PostgreSQL's log: the prefix is the slot's name, the content is described in `docs/formats.md`. */
+import { isAscii } from 'node:buffer';
 import { choiceOption, identifierOption, InvalidOptionError } from '@quorate/runtime';
-import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { type Dialect, isDataError, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import { stringsOf } from '../brokers/headers.js';
 import { hashKey, type Message, type MessageRow } from '../message.js';
+import { payloadIn } from '../payload-json.js';
 import type { Fetched } from '../relay-store.js';
 import { missingSlot } from './slot.js';
 
@@ -39,27 +41,44 @@ function encodeRecord({ id, topic, key, headers, payload }: MessageRow): string 
   return `${VERSION}${JSON.stringify({ id, topic, key }).slice(0, -1)},"headers":${headers},"payload":${payload}}`;
 }
 
-const utf8 = new TextDecoder();
+/** Makes the function that reads the text of messages. The log has them in the encoding of the database. */
+export async function textReader(db: SqlConnection): Promise<TextReader> {
+  const { rows } = await db.query(`select current_setting('server_encoding') as encoding`);
+  const encoding = String(rows[0]?.['encoding']);
+  return async (content) => {
+    const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
+    if (encoding === 'UTF8' || isAscii(bytes)) return bytes.toString();
+    if (encoding === 'LATIN1') return bytes.toString('latin1');
+    const converted = await db
+      .query(`select convert_from(decode($1, 'hex'), $2) as text`, [bytes.toString('hex'), encoding])
+      .catch((error: unknown) => {
+        if (!isDataError(error)) throw error;
+      });
+    return converted?.rows[0]?.['text'] as string | undefined;
+  };
+}
+
+/** Resolves with the text of a message, or with undefined for bytes that are no text. */
+export type TextReader = (content: Uint8Array) => Promise<string | undefined>;
 
 /** Reads a message. Throws for other content, which any user of the database can write. */
 export function decodeRecord<T extends object>(
-  content: Uint8Array,
+  text: string,
   seq: number,
   createdAt: number,
 ): Fetched<T> {
-  const text = utf8.decode(content);
   choiceOption('version', text.charAt(0), [VERSION]);
   const record = (JSON.parse(text.slice(1)) ?? {}) as Record<string, unknown>;
   const id = identifierOption('id', record['id']);
   const topic = identifierOption('topic', record['topic']);
   const key = identifierOption('key', record['key'] ?? id);
-  const payload = record['payload'] ?? null;
+  const payload = payloadIn(text.slice(1), record['payload']);
   const headers = stringsOf(record['headers']);
   const message = {
     id,
     topic,
     key,
-    payload,
+    ...payload,
     headers,
     createdAt,
     attempts: 0,

@@ -1,25 +1,24 @@
 /** A relay that reads PostgreSQL's write-ahead log instead of a table. */
 import {
-  abortable,
-  type Backoff,
-  backoff,
   drainOption,
+  errorCode,
   errorReporter,
   functionOption,
   type Health,
   InvalidOptionError,
   linkSignals,
-  sleep,
 } from '@quorate/runtime';
-import { HealthTracker } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, HealthTracker, type Loop, settleWithin, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
 import { databaseOption, type SqlDatabase, sqlStateOf } from '@quorate/sql';
-import { pgChanges, type PgReplicationClient } from '@quorate/sql/pg-changes';
+import { boundedDatabase } from '@quorate/sql/internal';
+import { pgChanges, type PgChangeStream, type PgReplicationClient } from '@quorate/sql/pg-changes';
 import { LeaseLostError, RelayStateError } from '../errors.js';
 import { Failures } from '../failures.js';
 import type { Message, Topics } from '../message.js';
 import { type RelayOptions, relaySettings } from '../relay-options.js';
 import type { Relay, RelayStatus } from '../relay.js';
 import { Dispatcher, type LogSettings } from './dispatcher.js';
+import { textReader } from './record.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 
 /** Options of {@link createLogRelay}: those of a relay that do not concern tables, and these. */
@@ -43,6 +42,12 @@ export interface LogRelayOptions<T extends object = Topics> extends Omit<
 
 /** Another relay reads the slot. */
 const OBJECT_IN_USE = '55006';
+/** The pause between two checks of a relay that stands by. */
+const STANDBY_MS = 500;
+/** Messages that wait for the dispatcher, beside the `maxInFlight` that it holds. */
+const BUFFERED_BYTES = 2 ** 21;
+/** The stream has its own deadline, and a paused relay may wait for ever. */
+const NO_DEADLINE_MS = 2 ** 31 - 1;
 
 /**
  * A relay, not yet started, for the messages of `createOutbox({ slot })`. It has the guarantees of {@link Relay} while the slot
@@ -51,6 +56,8 @@ const OBJECT_IN_USE = '55006';
  * The log remembers one position. So after a crash or a lost connection, all messages since the oldest unfinished one come
  * again, and `attempts` and `seq` are counted anew. Messages behind a failing one of their key wait in memory; when they fill
  * `maxInFlight`, all keys wait. `start` rejects with `SLOT_MISSING` before `createOutboxSlot`.
+ *
+ * After `timeoutMs` of silence (by default 30 seconds) the relay connects again, and the server frees the slot.
  */
 export function createLogRelay<T extends object = Topics>(options: LogRelayOptions<T>): Relay {
   const { slot, connect, deadLetter, ...common } = options;
@@ -59,7 +66,7 @@ export function createLogRelay<T extends object = Topics>(options: LogRelayOptio
     if (value !== undefined)
       throw new InvalidOptionError(name, value, 'left out, because it concerns tables');
   }
-  const settings = relaySettings<T>(common);
+  const settings = relaySettings<T>({ ...common, timeoutMs: common.timeoutMs ?? 30_000 });
   return new LogRelay(databaseOption('db', options.db, 'postgres'), functionOption('connect', connect), {
     ...settings,
     failures: new Failures(settings.owner, errorReporter(settings.runtime, options), 'deadLetter'),
@@ -72,38 +79,48 @@ class LogRelay<T extends object> implements Relay {
   readonly #db: SqlDatabase;
   readonly #connect: () => PgReplicationClient;
   readonly #settings: LogSettings<T>;
-  readonly #stop = new AbortController();
-  readonly #health: HealthTracker;
+  /** Makes the health `stalled` unless the relay runs. */
+  readonly #life: HealthTracker;
   #state: RelayStatus['state'] = 'new';
   #paused = false;
+  #stream: PgChangeStream | undefined;
   /** Present from the first transaction of a connection to its end. */
   #dispatcher: Dispatcher<T> | undefined;
-  #loop: Promise<void> | undefined;
+  #loop: Loop | undefined;
+  #reading: Promise<unknown> | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(db: SqlDatabase, connect: () => PgReplicationClient, settings: LogSettings<T>) {
     this.#db = db;
     this.#connect = connect;
     this.#settings = settings;
-    this.#health = new HealthTracker(settings.runtime);
-    this.#health.stopped();
+    this.#life = new HealthTracker(settings.runtime);
+    this.#life.stopped();
   }
 
   async start({ signal }: { readonly signal?: AbortSignal } = {}): Promise<void> {
     if (this.#state !== 'new') throw new RelayStateError(this.#state);
     signal?.throwIfAborted();
     this.#state = 'running';
+    const { runtime, slot, failures } = this.#settings;
     try {
-      await abortable(outboxSlotStatus(this.#db, this.#settings.slot), signal);
+      await outboxSlotStatus(this.#bounded(signal), slot);
     } catch (error) {
       await this.close();
       throw error;
     }
-    this.#loop = this.#run();
-  }
-
-  health(): Health {
-    return this.#health.health();
+    if (this.#closed !== undefined) return;
+    this.#life.succeeded();
+    this.#loop = startLoop({
+      runtime,
+      what: `reading slot ${slot}`,
+      turnTimeoutMs: NO_DEADLINE_MS,
+      backoff: { minMs: 50, maxMs: 1_000 },
+      report: (error) => {
+        failures.error('fetch', error);
+      },
+      turn: (turn) => (this.#reading = this.#turn(turn)),
+    });
   }
 
   wake(): void {
@@ -128,6 +145,10 @@ class LogRelay<T extends object> implements Relay {
     };
   }
 
+  health(): Health {
+    return worstHealth(this.#life.health(), this.#loop?.health(), this.#stream?.health(), this.#dispatcher?.health());
+  }
+
   close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
     return (this.#closed ??= this.#close(drainOption(drainMs)));
   }
@@ -138,69 +159,72 @@ class LogRelay<T extends object> implements Relay {
 
   async #close(drainMs: number): Promise<void> {
     this.#state = 'closing';
+    this.#life.stopped();
     await this.#dispatcher?.drain(drainMs);
-    this.#stop.abort();
-    await this.#loop;
-    this.#health.stopped();
+    await this.#loop?.stop(0);
+    // The stream tells the server what was published.
+    await settleWithin(this.#settings.runtime, CLOSE_GRACE_MS, this.#reading);
     this.#state = 'closed';
   }
 
-  /** Reads the slot whenever it is free, until the relay closes. */
-  async #run(): Promise<void> {
-    const { runtime, slot, failures } = this.#settings;
-    const { signal } = this.#stop;
-    const delays = backoff(runtime, { minMs: 50, maxMs: 1_000 });
-    while (this.#state === 'running') {
-      try {
-        // This also reports a slot that was dropped, which pgChanges would replace in silence.
-        const { active } = await abortable(outboxSlotStatus(this.#db, slot), signal);
-        this.#health.succeeded();
-        if (!active) await this.#read(delays);
-      } catch (error) {
-        if (!signal.aborted && sqlStateOf(error) !== OBJECT_IN_USE) {
-          this.#health.failed(error);
-          failures.error('fetch', error);
-        }
-      }
-      await sleep(runtime, delays.nextMs(), { signal, keepAlive: true }).catch(() => undefined);
-    }
+  #bounded(signal: AbortSignal | undefined): SqlDatabase {
+    const { timeoutMs } = this.#settings;
+    return boundedDatabase(this.#db, { statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs, signal });
   }
 
-  /** Reads for as long as one connection lasts. The next one begins anew, at the position that the server knows. */
-  async #read(delays: Backoff): Promise<void> {
-    const { runtime, slot, batchSize } = this.#settings;
-    const lost = new AbortController();
-    using ended = linkSignals(this.#stop.signal, lost.signal);
+  /** Reads the slot if it is free. */
+  async #turn(turn: Turn): Promise<number> {
+    // This also reports a slot that was dropped, which pgChanges would replace in silence.
+    const { active } = await outboxSlotStatus(this.#bounded(turn.signal), this.#settings.slot);
+    try {
+      if (!active) await this.#read(turn);
+    } catch (error) {
+      if (sqlStateOf(error) !== OBJECT_IN_USE && errorCode(error) !== 'SLOT_IN_USE') throw error;
+    }
+    return STANDBY_MS;
+  }
+
+  /**
+   * Reads for as long as one connection lasts. The next one begins anew, at the position that the server knows, so the relay
+   * keeps no position that a restored or promoted server could misread.
+   */
+  async #read({ signal, progress }: Turn): Promise<void> {
+    const { runtime, slot, batchSize, timeoutMs } = this.#settings;
+    const textOf = await textReader(this.#bounded(signal));
+    using ended = linkSignals(signal);
     let connected = false;
     const batches = pgChanges({
       slot,
       publication: PUBLICATION,
       snapshot: false,
       maxChanges: batchSize,
+      maxBufferedBytes: BUFFERED_BYTES,
+      timeoutMs,
       runtime,
       signal: ended.signal,
+      onAlive: progress,
       onError: ({ cause }) => {
-        lost.abort(cause);
+        ended.abort(cause);
       },
       connect: () => {
         if (connected) throw new LeaseLostError([0]);
         connected = true;
         const client = this.#connect();
         client.on('error', (error) => {
-          lost.abort(error);
+          ended.abort(error);
         });
         return client;
       },
     });
+    this.#stream = batches;
     try {
       for await (const batch of batches) {
-        delays.reset();
         this.#dispatcher ??= new Dispatcher(this.#settings, () => this.#paused || this.#state !== 'running');
-        await this.#dispatcher.take(batch, ended.signal);
+        await this.#dispatcher.take(batch, textOf, ended.signal);
       }
     } finally {
       this.#dispatcher?.abandon();
-      this.#dispatcher = undefined;
+      this.#dispatcher = this.#stream = undefined;
     }
   }
 }

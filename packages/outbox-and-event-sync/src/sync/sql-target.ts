@@ -27,7 +27,7 @@ export function sqlTarget(
   const INSERT = sql('insert into sync_position (position, name) values (?, ?)');
   const UPDATE = sql('update sync_position set position = ? where name = ?');
 
-  async function read(on: SqlConnection, name: string, lock: '' | 'for update', call?: Partial<TargetCall>): Promise<string | undefined> {
+  async function read(on: Pick<SqlDatabase, 'query'>, name: string, lock: '' | 'for update', call?: Partial<TargetCall>): Promise<string | undefined> {
     const { rows } = await withSchema('syncSchema', () => on.query<{ position: string }>(`${READ} ${lock}`, [name], call));
     return rows[0]?.position;
   }
