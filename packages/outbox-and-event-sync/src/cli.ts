@@ -15,6 +15,7 @@ import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { NEVER, runPlain } from './plain-sql.js';
+import { syncCommand } from './sync-command.js';
 
 const database: CliOption = {
   value: 'URL',
@@ -139,7 +140,7 @@ const migrateTables: CliCommand = {
 export function main(args: readonly string[], output?: CliOutput): Promise<number> {
   return runCli(
     'quorate-outbox',
-    { status, list, show, retry, skip, replay, migrate: migrateTables },
+    { status, list, show, retry, skip, replay, migrate: migrateTables, sync: syncCommand(output) },
     args,
     output,
   );

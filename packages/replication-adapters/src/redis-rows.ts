@@ -18,8 +18,9 @@ export interface RowChange {
   readonly unchanged: readonly string[];
 }
 
-/** The ends of the names of our own keys. */
-const RESERVED = /:(?:rows|copied)$|postgres:(?:position|copying|checkpoint|tables)$/;
+/** The ends of the names of our own keys: those of each table, and those under `postgres:`. */
+const OF_TABLES = ['rows', 'copied'];
+const OF_POSTGRES = ['position', 'copying', 'checkpoint', 'tables'];
 
 /** The beginning of the names of a table's rows. */
 export function tableName(prefix: string, { schema, name }: PgTable): string {
@@ -51,8 +52,10 @@ function rowName(prefix: string, table: PgTable, row: PgRow): RowName {
   if (key.length === 0) throw new InvalidOptionError('publication', table.name, 'a publication of tables with primary keys');
   const parts = key.map((column) => textOf(row[column]));
   const name = [tableName(prefix, table), ...parts].join(':');
-  const spare = (): string => `${tableName(prefix, table)}#${JSON.stringify(parts)}`;
-  if (RESERVED.test(name) && parts.length === 1 && !parts.join().includes(':')) return { name: spare() };
+  const spare = (): string => `${tableName(prefix, table)}:#${JSON.stringify(parts)}`;
+  const end = parts.join(':');
+  const isOurs = OF_TABLES.includes(end) || (tableName('', table) === 'postgres' && OF_POSTGRES.includes(end));
+  if (isOurs || end.startsWith('#["')) return { name: spare() };
   if (parts.length === 1 || !parts.some((part) => part.includes(':'))) return { name };
   const present = key.filter((column) => row[column] !== null);
   return { name, spare: spare(), key: Object.fromEntries(present.map((column) => [column, textOf(row[column])])) };

@@ -33,7 +33,7 @@ const EVICTION = { code: 'QUORATE_REPLICA_EVICTION', what: 'parts of a copy, whi
 /**
  * Keeps PostgreSQL rows in Redis for `followPostgres`: each is a hash of its columns, such as `product:7`, without those that
  * are null. Rows of other schemas than `public` begin with it, and several key columns are joined by `:`. A row whose name is
- * taken, by another row or by a key of ours such as `product:rows`, is `product#["rows"]`: its key as JSON.
+ * taken, by another row or by a key of ours such as `product:rows`, is `product:#["rows"]`: its key as JSON.
  *
  * The changes of a batch and the position in PostgreSQL's log are written in one atomic step. The position is in
  * `<prefix>postgres:position`. While a copy is made anew, the old rows stay until they are replaced. If Redis has

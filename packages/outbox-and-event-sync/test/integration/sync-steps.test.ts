@@ -99,11 +99,10 @@ describe.each([
       item('older', time, 2),
       item('tie', time + 1n, 3),
     ]);
-    expect(await reconcile({ from: table(from), to: table(to) })).toEqual({
-      repaired: 0,
-      removed: 0,
-      conflicts: ['2'],
-    });
+    const both = { from: table(from), to: table(to) };
+    expect(await reconcile({ ...both, compare: 'versions' })).toEqual({ repaired: 0, removed: 0, conflicts: ['2'] });
+    expect(await reconcile(both)).toEqual({ repaired: 1, removed: 0, conflicts: ['2'] });
+    expect((await rowsOf(to)).map(({ name }) => name)).toEqual(['newer', 'stored', 'tie', 'stored']);
   });
 
   it('merges by key, and by a function that loses none of concurrent changes', async () => {
