@@ -7,7 +7,7 @@ export interface ParsedPayload {
 }
 
 /** Finds every number that may not survive, and little else. */
-const SUSPECT = /[\d.]{16}|\.\d*0(?!\d)|\d[eE][+-]?\d+\s*(?:[,\]}]|$)/;
+const SUSPECT = /[\d.]{16}|\.\d*0(?!\d)|\.0{6}|(?:-0|\d[eE][+-]?\d+)\s*(?:[,\]}]|$)/;
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*|[{}[\],:]/g;
 
 /** Parses a payload. */
@@ -18,7 +18,8 @@ export function parsePayload(json: string): ParsedPayload {
 
 function isExact(json: string): boolean {
   if (!SUSPECT.test(json)) return true;
-  for (const [token] of json.matchAll(TOKENS)) if (/^[-\d]/.test(token) && String(Number(token)) !== token) return false;
+  for (const [token] of json.matchAll(TOKENS))
+    if (/^[-\d]/.test(token) && String(Number(token)) !== token) return false;
   return true;
 }
 
@@ -35,7 +36,8 @@ export function payloadIn(json: string, parsed: unknown): ParsedPayload {
   let start: number | undefined;
   for (const { 0: token, index } of json.matchAll(TOKENS)) {
     if (depth === 1 && token === ':' && JSON.parse(previous) === 'payload') start = index + 1;
-    if (depth === 1 && start !== undefined && (token === ',' || token === '}')) [found, start] = [json.slice(start, index), undefined];
+    if (depth === 1 && start !== undefined && (token === ',' || token === '}'))
+      [found, start] = [json.slice(start, index), undefined];
     if (token === '{' || token === '[') depth++;
     if (token === '}' || token === ']') depth--;
     previous = token;

@@ -9,7 +9,14 @@ import {
   synchronize,
   syncSchema,
 } from '@quorate/outbox-and-event-sync/sync';
-import { deferred, describeError, errorCode, InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
+import {
+  deferred,
+  describeError,
+  errorCode,
+  InvalidOptionError,
+  randomId,
+  systemRuntime,
+} from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/cli';
 import { databaseOption, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
@@ -20,7 +27,8 @@ type Show = (line: string) => void;
 
 const BAR_WIDTH = 30;
 /** Errors that no further attempt cures. */
-const REFUSALS = /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|INVALID_)/;
+const REFUSALS =
+  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|INVALID_)/;
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
@@ -33,22 +41,44 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
     options: {
       from: { value: 'URL', required: true, help: 'the source: postgres://… or mysql://…' },
       to: { value: 'URL', required: true, help: 'the copy' },
-      tables: { value: 'NAMES', help: 'such as customer,shop.order, parents first; with --follow all published ones by default' },
+      tables: {
+        value: 'NAMES',
+        help: 'such as customer,shop.order, parents first; with --follow all published ones by default',
+      },
       compare: { help: 'changes nothing, and fails if the tables differ' },
-      'max-removed-share': { value: 'NUMBER', help: "the share of a copy's rows that may be removed, 0.5 by default" },
+      'max-removed-share': {
+        value: 'NUMBER',
+        help: "the share of a copy's rows that may be removed, 0.5 by default",
+      },
       follow: { value: 'SLOT', help: "goes on with every change of PostgreSQL's log until it is stopped" },
       publication: { value: 'NAME', help: 'the publication to follow; by default it is named as the slot' },
     },
     async run(values) {
       const { from = '', to = '', follow, tables } = values;
       for (const name of follow === undefined ? ['publication'] : ['compare', 'max-removed-share'])
-        if (name in values) throw new InvalidOptionError(`--${name}`, values[name], `used ${follow === undefined ? 'with' : 'without'} --follow`);
+        if (name in values)
+          throw new InvalidOptionError(
+            `--${name}`,
+            values[name],
+            `used ${follow === undefined ? 'with' : 'without'} --follow`,
+          );
       await using source = await openDatabase(from, { option: '--from' });
       await using copy = await openDatabase(to, { option: '--to' });
-      const [original, target] = [databaseOption('--from', source.database), databaseOption('--to', copy.database)];
+      const [original, target] = [
+        databaseOption('--from', source.database),
+        databaseOption('--to', copy.database),
+      ];
       try {
-        if (follow !== undefined) return await followLog(databaseOption('--from', original, 'postgres'), target, values, show, output?.error);
-        if (tables === undefined) throw new InvalidOptionError('--tables', tables, 'names separated by commas');
+        if (follow !== undefined)
+          return await followLog(
+            databaseOption('--from', original, 'postgres'),
+            target,
+            values,
+            show,
+            output?.error,
+          );
+        if (tables === undefined)
+          throw new InvalidOptionError('--tables', tables, 'names separated by commas');
         return await copyTables(original, target, values, show);
       } finally {
         if (output === undefined) redraw('');
@@ -57,7 +87,12 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
   };
 }
 
-async function copyTables(source: SqlDatabase, copy: SqlDatabase, values: Values, show: Show): Promise<Record<string, unknown>> {
+async function copyTables(
+  source: SqlDatabase,
+  copy: SqlDatabase,
+  values: Values,
+  show: Show,
+): Promise<Record<string, unknown>> {
   const dryRun = values['compare'] !== undefined;
   const share = values['max-removed-share'];
   const results: Record<string, Record<string, number>> = {};
@@ -65,13 +100,19 @@ async function copyTables(source: SqlDatabase, copy: SqlDatabase, values: Values
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
       schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
-    const path = (db: SqlDatabase): string => quoteIdentifier(db.dialect, ...((names(db).schema === undefined ? [table] : [schema, table]) as [string]));
+    const path = (db: SqlDatabase): string =>
+      quoteIdentifier(
+        db.dialect,
+        ...((names(db).schema === undefined ? [table] : [schema, table]) as [string]),
+      );
     const from = sqlTable({ db: source, ...names(source), batchSize: 2_000 });
     const to = sqlTable({ db: copy, ...names(copy) });
     show(`${id}: comparing`);
     let copied = 0;
     if (!dryRun && (await copy.query(`select 1 from ${path(copy)} limit 1`)).rowCount === 0) {
-      const total = Number((await source.query(`select count(*) as total from ${path(source)}`)).rows[0]?.['total']);
+      const total = Number(
+        (await source.query(`select count(*) as total from ${path(source)}`)).rows[0]?.['total'],
+      );
       // An interrupted load needs no position: the next comparison finds what is missing.
       const name = `quorate-outbox sync ${randomId(systemRuntime)}`;
       await migrate(copy, syncSchema);
@@ -79,16 +120,26 @@ async function copyTables(source: SqlDatabase, copy: SqlDatabase, values: Values
         name,
         from: { collect: (after, signal) => withoutHistory(from.collect(after, signal)) },
         to,
-        onProgress: ({ received, perSecond }) => show(`${id}: ${progressBar(received, total)} ${Math.round(perSecond)} rows/s`),
+        onProgress: ({ received, perSecond }) =>
+          show(`${id}: ${progressBar(received, total)} ${Math.round(perSecond)} rows/s`),
       }));
       await copy.query(withPlaceholders(copy.dialect, 'delete from sync_position where name = ?'), [name]);
     }
-    const { repaired, removed } = await reconcile({ from, to, dryRun, ...(share !== undefined && { maxRemovedShare: Number(share) }) });
+    const { repaired, removed } = await reconcile({
+      from,
+      to,
+      dryRun,
+      ...(share !== undefined && { maxRemovedShare: Number(share) }),
+    });
     results[id] = dryRun ? { different: repaired, extra: removed } : { copied, repaired, removed };
   }
-  const differing = Object.entries(results).filter(([, { different = 0, extra = 0 }]) => different + extra > 0);
+  const differing = Object.entries(results).filter(
+    ([, { different = 0, extra = 0 }]) => different + extra > 0,
+  );
   if (differing.length === 0) return results;
-  const lines = differing.map(([id, { different, extra }]) => `${id} has ${different} missing or different rows, and ${extra} extra`);
+  const lines = differing.map(
+    ([id, { different, extra }]) => `${id} has ${different} missing or different rows, and ${extra} extra`,
+  );
   throw new OutboxError('TABLES_DIFFER', lines.join('; '));
 }
 

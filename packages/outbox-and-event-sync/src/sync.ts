@@ -4,9 +4,24 @@
  *
  * @packageDocumentation
  */
-export type { Change, ChangeBatch, Conflict, SourceTable, SyncRun, SyncSource, SyncTarget, TargetCall, Version } from './sync/contract.js';
+export type {
+  Change,
+  ChangeBatch,
+  Conflict,
+  SourceTable,
+  SyncRun,
+  SyncSource,
+  SyncTarget,
+  TargetCall,
+  Version,
+} from './sync/contract.js';
 export { type Merge, mergeChanges, type Merged } from './sync/merge.js';
-export { pgChangesSource, type PgChangesSourceOptions, pgTablesSource, type PgTablesSourceOptions } from './sync/pg-changes-source.js';
+export {
+  pgChangesSource,
+  type PgChangesSourceOptions,
+  pgTablesSource,
+  type PgTablesSourceOptions,
+} from './sync/pg-changes-source.js';
 export { pushSource, type PushSource } from './sync/push-source.js';
 export { reconcile, type ReconcileOptions, type Reconciliation } from './sync/reconcile.js';
 export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './sync/sql-table.js';

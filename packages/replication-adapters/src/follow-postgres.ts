@@ -9,8 +9,20 @@ import {
   QuorateError,
   systemRuntime,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, settleWithin, startLoop, type Turn, withDeadline, worstHealth } from '@quorate/runtime/internal';
-import { type PgChangeBatch, pgChanges, type PgChangesOptions, type PgChangeStream } from '@quorate/sql/pg-changes';
+import {
+  CLOSE_GRACE_MS,
+  settleWithin,
+  startLoop,
+  type Turn,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import {
+  type PgChangeBatch,
+  pgChanges,
+  type PgChangesOptions,
+  type PgChangeStream,
+} from '@quorate/sql/pg-changes';
 
 /** A copy that is fed from PostgreSQL: a cache, a search index, another database. */
 export interface PostgresTarget {
@@ -132,7 +144,9 @@ class Follower {
       for await (const batch of this.stream) {
         const { changes, snapshot, first, position } = batch;
         const isIdle = changes.length === 0 && first && !snapshot;
-        const removes = snapshot ? first || position !== undefined : changes.some(({ kind }) => kind === 'truncate');
+        const removes = snapshot
+          ? first || position !== undefined
+          : changes.some(({ kind }) => kind === 'truncate');
         await this.#call(signal, removes ? REMOVING_FACTOR : 1, (limit) =>
           isIdle && target.checkpoint === undefined ? this.#checkCopy() : target.apply(batch, limit),
         );
@@ -155,13 +169,18 @@ class Follower {
   async #checkCopy(): Promise<void> {
     const hadCopy = this.#hadCopy;
     this.#hadCopy = await this.#target.hasCopy();
-    if (hadCopy && !this.#hadCopy) throw new QuorateError('COPY_LOST', 'the target has lost its copy, and gets a new one');
+    if (hadCopy && !this.#hadCopy)
+      throw new QuorateError('COPY_LOST', 'the target has lost its copy, and gets a new one');
   }
 
   async #call<T>(signal: AbortSignal, factor: number, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { runtime = systemRuntime, timeoutMs = 30_000 } = this.#options;
     try {
-      return await withDeadline(runtime, { timeoutMs: factor * timeoutMs, signal, what: 'a call of the target' }, work);
+      return await withDeadline(
+        runtime,
+        { timeoutMs: factor * timeoutMs, signal, what: 'a call of the target' },
+        work,
+      );
     } catch (error) {
       this.#targetError = error;
       throw error;

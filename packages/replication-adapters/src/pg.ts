@@ -3,5 +3,10 @@
  *
  * @packageDocumentation
  */
-export { type Following, followPostgres, type FollowPostgresOptions, type PostgresTarget } from './follow-postgres.js';
+export {
+  type Following,
+  followPostgres,
+  type FollowPostgresOptions,
+  type PostgresTarget,
+} from './follow-postgres.js';
 export { readYourWrites, type ReadYourWrites, type ReadYourWritesOptions } from './read-your-writes.js';

@@ -1,6 +1,12 @@
 /** The names and fields of PostgreSQL's rows in Redis. Pure. */
 import { InvalidOptionError } from '@quorate/runtime';
-import { type PgChange, type PgChangesOptions, type PgRow, type PgTable, UNCHANGED } from '@quorate/sql/pg-changes';
+import {
+  type PgChange,
+  type PgChangesOptions,
+  type PgRow,
+  type PgTable,
+  UNCHANGED,
+} from '@quorate/sql/pg-changes';
 
 /** The name of a row's hash. With `spare`, another row may have taken `name`, and `key` tells them apart. */
 interface RowName {
@@ -33,13 +39,17 @@ export function rowChange(prefix: string, change: Extract<PgChange, { readonly t
   const nameOf = (row: PgRow): RowName => rowName(prefix, change.table, row);
   if (change.kind === 'delete') return { table, old: nameOf(change.old), fields: [], unchanged: [] };
   const old = change.kind === 'update' ? change.old : undefined;
-  const columns = Object.entries(change.row).map(([name, value]) => [name, value === UNCHANGED ? (old?.[name] ?? value) : value] as const);
+  const columns = Object.entries(change.row).map(
+    ([name, value]) => [name, value === UNCHANGED ? (old?.[name] ?? value) : value] as const,
+  );
   const name = nameOf(Object.fromEntries(columns));
   return {
     table,
     old: change.kind === 'insert' ? undefined : old === undefined ? name : nameOf(old),
     new: name,
-    fields: columns.flatMap(([column, value]) => (value === null || value === UNCHANGED ? [] : [column, textOf(value)])),
+    fields: columns.flatMap(([column, value]) =>
+      value === null || value === UNCHANGED ? [] : [column, textOf(value)],
+    ),
     unchanged: columns.flatMap(([column, value]) => (value === UNCHANGED ? [column] : [])),
   };
 }
@@ -48,17 +58,25 @@ function rowName(prefix: string, table: PgTable, row: PgRow): RowName {
   const { columns, primaryKey = [] } = table;
   // With `replica identity full` every column is marked as a key.
   const byPrimaryKey = primaryKey.length > 0 && columns.every(({ key }) => key);
-  const key = columns.filter((column) => (byPrimaryKey ? primaryKey.includes(column.name) : column.key)).map(({ name }) => name);
-  if (key.length === 0) throw new InvalidOptionError('publication', table.name, 'a publication of tables with primary keys');
+  const key = columns
+    .filter((column) => (byPrimaryKey ? primaryKey.includes(column.name) : column.key))
+    .map(({ name }) => name);
+  if (key.length === 0)
+    throw new InvalidOptionError('publication', table.name, 'a publication of tables with primary keys');
   const parts = key.map((column) => textOf(row[column]));
   const name = [tableName(prefix, table), ...parts].join(':');
   const spare = (): string => `${tableName(prefix, table)}:#${JSON.stringify(parts)}`;
   const end = parts.join(':');
-  const isOurs = OF_TABLES.includes(end) || (tableName('', table) === 'postgres' && OF_POSTGRES.includes(end));
+  const isOurs =
+    OF_TABLES.includes(end) || (tableName('', table) === 'postgres' && OF_POSTGRES.includes(end));
   if (isOurs || end.startsWith('#["')) return { name: spare() };
   if (parts.length === 1 || !parts.some((part) => part.includes(':'))) return { name };
   const present = key.filter((column) => row[column] !== null);
-  return { name, spare: spare(), key: Object.fromEntries(present.map((column) => [column, textOf(row[column])])) };
+  return {
+    name,
+    spare: spare(),
+    key: Object.fromEntries(present.map((column) => [column, textOf(row[column])])),
+  };
 }
 
 const textOf = (value: unknown): string =>
@@ -74,9 +92,11 @@ export function exactParsers(types: Types): Types {
       return (text) => {
         const value = parse(text);
         if (value instanceof Date) return dateText(value, text);
-        if (typeof value === 'number') return Number.isFinite(value) && (String(value) === text || /e/.test(text)) ? String(value) : text;
+        if (typeof value === 'number')
+          return Number.isFinite(value) && (String(value) === text || /e/.test(text)) ? String(value) : text;
         if (typeof value === 'bigint' || value === null) return text;
-        const mayRound = typeof value === 'object' && !(value instanceof Uint8Array) && /[\d.]{16}|:\d\d\.\d{4}/.test(text);
+        const mayRound =
+          typeof value === 'object' && !(value instanceof Uint8Array) && /[\d.]{16}|:\d\d\.\d{4}/.test(text);
         return mayRound ? text : textOf(value);
       };
     },

@@ -28,7 +28,11 @@ interface Call {
 }
 
 const APPLY = redisScript(lua['target-apply']);
-const EVICTION = { code: 'QUORATE_REPLICA_EVICTION', what: 'parts of a copy, which then lacks them', keysExpire: false };
+const EVICTION = {
+  code: 'QUORATE_REPLICA_EVICTION',
+  what: 'parts of a copy, which then lacks them',
+  keysExpire: false,
+};
 
 /**
  * Keeps PostgreSQL rows in Redis for `followPostgres`: each is a hash of its columns, such as `product:7`, without those that
@@ -42,7 +46,10 @@ const EVICTION = { code: 'QUORATE_REPLICA_EVICTION', what: 'parts of a copy, whi
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
  * nobody notices. A warning says so.
  */
-export function redisTarget(client: Redis, { prefix = '', timeoutMs }: RedisTargetOptions = {}): PostgresTarget {
+export function redisTarget(
+  client: Redis,
+  { prefix = '', timeoutMs }: RedisTargetOptions = {},
+): PostgresTarget {
   const redis = openRedis(client, { timeoutMs });
   const keyOf = (name: string): string => `${prefix}postgres:${name}`;
   const keys = ['position', 'copying', 'checkpoint', 'tables'].map(keyOf);
@@ -51,9 +58,17 @@ export function redisTarget(client: Redis, { prefix = '', timeoutMs }: RedisTarg
 
   /** The client reconnects silently, so a call can reach a server that came back empty or older. That one changes nothing. */
   async function run(call: Call, signal: AbortSignal | undefined): Promise<string> {
-    const cursor = await redis.run(APPLY, keys, [redis.keyPrefix, JSON.stringify({ changes: [], ...call, expected })], { signal });
+    const cursor = await redis.run(
+      APPLY,
+      keys,
+      [redis.keyPrefix, JSON.stringify({ changes: [], ...call, expected })],
+      { signal },
+    );
     if (typeof cursor !== 'string')
-      throw new QuorateError('COPY_LOST', `Redis no longer has the last batch in ${keyOf('checkpoint')}: it lost data or was replaced`);
+      throw new QuorateError(
+        'COPY_LOST',
+        `Redis no longer has the last batch in ${keyOf('checkpoint')}: it lost data or was replaced`,
+      );
     if (expected !== undefined) expected = call.checkpoint ?? expected;
     return cursor;
   }
@@ -72,7 +87,9 @@ export function redisTarget(client: Redis, { prefix = '', timeoutMs }: RedisTarg
     },
     async checkpoint() {
       void redis.warnOfEviction(EVICTION);
-      const [position, copying, checkpoint] = (await redis.command(['mget', ...keys.slice(0, 3)])) as (string | null)[];
+      const [position, copying, checkpoint] = (await redis.command(['mget', ...keys.slice(0, 3)])) as (
+        string | null
+      )[];
       expected = checkpoint ?? '';
       return (position ?? copying) === null ? undefined : expected;
     },
@@ -82,7 +99,9 @@ export function redisTarget(client: Redis, { prefix = '', timeoutMs }: RedisTarg
       for (const change of all) {
         if (change.kind === 'truncate') {
           for (const table of change.tables) emptied.add(tableName(prefix, table));
-          changes = changes.filter(({ table }) => !change.tables.some((one) => tableName(prefix, one) === table));
+          changes = changes.filter(
+            ({ table }) => !change.tables.some((one) => tableName(prefix, one) === table),
+          );
         } else if (change.kind !== 'message') changes.push(rowChange(prefix, change));
       }
       for (const table of emptied) await sweep(table, false, signal);

@@ -20,7 +20,14 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
-import { type Checkpoint, decodeCheckpoint, encodeCheckpoint, Replay, startingAt, trustedAt } from './core/pg-checkpoint.js';
+import {
+  type Checkpoint,
+  decodeCheckpoint,
+  encodeCheckpoint,
+  Replay,
+  startingAt,
+  trustedAt,
+} from './core/pg-checkpoint.js';
 import {
   lostSlot,
   type PgChangeBatch,
@@ -32,7 +39,15 @@ import { type ReaderSettings, readerSettings } from './pg-changes-settings.js';
 import { Publication } from './pg-publication.js';
 import { literal, ReplicationSession } from './pg-replication-session.js';
 import { OutdatedError, type Progress, ReplicationStream, SET_BACK } from './pg-replication-stream.js';
-import { checkSource, createSlot, dropSlot, reaches, type Server, surviveFailOver, takeSlot } from './pg-slot.js';
+import {
+  checkSource,
+  createSlot,
+  dropSlot,
+  reaches,
+  type Server,
+  surviveFailOver,
+  takeSlot,
+} from './pg-slot.js';
 import { SlotLimit } from './pg-slot-limit.js';
 import { copyTables } from './pg-snapshot.js';
 
@@ -136,7 +151,11 @@ class SlotReader {
         wasInUse = false;
         const start = yield* checkpoint === undefined
           ? this.#resumeAtSlot(session, server)
-          : this.#resumeAtCheckpoint(session, server, await abortable(Promise.resolve(checkpoint(signal)), signal));
+          : this.#resumeAtCheckpoint(
+              session,
+              server,
+              await abortable(Promise.resolve(checkpoint(signal)), signal),
+            );
         for await (const batch of this.#follow(session, server, start)) {
           pauses.reset();
           yield batch;
@@ -177,7 +196,11 @@ class SlotReader {
   }
 
   /** Goes on behind the consumer's checkpoint, or with a new copy if the slot cannot. */
-  async *#resumeAtCheckpoint(session: ReplicationSession, server: Server, text: string | undefined): Batches<Start> {
+  async *#resumeAtCheckpoint(
+    session: ReplicationSession,
+    server: Server,
+    text: string | undefined,
+  ): Batches<Start> {
     const { slot, snapshot = true, report } = this.#settings;
     const { shape } = await Publication.read(session, this.#settings);
     const confirmed = server.slot;
@@ -192,7 +215,8 @@ class SlotReader {
       if (trustsSlot) return { checkpoint: trustedAt(server, shape, confirmed), confirmed };
       if (saved === undefined) why = 'the consumer has no checkpoint';
       else if (saved.copying !== undefined) why = 'the last copy was interrupted';
-      else if (confirmed > saved.position) why = 'the consumer went back in time, or somebody else moved the slot';
+      else if (confirmed > saved.position)
+        why = 'the consumer went back in time, or somebody else moved the slot';
       else if (!(await reaches(session, server, saved))) why = SET_BACK;
       else return { checkpoint: saved, confirmed };
     }
@@ -256,9 +280,15 @@ class SlotReader {
         const { changes, first, position, commit, count, surprises } = next;
         if (publication !== undefined && (surprises || runtime.monotonic() - checkedAt >= stream.statusMs))
           await ReplicationSession.once(settings, checkTables);
-        if (position === undefined) checkpoint = { ...checkpoint, part: commit && { ...commit, changes: count } };
+        if (position === undefined)
+          checkpoint = { ...checkpoint, part: commit && { ...commit, changes: count } };
         else {
-          this.#reached = checkpoint = { ...checkpoint, position, last: commit ?? checkpoint.last, part: undefined };
+          this.#reached = checkpoint = {
+            ...checkpoint,
+            position,
+            last: commit ?? checkpoint.last,
+            part: undefined,
+          };
           progress.delivered = position;
         }
         yield {

@@ -99,7 +99,8 @@ export class Publication {
   knows(table: PgTable): boolean {
     const known = this.#tables.get(nameOf(table));
     if (known === undefined) return this.#ignored.has(nameOf(table));
-    const list = ({ columns }: PgTable): string => JSON.stringify(columns.map(({ name, typeOid }) => [name, typeOid]));
+    const list = ({ columns }: PgTable): string =>
+      JSON.stringify(columns.map(({ name, typeOid }) => [name, typeOid]));
     return list(known) === list(table);
   }
 
@@ -123,8 +124,13 @@ export class Publication {
   #shapeWith(widths: readonly number[]): string {
     const described = [...this.#tables.values()].map((table, index) => [
       [table.oid, table.schema, table.name, table.filter, table.primaryKey, table.unpublished],
-      table.columns.slice(0, widths[index]).map(({ name, typeOid, definition }) => [name, typeOid, definition]),
+      table.columns
+        .slice(0, widths[index])
+        .map(({ name, typeOid, definition }) => [name, typeOid, definition]),
     ]);
-    return [createHash('sha256').update(JSON.stringify(described)).digest('hex').slice(0, 16), ...widths].join();
+    return [
+      createHash('sha256').update(JSON.stringify(described)).digest('hex').slice(0, 16),
+      ...widths,
+    ].join();
   }
 }

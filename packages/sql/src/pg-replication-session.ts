@@ -64,7 +64,10 @@ export class ReplicationSession {
   }
 
   /** Runs `work` on a connection of its own. */
-  static async once<T>(settings: SessionSettings, work: (session: ReplicationSession) => Promise<T>): Promise<T> {
+  static async once<T>(
+    settings: SessionSettings,
+    work: (session: ReplicationSession) => Promise<T>,
+  ): Promise<T> {
     const session = new ReplicationSession(settings);
     try {
       await session.open();
@@ -104,10 +107,15 @@ export class ReplicationSession {
   /** Runs a statement. With `finishing` it runs although the reader was told to stop. */
   query<Row = TextRow>(
     text: string,
-    { parserOf = AS_TEXT, finishing = false }: { readonly parserOf?: ParserOf; readonly finishing?: boolean } = {},
+    {
+      parserOf = AS_TEXT,
+      finishing = false,
+    }: { readonly parserOf?: ParserOf; readonly finishing?: boolean } = {},
   ): Promise<Row[]> {
     this.#running++;
-    const result = this.#queue.then(() => this.#run(text, parserOf, finishing)).finally(() => this.#running--);
+    const result = this.#queue
+      .then(() => this.#run(text, parserOf, finishing))
+      .finally(() => this.#running--);
     this.#queue = result.catch(() => undefined);
     return result as Promise<Row[]>;
   }
@@ -125,7 +133,9 @@ export class ReplicationSession {
   async end(): Promise<void> {
     this.#heartbeat?.cancel();
     await settleWithin(this.#settings.runtime, END_MS, this.#client.end());
-    const { connection } = this.#client as { readonly connection?: { readonly stream?: { destroy(): void } } };
+    const { connection } = this.#client as {
+      readonly connection?: { readonly stream?: { destroy(): void } };
+    };
     connection?.stream?.destroy();
   }
 
@@ -134,10 +144,14 @@ export class ReplicationSession {
     const signal = finishing ? undefined : this.#settings.signal;
     signal?.throwIfAborted();
     if (this.#lost !== undefined) throw this.#lost;
-    const answer = abortable(this.#client.query({ text, types: { getTypeParser: parserOf } } as never), signal);
+    const answer = abortable(
+      this.#client.query({ text, types: { getTypeParser: parserOf } } as never),
+      signal,
+    );
     // Making a slot waits for open transactions, and a filter may scan for long. Neither is silence.
     while (!(await settleWithin(runtime, timeoutMs, answer)))
-      if (!(await this.#isAtWork())) throw (this.#lost = new DeadlineError(timeoutMs, 'a statement on PostgreSQL'));
+      if (!(await this.#isAtWork()))
+        throw (this.#lost = new DeadlineError(timeoutMs, 'a statement on PostgreSQL'));
     return (await answer).rows;
   }
 
@@ -157,7 +171,8 @@ export class ReplicationSession {
   #beat(): void {
     this.#heartbeat = this.#settings.runtime.setTimer(this.#settings.timeoutMs / 3, () => {
       // The next statement throws what this one meets.
-      if (this.#running === 0) this.query('select 1').catch((error: unknown) => (this.#lost ??= error as Error));
+      if (this.#running === 0)
+        this.query('select 1').catch((error: unknown) => (this.#lost ??= error as Error));
       this.#beat();
     });
   }

@@ -48,7 +48,8 @@ interface StreamStart {
 /** The stream cannot continue what the consumer has. The message says why. */
 export class OutdatedError extends Error {}
 /** The reason when the server lacks transactions that the consumer got. */
-export const SET_BACK = 'the server went back in time, as after a restore or a fail-over to a standby that was behind';
+export const SET_BACK =
+  'the server went back in time, as after a restore or a fail-over to a standby that was behind';
 
 const STATUS_MS = 10_000;
 /** A consumer that is behind loses no more progress than this with its connection. */
@@ -211,7 +212,8 @@ export class ReplicationStream {
       if (!replay.sent(end)) throw new OutdatedError(SET_BACK);
       this.#sent = end;
     }
-    const isDone = this.#isIdle() && progress.acknowledged >= progress.delivered && end > progress.acknowledged;
+    const isDone =
+      this.#isIdle() && progress.acknowledged >= progress.delivered && end > progress.acknowledged;
     // The slot never passes a stored checkpoint. That is how a consumer that went back in time is recognised.
     const mayPass = this.#settings.checkpoint === undefined;
     if (isDone && mayPass) progress.acknowledged = end;

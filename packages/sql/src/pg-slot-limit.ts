@@ -58,7 +58,10 @@ export class SlotLimit {
         this.#exceeded.abort(figures);
         await drop(session, name, pid);
       } else if (bytes > this.maxBytes / 2 && !this.#isBehind) {
-        this.settings.report(new SqlError('SLOT_BEHIND', figures), `the consumer of slot ${name} is far behind`);
+        this.settings.report(
+          new SqlError('SLOT_BEHIND', figures),
+          `the consumer of slot ${name} is far behind`,
+        );
       }
       this.#isBehind = bytes > this.maxBytes / 2;
     }

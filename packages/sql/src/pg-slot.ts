@@ -43,13 +43,19 @@ export async function takeSlot(
   const [found] = await session.query(
     `select *, database = current_database() as here from pg_replication_slots where slot_name = ${literal(slot)}`,
   );
-  if (found !== undefined && (found['plugin'] !== 'pgoutput' || found['here'] !== 't' || found['two_phase'] === 't'))
+  if (
+    found !== undefined &&
+    (found['plugin'] !== 'pgoutput' || found['here'] !== 't' || found['two_phase'] === 't')
+  )
     throw new PgChangesError(
       'SLOT_UNSUITABLE',
       `slot ${slot} belongs to another plugin or database, or has two_phase; take another name`,
     );
   if (server['locked'] !== 't' || found?.['active'] === 't')
-    throw new PgChangesError('SLOT_IN_USE', `another connection reads slot ${slot}; this one waits for its end`);
+    throw new PgChangesError(
+      'SLOT_IN_USE',
+      `another connection reads slot ${slot}; this one waits for its end`,
+    );
   const [identity = {}] = await session.query('IDENTIFY_SYSTEM');
   const isLost = found?.['wal_status'] === 'lost' || typeof found?.['invalidation_reason'] === 'string';
   return {
@@ -58,7 +64,8 @@ export async function takeSlot(
     end: positionOf(identity['xlogpos'] ?? '0/0'),
     version: Number(server['version']),
     isStandby: server['standby'] === 't',
-    slot: found === undefined ? 'missing' : isLost ? 'lost' : positionOf(found['confirmed_flush_lsn'] ?? '0/0'),
+    slot:
+      found === undefined ? 'missing' : isLost ? 'lost' : positionOf(found['confirmed_flush_lsn'] ?? '0/0'),
   };
 }
 
@@ -73,7 +80,11 @@ export function checkSource(server: Server, { source }: History, slot: string): 
 }
 
 /** Whether the server's log still reaches a checkpoint. The stream then shows whether it has the same transactions. */
-export async function reaches(session: ReplicationSession, server: Server, checkpoint: Checkpoint): Promise<boolean> {
+export async function reaches(
+  session: ReplicationSession,
+  server: Server,
+  checkpoint: Checkpoint,
+): Promise<boolean> {
   if (server.timeline <= checkpoint.timeline)
     return server.timeline === checkpoint.timeline && reachOf(checkpoint) <= server.end;
   const [file] = await session.query(`TIMELINE_HISTORY ${server.timeline}`);
@@ -81,14 +92,22 @@ export async function reaches(session: ReplicationSession, server: Server, check
 }
 
 /** Makes a slot in the old syntax, which every version understands. Resolves with the position at which it begins. */
-export async function createSlot(session: ReplicationSession, slot: string, forCopy: boolean): Promise<bigint> {
+export async function createSlot(
+  session: ReplicationSession,
+  slot: string,
+  forCopy: boolean,
+): Promise<bigint> {
   const how = forCopy ? 'TEMPORARY LOGICAL pgoutput USE_SNAPSHOT' : 'LOGICAL pgoutput NOEXPORT_SNAPSHOT';
   const [created] = await session.query(`CREATE_REPLICATION_SLOT ${slot} ${how}`);
   return positionOf(created?.['consistent_point'] ?? '0/0');
 }
 
 /** Lets standbys keep a copy of the slot, where the server can. */
-export async function surviveFailOver(session: ReplicationSession, slot: string, server: Server): Promise<void> {
+export async function surviveFailOver(
+  session: ReplicationSession,
+  slot: string,
+  server: Server,
+): Promise<void> {
   if (server.version >= FAILOVER_SINCE && !server.isStandby)
     await session.query(`ALTER_REPLICATION_SLOT ${slot} (FAILOVER true)`, { finishing: true });
 }

@@ -92,7 +92,7 @@ async function* pages(
     return session.query<PgRow>(`fetch ${count} from quorate_copy`, { parserOf });
   };
   await session.query(`declare quorate_copy no scroll cursor for ${query}`);
-  for (let rows = await fetch(FIRST_ROWS); rows.length > 0; ) {
+  for (let rows = await fetch(FIRST_ROWS); rows.length > 0;) {
     health.succeeded();
     const next = fetch((rows.length * maxBufferedBytes) / 4 / bytes);
     yield rows;

@@ -39,7 +39,11 @@ test('decodes each kind of message', () => {
   expect(decode(messages.update)).toMatchObject({ kind: 'update', row: { id: '2' }, old: { id: '1' } });
   expect(decode(messages.delete)).toMatchObject({ kind: 'delete', old: { id: '1', name: null } });
   expect(decode(messages.truncate)).toMatchObject({ kind: 'truncate', tables: [{ name: 'product' }] });
-  expect(decode(messages.begin)).toEqual({ kind: 'begin', committedAtMs: 946_684_800_000, commitPosition: 0n });
+  expect(decode(messages.begin)).toEqual({
+    kind: 'begin',
+    committedAtMs: 946_684_800_000,
+    commitPosition: 0n,
+  });
   expect(decode(messages.commit)).toEqual({ kind: 'commit', position: 2n ** 32n + 9n });
   expect(decode(messages.message)).toEqual({
     kind: 'message',

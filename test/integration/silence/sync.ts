@@ -1,5 +1,11 @@
 import { createLogRelay, createOutbox, createOutboxSlot } from '@quorate/outbox-and-event-sync';
-import { pgTablesSource, sqlTable, sqlTables, startSync, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import {
+  pgTablesSource,
+  sqlTable,
+  sqlTables,
+  startSync,
+  syncSchema,
+} from '@quorate/outbox-and-event-sync/sync';
 import { followPostgres } from '@quorate/replication-adapters/pg';
 import { redisTarget } from '@quorate/replication-adapters/redis';
 import { migrate, type SqlDatabase } from '@quorate/sql';
@@ -48,7 +54,8 @@ async function publishedElsewhere(site: Site) {
   return published(site, url, url);
 }
 
-const has = async (db: SqlDatabase, id: string) => (await db.query(`select 1 from item where id = '${id}'`)).rowCount === 1;
+const has = async (db: SqlDatabase, id: string) =>
+  (await db.query(`select 1 from item where id = '${id}'`)).rowCount === 1;
 
 export const rows: Row[] = [
   {
@@ -66,7 +73,11 @@ export const rows: Row[] = [
           batch.acknowledge();
         }
       })().catch(site.tell);
-      return { health: stream.health, close: stream.close, work: () => insert().then((id) => () => seen.has(id)) };
+      return {
+        health: stream.health,
+        close: stream.close,
+        work: () => insert().then((id) => () => seen.has(id)),
+      };
     },
   },
   {
@@ -80,7 +91,15 @@ export const rows: Row[] = [
       await createOutboxSlot(db, slot);
       const seen = new Set<unknown>();
       const publish = { job: ({ payload }: { payload: unknown }) => void seen.add(payload) };
-      const relay = createLogRelay({ db: open(site.url, site), connect, slot, timeoutMs, onError, publish, deadLetter() {} });
+      const relay = createLogRelay({
+        db: open(site.url, site),
+        connect,
+        slot,
+        timeoutMs,
+        onError,
+        publish,
+        deadLetter() {},
+      });
       await relay.start();
       let count = 0;
       return {
@@ -123,12 +142,19 @@ export const rows: Row[] = [
     server: 'redis',
     async start(site) {
       const { options, insert } = await publishedElsewhere(site);
-      const [client, direct] = [new Redis(site.url, { socketTimeout: site.timeoutMs }), new Redis(site.directUrl)];
+      const [client, direct] = [
+        new Redis(site.url, { socketTimeout: site.timeoutMs }),
+        new Redis(site.directUrl),
+      ];
       client.on('error', () => {});
       site.defer(() => [client, direct].forEach((one) => one.disconnect()));
       const target = redisTarget(client, { prefix: `${site.name}:`, timeoutMs: site.timeoutMs * 0.9 });
       const { health, close } = followPostgres({ ...options, target });
-      return { health, close, work: () => insert().then((id) => () => direct.exists(`${site.name}:item:${id}`)) };
+      return {
+        health,
+        close,
+        work: () => insert().then((id) => () => direct.exists(`${site.name}:item:${id}`)),
+      };
     },
   },
   ...(['postgres', 'mysql'] as const).flatMap((server): Row[] => [
@@ -142,7 +168,13 @@ export const rows: Row[] = [
         await migrate(direct, syncSchema);
         await direct.query(TABLE);
         const { timeoutMs, onError } = options;
-        const { health, close } = startSync({ name: 'items', from: pgTablesSource(options), to: sqlTables({ db: site.db() }), timeoutMs, onError });
+        const { health, close } = startSync({
+          name: 'items',
+          from: pgTablesSource(options),
+          to: sqlTables({ db: site.db() }),
+          timeoutMs,
+          onError,
+        });
         return { health, close, work: () => insert().then((id) => () => has(direct, id)) };
       },
     },
@@ -150,14 +182,22 @@ export const rows: Row[] = [
       parts: ['Sync'],
       backend: `${server} table`,
       server,
-      takeover: { after: /update sync_position/ },
+      // The name of the row with the history, which is written last.
+      takeover: { after: /[\da-f]{64}/ },
       async start({ db, directDb, copy, timeoutMs, tell }) {
         const direct = directDb();
         await migrate(direct, syncSchema);
         for (const name of ['item', 'original']) await direct.query(TABLE.replace('item', name));
         const from = sqlTable({ db: db(), table: 'original', watermark: 'at', timeoutMs });
         const to = sqlTable({ db: db(), table: 'item' });
-        const { health, close } = startSync({ name: 'items', from, to, timeoutMs, pollMs: 200, onError: tell });
+        const { health, close } = startSync({
+          name: 'items',
+          from,
+          to,
+          timeoutMs,
+          pollMs: 200,
+          onError: tell,
+        });
         let at = 100 * copy;
         return {
           health,
@@ -181,8 +221,15 @@ export const rows: Row[] = [
       await migrate(db, syncSchema);
       await db.query(TABLE.replace('item', 'copy'));
       const { timeoutMs, onError } = options;
-      const { health, close } = startSync({ name: 'items', from: pgTablesSource(options), to: sqlTable({ db, table: 'copy' }), timeoutMs, onError });
-      const isCopied = async (id: string) => (await db.query('select from copy where id = $1', [id])).rowCount === 1;
+      const { health, close } = startSync({
+        name: 'items',
+        from: pgTablesSource(options),
+        to: sqlTable({ db, table: 'copy' }),
+        timeoutMs,
+        onError,
+      });
+      const isCopied = async (id: string) =>
+        (await db.query('select from copy where id = $1', [id])).rowCount === 1;
       return { health, close, work: () => insert().then((id) => () => isCopied(id)) };
     },
   },

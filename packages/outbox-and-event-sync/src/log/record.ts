@@ -62,11 +62,7 @@ export async function textReader(db: SqlConnection): Promise<TextReader> {
 export type TextReader = (content: Uint8Array) => Promise<string | undefined>;
 
 /** Reads a message. Throws for other content, which any user of the database can write. */
-export function decodeRecord<T extends object>(
-  text: string,
-  seq: number,
-  createdAt: number,
-): Fetched<T> {
+export function decodeRecord<T extends object>(text: string, seq: number, createdAt: number): Fetched<T> {
   choiceOption('version', text.charAt(0), [VERSION]);
   const record = (JSON.parse(text.slice(1)) ?? {}) as Record<string, unknown>;
   const id = identifierOption('id', record['id']);

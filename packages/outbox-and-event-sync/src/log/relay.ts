@@ -8,7 +8,15 @@ import {
   InvalidOptionError,
   linkSignals,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, HealthTracker, type Loop, settleWithin, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  HealthTracker,
+  type Loop,
+  settleWithin,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { databaseOption, type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgChanges, type PgChangeStream, type PgReplicationClient } from '@quorate/sql/pg-changes';
@@ -146,7 +154,12 @@ class LogRelay<T extends object> implements Relay {
   }
 
   health(): Health {
-    return worstHealth(this.#life.health(), this.#loop?.health(), this.#stream?.health(), this.#dispatcher?.health());
+    return worstHealth(
+      this.#life.health(),
+      this.#loop?.health(),
+      this.#stream?.health(),
+      this.#dispatcher?.health(),
+    );
   }
 
   close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {

@@ -70,7 +70,8 @@ export function textSql({ dialect, kind, quoted, scale = 1 }: Column): string {
 export function comparableSql(column: Column): string {
   const { dialect, kind, quoted } = column;
   if (kind === 'boolean') return `${quoted}::bool::int::text`;
-  if (dialect === 'postgres' && (kind === 'float4' || kind === 'float8')) return `replace(${quoted}::float8::text, 'e+', 'e')`;
+  if (dialect === 'postgres' && (kind === 'float4' || kind === 'float8'))
+    return `replace(${quoted}::float8::text, 'e+', 'e')`;
   const text = kind === 'instant' ? `replace(${textSql(column)}, '+00', '')` : textSql(column);
   if (kind !== 'decimal' && (dialect === 'postgres' || !TIMES.includes(kind))) return text;
   return `case when ${text} like '%.%' then trim(trailing '.' from trim(trailing '0' from ${text})) else ${text} end`;
@@ -100,7 +101,9 @@ export function sameValue(a: Column, first: unknown, b: Column, second: unknown)
 function exactJson(text: string): unknown {
   try {
     return JSON.parse(
-      text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi, (token) => (token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`)),
+      text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi, (token) =>
+        token.startsWith('"') ? `"s${token.slice(1)}` : `"n${token}"`,
+      ),
     );
   } catch {
     return text;
@@ -162,7 +165,7 @@ function fits({ kind, scale, dialect }: Column, text: string): boolean {
     if (!Number.isFinite(number)) return true;
     if (scale !== undefined && Number(number.toFixed(scale)) !== number) return fitsAsFloat4(number, scale);
     const digits = text.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '').length;
-    if (kind === 'float8') return digits <= 17;
+    if (kind === 'float8') return !/^-?\d+$/.test(text) ? digits <= 17 : BigInt(number) === BigInt(text) || String(number) === text;
     const stored = Math.fround(number);
     return stored === number || (digits <= 9 && Number(stored.toPrecision(digits)) === number);
   }
@@ -184,7 +187,12 @@ function forMysql({ kind, scale }: Column, text: string, wasText: boolean): unkn
   if (kind === 'bits') {
     const digits = TRUTH[text] ?? text;
     const isBinary = /^[01]+$/.test(digits) && (wasText || digits.length === scale);
-    return Buffer.from(BigInt(isBinary ? `0b${digits}` : digits).toString(16).padStart(16, '0'), 'hex');
+    return Buffer.from(
+      BigInt(isBinary ? `0b${digits}` : digits)
+        .toString(16)
+        .padStart(16, '0'),
+      'hex',
+    );
   }
   return kind === 'instant' || kind === 'datetime' ? inUtc(text) : text;
 }

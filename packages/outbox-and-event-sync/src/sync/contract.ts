@@ -86,7 +86,11 @@ export interface SyncSource<Row> {
    * Yields the batches after a position, from the beginning without one. The next batch is asked for when the target has the
    * last. A source that waits for changes ends the wait when `signal` aborts.
    */
-  readonly collect: (after: string | undefined, signal?: AbortSignal, run?: SyncRun) => AsyncIterable<ChangeBatch<Row>>;
+  readonly collect: (
+    after: string | undefined,
+    signal?: AbortSignal,
+    run?: SyncRun,
+  ) => AsyncIterable<ChangeBatch<Row>>;
 }
 
 /** The destination of changes. */

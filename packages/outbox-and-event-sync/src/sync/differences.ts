@@ -33,7 +33,8 @@ const RANGES_AT_A_TIME = 4_096;
 const KEYS_AT_A_TIME = 65_536;
 
 /** The insides of a table of `sqlTable`; undefined for one of the user's own. */
-export const contentsOf = (table: SqlTable): Contents | undefined => (table as { readonly [CONTENTS]?: Contents })[CONTENTS];
+export const contentsOf = (table: SqlTable): Contents | undefined =>
+  (table as { readonly [CONTENTS]?: Contents })[CONTENTS];
 
 interface Side {
   readonly contents: Contents;
@@ -42,10 +43,19 @@ interface Side {
 }
 
 /** Compares digests of ranges of keys, and splits those that differ. Each step scans both tables. */
-export async function findDifferences({ from, to, compare, timeoutMs, signal }: Comparison): Promise<Differences> {
+export async function findDifferences({
+  from,
+  to,
+  compare,
+  timeoutMs,
+  signal,
+}: Comparison): Promise<Differences> {
   const [ofSource, ofCopy] = [contentsOf(from), contentsOf(to)];
   if (ofSource === undefined || ofCopy === undefined) return byVersions(from, to, signal);
-  const [original, copied] = [(await ofSource.describe()).checkReadable(), (await ofCopy.describe()).checkReadable()];
+  const [original, copied] = [
+    (await ofSource.describe()).checkReadable(),
+    (await ofCopy.describe()).checkReadable(),
+  ];
   const pairs = comparedColumns(original, copied, compare ?? (ofCopy.isMerged ? 'versions' : 'values'));
   const source: Side = { contents: ofSource, table: original, columns: pairs.map(([column]) => column) };
   const copy: Side = { contents: ofCopy, table: copied, columns: pairs.map(([, column]) => column) };
@@ -82,7 +92,8 @@ export async function findDifferences({ from, to, compare, timeoutMs, signal }: 
       }
     }
     await compareKeys({ bits, ranges: small });
-    for (const ranges of parts(large, RANGES_AT_A_TIME, signal)) await compareRanges({ bits, ranges }, bits + SPLIT_BITS);
+    for (const ranges of parts(large, RANGES_AT_A_TIME, signal))
+      await compareRanges({ bits, ranges }, bits + SPLIT_BITS);
   }
 
   await compareRanges(ALL_KEYS, 8);
@@ -90,22 +101,39 @@ export async function findDifferences({ from, to, compare, timeoutMs, signal }: 
 }
 
 /** The version, and the columns of the source that the copy has too. */
-function comparedColumns(original: Table, copy: Table, compare: 'values' | 'versions'): (readonly [Column, Column])[] {
+function comparedColumns(
+  original: Table,
+  copy: Table,
+  compare: 'values' | 'versions',
+): (readonly [Column, Column])[] {
   const names = (columns: readonly Column[]): string[] => columns.map(({ name }) => name);
   const { table: id, schema = '' } = original.naming;
   const special = names([...original.key, ...(original.version ? [original.version] : [])]);
   const others = names(original.columns).filter((name) => !special.includes(name));
   // A copy with a list of columns may have more or fewer of them than the source.
-  copy.checkSource({ id, schema, name: id, key: names(original.key), columns: copy.naming.columns ?? others });
-  const shared = compare === 'values' ? others.filter((name) => copy.naming.columns?.includes(name) ?? true) : [];
+  copy.checkSource({
+    id,
+    schema,
+    name: id,
+    key: names(original.key),
+    columns: copy.naming.columns ?? others,
+  });
+  const shared =
+    compare === 'values' ? others.filter((name) => copy.naming.columns?.includes(name) ?? true) : [];
   return [
     ...(original.version && copy.version ? [[original.version, copy.version] as const] : []),
-    ...shared.map((name) => [original.column(name), copy.column(name)] as const).filter(([, { generated }]) => !generated),
+    ...shared
+      .map((name) => [original.column(name), copy.column(name)] as const)
+      .filter(([, { generated }]) => !generated),
   ];
 }
 
 /** Compares tables that offer only the methods of `SqlTable`. */
-async function byVersions(from: SqlTable, to: SqlTable, signal: AbortSignal | undefined): Promise<Differences> {
+async function byVersions(
+  from: SqlTable,
+  to: SqlTable,
+  signal: AbortSignal | undefined,
+): Promise<Differences> {
   const [wanted, present] = await Promise.all([from.digests(), to.digests()]);
   const found: Differences = { extra: [], stale: [], size: 0, sameRow: () => true };
   const all = [...new Set([...wanted.keys(), ...present.keys()])];
@@ -121,13 +149,21 @@ async function byVersions(from: SqlTable, to: SqlTable, signal: AbortSignal | un
   return found;
 }
 
-function note({ extra, stale }: Differences, copies: ReadonlyMap<string, unknown>, originals: ReadonlyMap<string, unknown>): void {
+function note(
+  { extra, stale }: Differences,
+  copies: ReadonlyMap<string, unknown>,
+  originals: ReadonlyMap<string, unknown>,
+): void {
   for (const [key, hash] of originals) if (copies.get(key) !== hash) stale.push(key);
   for (const key of copies.keys()) if (!originals.has(key)) extra.push(key);
 }
 
 /** Splits a list. Throws the signal's reason between two parts. */
-export function* parts<T>(items: readonly T[], size: number, signal: AbortSignal | undefined): Generator<T[]> {
+export function* parts<T>(
+  items: readonly T[],
+  size: number,
+  signal: AbortSignal | undefined,
+): Generator<T[]> {
   for (let from = 0; from < items.length; from += size) {
     signal?.throwIfAborted();
     yield items.slice(from, from + size);

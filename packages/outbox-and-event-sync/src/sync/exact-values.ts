@@ -31,7 +31,10 @@ export function carried(parsed: unknown, text: string, isFloat = false): unknown
       return /^(?:t|f|true|false|0|1)$/.test(text) ? parsed : text;
     case 'number':
     case 'bigint':
-      return String(parsed).toLowerCase() === text.toLowerCase() || (isFloat && Object.is(parsed, Number(text))) ? parsed : text;
+      return String(parsed).toLowerCase() === text.toLowerCase() ||
+        (isFloat && Object.is(parsed, Number(text)))
+        ? parsed
+        : text;
     case 'string':
       return parsed.trimEnd() === text ? parsed : text;
     default:

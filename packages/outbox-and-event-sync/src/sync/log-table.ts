@@ -28,7 +28,8 @@ export function pickTable(published: readonly PgPublishedTable[], wanted: string
   const picked = found.length === 1 ? found[0] : found.find(({ visible }) => visible);
   if (picked !== undefined) return picked;
   let why = 'is not in the publication; add it with `alter publication … add table`';
-  if (found.length > 1) why = `is in the schemas ${found.map(({ schema }) => schema).join(', ')}; write schema.name`;
+  if (found.length > 1)
+    why = `is in the schemas ${found.map(({ schema }) => schema).join(', ')}; write schema.name`;
   else if (published.some(({ root }) => root !== undefined && matches(root)))
     why = 'is published by its partitions; run `alter publication … set (publish_via_partition_root = true)`';
   throw new OutboxError('TABLE_NOT_PUBLISHED', `table ${wanted} ${why}`);
@@ -52,13 +53,17 @@ export class LogTable {
     this.#types = types;
     this.#key = keyColumns(named?.key, primaryKey);
     this.#version = named?.version;
-    const lacking = [...this.#key, ...(named ? [named.version] : [])].find((one) => !columns.some((column) => column.name === one));
-    if (lacking !== undefined) throw new OutboxError('COLUMN_MISSING', `the publication has no column ${lacking} of ${this.id}`);
+    const lacking = [...this.#key, ...(named ? [named.version] : [])].find(
+      (one) => !columns.some((column) => column.name === one),
+    );
+    if (lacking !== undefined)
+      throw new OutboxError('COLUMN_MISSING', `the publication has no column ${lacking} of ${this.id}`);
 
     // A deletion carries the replica identity alone.
     const identity = columns.filter(({ key }) => key).map((column) => column.name);
     const isPartOf = (whole: readonly string[]): boolean => this.#key.every((one) => whole.includes(one));
-    if (this.#key.length < primaryKey.length && isPartOf(primaryKey)) throw unsuitableKey(this.id, this.#key, primaryKey);
+    if (this.#key.length < primaryKey.length && isPartOf(primaryKey))
+      throw unsuitableKey(this.id, this.#key, primaryKey);
     const isSent = this.#key.length === 0 ? identity.length === columns.length : isPartOf(identity);
     if (identity.length > 0 && !isSent)
       throw new OutboxError(
@@ -77,7 +82,13 @@ export class LogTable {
     const now = this.published.columns.map(({ name }) => name);
     const then = last !== undefined && 'table' in last ? last.table.columns.map(({ name }) => name) : now;
     const { schema, name } = this.published;
-    return { id: this.id, schema, name, key: this.#key, columns: now.filter((column) => then.includes(column)) };
+    return {
+      id: this.id,
+      schema,
+      name,
+      key: this.#key,
+      columns: now.filter((column) => then.includes(column)),
+    };
   }
 
   /** Appends the changes that stand for one of the log. */
@@ -100,7 +111,8 @@ export class LogTable {
       row: this.#parsed(change.table, texts),
       ...table,
       ...((change.kind === 'insert' || !hasKey) && { inserted: true }),
-      ...(texts !== change.row && Object.keys(texts).length < change.table.columns.length && { base: formerKey }),
+      ...(texts !== change.row &&
+        Object.keys(texts).length < change.table.columns.length && { base: formerKey }),
       ...(hasKey && formerKey !== key && { formerKey }),
     });
     if (hasKey && formerKey !== key) changes.push(deletion(formerKey));
@@ -110,7 +122,8 @@ export class LogTable {
   #keyOf(row: PgRow): string {
     if (this.#key.length === 0) return JSON.stringify(row);
     const parts = this.#key.map((name) => row[name]);
-    if (parts.some((part) => typeof part !== 'string')) throw unsuitableKey(this.id, this.#key, this.published.primaryKey);
+    if (parts.some((part) => typeof part !== 'string'))
+      throw unsuitableKey(this.id, this.#key, this.published.primaryKey);
     return joinKey(parts);
   }
 
@@ -121,7 +134,9 @@ export class LogTable {
       const text = texts[name];
       if (typeof text !== 'string') continue;
       const parse = this.#types.getTypeParser(typeOid);
-      row[name] = JSON_TYPES.includes(typeOid) ? carriedJson(text, parse) : carried(parse(text), text, FLOAT_TYPES.includes(typeOid));
+      row[name] = JSON_TYPES.includes(typeOid)
+        ? carriedJson(text, parse)
+        : carried(parse(text), text, FLOAT_TYPES.includes(typeOid));
     }
     return row;
   }
@@ -130,6 +145,8 @@ export class LogTable {
 /** Leaves out large values that were not sent again, unless the former row has them, as with `replica identity full`. */
 function sentColumns(row: PgRow, old: PgRow | undefined): PgRow {
   if (!Object.values(row).includes(UNCHANGED)) return row;
-  const filled = Object.entries(row).map(([name, value]) => [name, value === UNCHANGED ? (old?.[name] ?? value) : value] as const);
+  const filled = Object.entries(row).map(
+    ([name, value]) => [name, value === UNCHANGED ? (old?.[name] ?? value) : value] as const,
+  );
   return Object.fromEntries(filled.filter(([, value]) => value !== UNCHANGED));
 }

@@ -2,7 +2,12 @@
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { errorReporter, identifierOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
-import { type PgChangeBatch, pgChanges, type PgChangesOptions, type PgPublishedTable } from '@quorate/sql/pg-changes';
+import {
+  type PgChangeBatch,
+  pgChanges,
+  type PgChangesOptions,
+  type PgPublishedTable,
+} from '@quorate/sql/pg-changes';
 import type { ChangeBatch, SyncSource } from './contract.js';
 import { LogTable, pickTable } from './log-table.js';
 
@@ -37,7 +42,9 @@ export interface PgTablesSourceOptions extends StreamOptions {
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
   const { table, key, version, ...stream } = options;
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
-  return logSource(stream, 'one', (published) => [new LogTable(pickTable(published, table), stream.types, { key, version })]);
+  return logSource(stream, 'one', (published) => [
+    new LogTable(pickTable(published, table), stream.types, { key, version }),
+  ]);
 }
 
 /**
@@ -51,7 +58,10 @@ export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRo
   return logSource({ maxChanges: 5_000, ...stream }, 'many', (published) => {
     const picked = options.tables?.map((name) => pickTable(published, name)) ?? published;
     if (picked.length === 0)
-      throw new OutboxError('TABLE_NOT_PUBLISHED', `publication ${stream.publication} has no tables; add them with \`alter publication\``);
+      throw new OutboxError(
+        'TABLE_NOT_PUBLISHED',
+        `publication ${stream.publication} has no tables; add them with \`alter publication\``,
+      );
     return [...new Set(picked)].map((table) => new LogTable(table, stream.types));
   });
 }
@@ -82,7 +92,10 @@ function logSource(
           const unpublished = tables[0]?.published.unpublished ?? [];
           if (isFirst && unpublished.length > 0)
             report(
-              new OutboxError('PUBLICATION_PARTIAL', `publication ${stream.publication} leaves out ${unpublished.join(', ')}`),
+              new OutboxError(
+                'PUBLICATION_PARTIAL',
+                `publication ${stream.publication} leaves out ${unpublished.join(', ')}`,
+              ),
               'the copy will not equal the source',
             );
           return tables.map((table) => table.published);
@@ -97,7 +110,9 @@ function logSource(
           ...changesOf(batch, tables, form),
           // Rows of an earlier load may have been deleted since, and no change will say so.
           ...(begins && position !== undefined && { reset: true }),
-          ...(begins && position === undefined && (form === 'many' || batch.again === true) && { expectsEmpty: true }),
+          ...(begins &&
+            position === undefined &&
+            (form === 'many' || batch.again === true) && { expectsEmpty: true }),
           more: batch.position === undefined && (isReload || !batch.snapshot),
           log: batch.snapshot ? 'rows' : 'changes',
           tables: tables.map((table) => table.describedIn(batch)),
@@ -121,7 +136,8 @@ function changesOf(
       const ids = tables.filter((table) => change.tables.some((one) => table.is(one))).map(({ id }) => id);
       for (const id of ids) truncated.add(id);
       changes = changes.filter(({ table }) => table !== undefined && !ids.includes(table));
-    } else if (change.kind !== 'message') tables.find((table) => table.is(change.table))?.convert(change, changes);
+    } else if (change.kind !== 'message')
+      tables.find((table) => table.is(change.table))?.convert(change, changes);
   }
   return form === 'one' ? { changes, reset: truncated.size > 0 } : { changes, truncated: [...truncated] };
 }

@@ -84,9 +84,17 @@ export async function reconcile(options: ReconcileOptions): Promise<Reconciliati
 
   async function repair(changes: Changes): Promise<void> {
     const refused = new Set((dryRun ? [] : await overwrite(changes)).map(({ incoming }) => incoming.key));
-    for (const { key, row } of changes) if (!refused.has(key)) result[row === undefined ? 'removed' : 'repaired']++;
+    for (const { key, row } of changes)
+      if (!refused.has(key)) result[row === undefined ? 'removed' : 'repaired']++;
     for (let [round, written] = [0, changes]; !dryRun && round < RECHECKS && written.length > 0; round++) {
-      written = await valid(await repairsOf(options, found, written.map(({ key }) => key), []));
+      written = await valid(
+        await repairsOf(
+          options,
+          found,
+          written.map(({ key }) => key),
+          [],
+        ),
+      );
       if (written.length > 0) await overwrite(written);
     }
   }
@@ -117,7 +125,8 @@ async function repairsOf(
   const originals = byKey(await from.read(keys));
   return keys.flatMap((key) => {
     const [original, copy] = [originals.get(key), copies.get(key)];
-    if (original === undefined) return copy === undefined ? [] : [{ key, version: copy.version, row: undefined }];
+    if (original === undefined)
+      return copy === undefined ? [] : [{ key, version: copy.version, row: undefined }];
     if (copy === undefined || (copy.version ?? Infinity) < (original.version ?? -Infinity)) return [original];
     if ((copy.version ?? -Infinity) > (original.version ?? Infinity)) conflicts.push(key);
     else if (!sameRow(original.row ?? {}, copy.row ?? {})) return [original];

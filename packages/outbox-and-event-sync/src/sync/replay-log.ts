@@ -27,9 +27,15 @@ interface Net {
 class RowMissing extends Error {}
 
 /** Stores the rows of a full load. */
-export async function loadRows(tx: SqlTransaction, { tables, tableOf }: Copy, changes: Changes): Promise<void> {
+export async function loadRows(
+  tx: SqlTransaction,
+  { tables, tableOf }: Copy,
+  changes: Changes,
+): Promise<void> {
   // In a cycle of foreign keys no order of rows is right. The source has checked them.
-  const hasCycle = tables.some(({ layout }, index) => tables.slice(index).some((later) => layout.parents.includes(later.layout.id)));
+  const hasCycle = tables.some(({ layout }, index) =>
+    tables.slice(index).some((later) => layout.parents.includes(later.layout.id)),
+  );
   if (hasCycle && tx.dialect === 'postgres')
     await tx.query(`select set_config(name, 'replica', true) from pg_settings
       where name = 'session_replication_role' and current_setting('is_superuser')::bool`);
@@ -42,7 +48,11 @@ export async function loadRows(tx: SqlTransaction, { tables, tableOf }: Copy, ch
 }
 
 /** Stores changes. A change of a row that the copy lacks is a conflict. */
-export async function replayChanges(tx: SqlTransaction, copy: Copy, changes: Changes): Promise<readonly Conflict<SqlRow>[]> {
+export async function replayChanges(
+  tx: SqlTransaction,
+  copy: Copy,
+  changes: Changes,
+): Promise<readonly Conflict<SqlRow>[]> {
   const needsOrder = (change: Change<SqlRow>): boolean =>
     change.formerKey !== undefined || (change.row === undefined && copy.tableOf(change).key.length === 0);
   if (changes.length === 0) return [];
@@ -51,7 +61,8 @@ export async function replayChanges(tx: SqlTransaction, copy: Copy, changes: Cha
       await tx.savepoint((inner) => together(inner, copy, changes));
       return [];
     } catch (error) {
-      if (!(error instanceof RowMissing) && !isUniqueViolation(error) && !isForeignKeyViolation(error)) throw error;
+      if (!(error instanceof RowMissing) && !isUniqueViolation(error) && !isForeignKeyViolation(error))
+        throw error;
     }
   }
   const conflicts: Conflict<SqlRow>[] = [];
@@ -92,10 +103,18 @@ async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: 
     if (!(await updateRows(tx, table, pick(table, true, true)))) throw new RowMissing();
   }
   for (const table of tables.toReversed())
-    await deleteRows(tx, table, pick(table, true, false).map(({ key }) => key));
+    await deleteRows(
+      tx,
+      table,
+      pick(table, true, false).map(({ key }) => key),
+    );
 }
 
-async function alone(tx: SqlTransaction, table: Table, incoming: Change<SqlRow>): Promise<Conflict<SqlRow> | undefined> {
+async function alone(
+  tx: SqlTransaction,
+  table: Table,
+  incoming: Change<SqlRow>,
+): Promise<Conflict<SqlRow> | undefined> {
   const { key, row, formerKey, base, inserted } = incoming;
   const missing = { stored: undefined, incoming, kept: undefined };
   if (table.key.length === 0 && row === undefined)
@@ -105,7 +124,9 @@ async function alone(tx: SqlTransaction, table: Table, incoming: Change<SqlRow>)
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
     // A collation may find the row of another key.
-    const exists = (await readRows(tx, table, [key], 'for update')).some((stored) => stored.key === table.normalKey(key));
+    const exists = (await readRows(tx, table, [key], 'for update')).some(
+      (stored) => stored.key === table.normalKey(key),
+    );
     if (!exists && base !== undefined) return missing;
     await (exists ? updateRows : insertRows)(tx, table, [incoming]);
     if (!exists && inserted !== true) return { ...missing, kept: incoming };

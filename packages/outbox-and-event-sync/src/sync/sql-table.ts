@@ -88,7 +88,11 @@ export interface SqlTable extends SyncSource<SqlRow>, SyncTarget<SqlRow> {
 export interface Contents {
   /** Reads the catalog again. */
   readonly describe: () => Promise<Table>;
-  readonly scan: <T>(work: (tx: SqlConnection) => Promise<T>, timeoutMs: number, signal?: AbortSignal) => Promise<T>;
+  readonly scan: <T>(
+    work: (tx: SqlConnection) => Promise<T>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ) => Promise<T>;
   /** Writes changes, unless the stored version is higher. */
   readonly overwrite: (changes: readonly Change<SqlRow>[]) => Promise<readonly Conflict<SqlRow>[]>;
   /** Whether a function merges its rows, so that they differ from the source's on purpose. */
@@ -125,7 +129,8 @@ export function sqlTable(options: TableOptions): SqlTable {
   const limit = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: 10_000 });
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? TIMEOUT_MS, { min: 1 });
   if (!Array.isArray(columns)) throw new InvalidOptionError('columns', columns, 'an array of names');
-  for (const name of [options.table, key, version, options.columns ?? []].flat()) quoteIdentifier(db.dialect, name);
+  for (const name of [options.table, key, version, options.columns ?? []].flat())
+    quoteIdentifier(db.dialect, name);
 
   let known: Table | undefined;
   /** After a failure the catalog is read again, because somebody may have changed the table. */
@@ -137,21 +142,37 @@ export function sqlTable(options: TableOptions): SqlTable {
       throw error;
     }
   }
-  function exactly<T>(work: (tx: SqlTransaction) => Promise<T>, limitMs = timeoutMs, signal?: AbortSignal): Promise<T> {
+  function exactly<T>(
+    work: (tx: SqlTransaction) => Promise<T>,
+    limitMs = timeoutMs,
+    signal?: AbortSignal,
+  ): Promise<T> {
     const limits = { statementTimeoutMs: limitMs, idleTimeoutMs: limitMs, ...(signal && { signal }) };
-    return db.transaction((tx) => useExactText(tx).then(() => work(tx)), { isolation: 'read committed', ...limits });
+    return db.transaction((tx) => useExactText(tx).then(() => work(tx)), {
+      isolation: 'read committed',
+      ...limits,
+    });
   }
-  const inTable = <T>(work: (tx: SqlTransaction, table: Table) => Promise<T>, limitMs?: number, signal?: AbortSignal): Promise<T> =>
-    exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
+  const inTable = <T>(
+    work: (tx: SqlTransaction, table: Table) => Promise<T>,
+    limitMs?: number,
+    signal?: AbortSignal,
+  ): Promise<T> => exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
   const write = (changes: readonly Change<SqlRow>[], rule: Rule): Promise<readonly Conflict<SqlRow>[]> =>
     inTable((tx, table) => mergeRows(tx, table, changes, rule));
 
-  async function store(tx: SqlTransaction, table: Table, batch: ChangeBatch<SqlRow>): Promise<readonly Conflict<SqlRow>[]> {
+  async function store(
+    tx: SqlTransaction,
+    table: Table,
+    batch: ChangeBatch<SqlRow>,
+  ): Promise<readonly Conflict<SqlRow>[]> {
     const { tables = [], log, changes, truncated = [] } = batch;
-    if (tables.length > 1) throw new InvalidOptionError('to', options.table, 'sqlTables, for a source of several tables');
+    if (tables.length > 1)
+      throw new InvalidOptionError('to', options.table, 'sqlTables, for a source of several tables');
     for (const source of tables) table.checkSource(source);
     await clearTables(tx, [table], batch, () => truncated.length > 0);
-    if (log === undefined || table.version !== undefined || typeof merge === 'function') return mergeRows(tx, table, changes, merge);
+    if (log === undefined || table.version !== undefined || typeof merge === 'function')
+      return mergeRows(tx, table, changes, merge);
     const copy = { tables: [table], tableOf: () => table };
     return log === 'rows' ? loadRows(tx, copy, changes).then(() => []) : replayChanges(tx, copy, changes);
   }
@@ -173,7 +194,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     async *collect(start, signal, run) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;
-      for (let after = start; ; ) {
+      for (let after = start; ;) {
         const page = await inTable(
           async (tx, source) => {
             history = await checkHistory(tx, history);
@@ -191,12 +212,20 @@ export function sqlTable(options: TableOptions): SqlTable {
     apply(changes, outer) {
       if (outer === undefined) return write(changes, merge);
       transactionOption('tx', outer, db.dialect);
-      return outer.savepoint((tx) => borrowingSettings(tx, () => withTable(tx, (target) => mergeRows(tx, target, changes, merge))));
+      return outer.savepoint((tx) =>
+        borrowingSettings(tx, () => withTable(tx, (target) => mergeRows(tx, target, changes, merge))),
+      );
     },
     repair: (changes) => write(changes, 'version'),
     digests: () =>
       inTable(async (tx, source) => {
-        const digests = await readDigests(tx, source.checkReadable(), source.version ? [source.version] : [], ALL_KEYS, 8);
+        const digests = await readDigests(
+          tx,
+          source.checkReadable(),
+          source.version ? [source.version] : [],
+          ALL_KEYS,
+          8,
+        );
         return new Map([...digests].map(([range, { count, sum }]) => [range, `${count}:${sum}`]));
       }, SCAN_TIMEOUT_MS),
     versions: (ranges) =>

@@ -33,23 +33,38 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   const copyOf = functionOption(
     'copyOf',
     options.copyOf ??
-      (({ schema, name }: SourceTable) => ({ table: name, ...(db.dialect === 'postgres' && schema !== 'public' && { schema }) })),
+      (({ schema, name }: SourceTable) => ({
+        table: name,
+        ...(db.dialect === 'postgres' && schema !== 'public' && { schema }),
+      })),
   );
-  let known: { readonly sources: string; readonly byId: ReadonlyMap<string | undefined, Table>; readonly copy: Copy } | undefined;
+  let known:
+    | { readonly sources: string; readonly byId: ReadonlyMap<string | undefined, Table>; readonly copy: Copy }
+    | undefined;
 
-  async function describe(tx: SqlConnection, sources: readonly SourceTable[]): Promise<NonNullable<typeof known>> {
+  async function describe(
+    tx: SqlConnection,
+    sources: readonly SourceTable[],
+  ): Promise<NonNullable<typeof known>> {
     const byId = new Map<string | undefined, Table>();
     for (const source of sources) {
       const table = await Table.read(tx, copyOf(source));
       table.checkSource(source);
       if ([...byId.values()].some(({ path }) => path === table.path))
-        throw new InvalidOptionError('copyOf', table.path, 'a function that gives each table a copy of its own');
+        throw new InvalidOptionError(
+          'copyOf',
+          table.path,
+          'a function that gives each table a copy of its own',
+        );
       byId.set(source.id, table);
     }
-    const tables = parentsFirst([...byId.values()], (child, parent) => child.layout.parents.includes(parent.layout.id));
+    const tables = parentsFirst([...byId.values()], (child, parent) =>
+      child.layout.parents.includes(parent.layout.id),
+    );
     const tableOf: Copy['tableOf'] = ({ table }) => {
       const found = byId.get(table);
-      if (found === undefined) throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
+      if (found === undefined)
+        throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
       return found;
     };
     return { sources: JSON.stringify(sources), byId, copy: { tables, tableOf } };
@@ -57,11 +72,14 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
 
   return sqlTarget(db, TIMEOUT_MS, async (tx, batch) => {
     const { tables, log, changes, truncated = [] } = batch;
-    if (tables === undefined || log === undefined) throw new InvalidOptionError('from', log, 'a pgTablesSource');
+    if (tables === undefined || log === undefined)
+      throw new InvalidOptionError('from', log, 'a pgTablesSource');
     const current = known?.sources === JSON.stringify(tables) ? known : await describe(tx, tables);
     // After a failure the catalog is read again, because somebody may have changed the tables.
     known = undefined;
-    await clearTables(tx, current.copy.tables, batch, (table) => truncated.some((id) => current.byId.get(id) === table));
+    await clearTables(tx, current.copy.tables, batch, (table) =>
+      truncated.some((id) => current.byId.get(id) === table),
+    );
     if (log === 'rows') await loadRows(tx, current.copy, changes);
     const conflicts = log === 'rows' ? [] : await replayChanges(tx, current.copy, changes);
     known = current;

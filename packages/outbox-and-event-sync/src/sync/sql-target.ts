@@ -2,7 +2,15 @@
 import { createHash } from 'node:crypto';
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { describeValue } from '@quorate/runtime';
-import { isUniqueViolation, type SqlConnection, type SqlDatabase, type SqlRow, type SqlTransaction, type TransactionOptions, withSchema } from '@quorate/sql';
+import {
+  isUniqueViolation,
+  type SqlConnection,
+  type SqlDatabase,
+  type SqlRow,
+  type SqlTransaction,
+  type TransactionOptions,
+  withSchema,
+} from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { useExactText, verb } from './statements.js';
@@ -27,8 +35,15 @@ export function sqlTarget(
   const INSERT = sql('insert into sync_position (position, name) values (?, ?)');
   const UPDATE = sql('update sync_position set position = ? where name = ?');
 
-  async function read(on: Pick<SqlDatabase, 'query'>, name: string, lock: '' | 'for update', call?: Partial<TargetCall>): Promise<string | undefined> {
-    const { rows } = await withSchema('syncSchema', () => on.query<{ position: string }>(`${READ} ${lock}`, [name], call));
+  async function read(
+    on: Pick<SqlDatabase, 'query'>,
+    name: string,
+    lock: '' | 'for update',
+    call?: Partial<TargetCall>,
+  ): Promise<string | undefined> {
+    const { rows } = await withSchema('syncSchema', () =>
+      on.query<{ position: string }>(`${READ} ${lock}`, [name], call),
+    );
     return rows[0]?.position;
   }
 
@@ -46,7 +61,8 @@ export function sqlTarget(
     const conflicts: Conflict<SqlRow>[] = [];
     let last: ChangeBatch<SqlRow> | undefined;
     for await (const batch of batches) {
-      if (last === undefined && batch.log !== undefined && db.dialect === 'postgres') await tx.query('set constraints all deferred');
+      if (last === undefined && batch.log !== undefined && db.dialect === 'postgres')
+        await tx.query('set constraints all deferred');
       for (const conflict of await store(tx, batch)) conflicts.push(conflict);
       last = batch;
     }
@@ -73,7 +89,8 @@ export function sqlTarget(
   return {
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) => read(db, historyName(name), '', call ?? { timeoutMs }),
-    receive: (name, batch, after, call) => db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)),
+    receive: (name, batch, after, call) =>
+      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)),
     receiveWhole: (name, batches, after, call) =>
       db.transaction((tx) => storeAll(tx, name, batches, after), { ...limits(call), retry: 0 }),
   };
@@ -104,6 +121,7 @@ export async function clearTables(
       );
     // MySQL checks foreign keys row by row, so it cannot empty a table that refers to itself.
     const settings = layout.parents.includes(layout.id) ? ['foreign_key_checks = 0'] : [];
-    if (reset === true || isTruncated(table)) await tx.query(`${verb(dialect, 'delete', settings)} from ${path}`);
+    if (reset === true || isTruncated(table))
+      await tx.query(`${verb(dialect, 'delete', settings)} from ${path}`);
   }
 }

@@ -55,5 +55,9 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   });
   let closed: Promise<void> | undefined;
   const close: Sync['close'] = ({ drainMs } = {}) => (closed ??= loop.stop(drainOption(drainMs)));
-  return { health: () => worstHealth(loop.health(), run.connection?.health()), close, [Symbol.asyncDispose]: () => close() };
+  return {
+    health: () => worstHealth(loop.health(), run.connection?.health()),
+    close,
+    [Symbol.asyncDispose]: () => close(),
+  };
 }

@@ -17,7 +17,10 @@ const MYSQL_MAX_PARAMETERS = 60_000;
 const MYSQL_MAX_BYTES = 2 ** 21;
 
 /** Changes PostgreSQL's settings until the end of `tx`. */
-export async function useExactText(tx: SqlConnection, settings: Readonly<SqlRow> = POSTGRES_SETTINGS): Promise<void> {
+export async function useExactText(
+  tx: SqlConnection,
+  settings: Readonly<SqlRow> = POSTGRES_SETTINGS,
+): Promise<void> {
   if (tx.dialect !== 'postgres') return;
   const calls = Object.keys(settings).map((name, index) => `set_config('${name}', $${index + 1}, true)`);
   await tx.query(`select ${calls.join(', ')}`, Object.values(settings));
@@ -60,7 +63,11 @@ function mysqlParameter({ kind, type }: Column): string {
 export async function overRows(
   tx: SqlConnection,
   table: Table,
-  { columns, rows, compared = false }: { columns: readonly Column[]; rows: readonly (readonly unknown[])[]; compared?: boolean },
+  {
+    columns,
+    rows,
+    compared = false,
+  }: { columns: readonly Column[]; rows: readonly (readonly unknown[])[]; compared?: boolean },
   statement: (rows: string) => string,
 ): Promise<{ rows: SqlRow[]; rowCount: number }> {
   const result = { rows: [] as SqlRow[], rowCount: 0 };
@@ -69,7 +76,9 @@ export async function overRows(
     for (const row of found) result.rows.push(row);
     result.rowCount += rowCount;
   };
-  const tuples = rows.map((row) => columns.map((column, index) => toParameter(column, row[index], table.path)));
+  const tuples = rows.map((row) =>
+    columns.map((column, index) => toParameter(column, row[index], table.path)),
+  );
   if (table.dialect === 'postgres') {
     const list = columns.map(({ type }, index) => `(r ->> ${index})::${type} as c${index}`).join(', ');
     const query = `select ${list} from jsonb_array_elements($1::text::jsonb) as r`;
@@ -77,7 +86,7 @@ export async function overRows(
     return result;
   }
   const tuple = `(${columns.map((column) => (compared ? mysqlParameter(column) : '?')).join(', ')})`;
-  for (let from = 0; from < tuples.length; ) {
+  for (let from = 0; from < tuples.length;) {
     const part = tuples.slice(from, (from += partSize(tuples, from)));
     await run(part.map(() => tuple).join(', '), part.flat());
   }

@@ -9,7 +9,20 @@
  * The target merges, within its transaction, because only there can nobody change a record between reading and writing it.
  */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
-import { abortable, deadline, type Deadline, functionOption, type HealthSource, identifierOption, linkSignals, numberOption, onAbort, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import {
+  abortable,
+  deadline,
+  type Deadline,
+  functionOption,
+  type HealthSource,
+  identifierOption,
+  linkSignals,
+  numberOption,
+  onAbort,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
 import { CLOSE_GRACE_MS, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from './contract.js';
 import { type ValidationOptions, validator } from './validation.js';
@@ -105,7 +118,8 @@ export class Run<Row> {
   async run(): Promise<SyncProgress> {
     const { name, from, to, onConflict, signal } = this.#options;
     const run: SyncRun = {
-      position: async () => (this.#isOpen ? this.#position : (this.#position = await this.#ask((call) => to.position(name, call)))),
+      position: async () =>
+        this.#isOpen ? this.#position : (this.#position = await this.#ask((call) => to.position(name, call))),
       history: () => this.#ask(async (call) => to.history?.(name, call)),
       watch: (connection) => (this.connection = connection),
     };
@@ -135,7 +149,10 @@ export class Run<Row> {
   async #store(collected: ChangeBatch<Row>): Promise<readonly Conflict<Row>[]> {
     const { name, to } = this.#options;
     const batch = await this.#validated(collected);
-    const conflicts = await this.#ask((call) => to.receive(name, batch, this.#position, call), this.#timeFor(batch));
+    const conflicts = await this.#ask(
+      (call) => to.receive(name, batch, this.#position, call),
+      this.#timeFor(batch),
+    );
     this.#position = batch.position;
     return conflicts;
   }
@@ -155,7 +172,7 @@ export class Run<Row> {
       onAbort(started.signal, () => ended.abort(started.signal.reason));
     };
     async function* parts(run: Run<Row>): AsyncGenerator<ChangeBatch<Row>> {
-      for (let collected = first; ; ) {
+      for (let collected = first; ;) {
         limit?.[Symbol.dispose]();
         const batch = await run.#validated(collected);
         ended.signal.throwIfAborted();
@@ -167,7 +184,8 @@ export class Run<Row> {
         onProgress?.(run.#progress());
         const next = await batches.next();
         signal?.throwIfAborted();
-        if (next.done === true) throw new OutboxError('SYNC_INTERRUPTED', 'the source ended after a batch with `more`');
+        if (next.done === true)
+          throw new OutboxError('SYNC_INTERRUPTED', 'the source ended after a batch with `more`');
         collected = next.value;
       }
     }

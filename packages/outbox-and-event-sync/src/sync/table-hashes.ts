@@ -32,8 +32,10 @@ function hashSql({ dialect }: Table, columns: readonly Column[], bits: number): 
   return `cast(conv(left(sha2(${text}, 256), ${bits / 4}), 16, 10) as unsigned)`;
 }
 
-const rangeSql = (table: Table, bits: number): string => `(${hashSql(table, table.key, KEY_BITS)} >> ${KEY_BITS - bits})`;
-const rowSql = (table: Table, columns: readonly Column[]): string => hashSql(table, [...table.key, ...columns], 60);
+const rangeSql = (table: Table, bits: number): string =>
+  `(${hashSql(table, table.key, KEY_BITS)} >> ${KEY_BITS - bits})`;
+const rowSql = (table: Table, columns: readonly Column[]): string =>
+  hashSql(table, [...table.key, ...columns], 60);
 
 function fromSql(table: Table, { bits, ranges }: Ranges): string {
   const list = ranges.map(Number).join() || 'null';
@@ -52,7 +54,9 @@ export async function readDigests(
     `${verb(table.dialect, 'select')} ${rangeSql(table, bits)} as part, count(*) as size,
      concat(sum(${rowSql(table, columns)})) as total ${fromSql(table, within)} group by 1`,
   );
-  return new Map(rows.map(({ part, size, total }) => [Number(part), { count: Number(size), sum: String(total) }]));
+  return new Map(
+    rows.map(({ part, size, total }) => [Number(part), { count: Number(size), sum: String(total) }]),
+  );
 }
 
 /** The hash of every row in some ranges, or with `shown` the text of that column. Scans the table. */
@@ -64,6 +68,8 @@ export async function readHashes(
   shown?: Column,
 ): Promise<Map<string, string>> {
   const value = shown === undefined ? `concat(${rowSql(table, columns)})` : comparableSql(shown);
-  const { rows } = await db.query(`${verb(table.dialect, 'select')} ${keySql(table)}, ${value} as sync_hash ${fromSql(table, within)}`);
+  const { rows } = await db.query(
+    `${verb(table.dialect, 'select')} ${keySql(table)}, ${value} as sync_hash ${fromSql(table, within)}`,
+  );
   return new Map(rows.map((row) => [keyOf(table, row), String(row['sync_hash'])]));
 }

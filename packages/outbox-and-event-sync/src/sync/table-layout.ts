@@ -95,11 +95,20 @@ interface PostgresLayout extends Omit<Layout, 'columns' | 'primaryKey' | 'unique
 }
 
 /** Reads the layout of a table. Throws `TABLE_MISSING`. */
-export async function readLayout(db: SqlConnection, table: string, schema: string | undefined): Promise<Layout> {
+export async function readLayout(
+  db: SqlConnection,
+  table: string,
+  schema: string | undefined,
+): Promise<Layout> {
   const path = tablePath(db.dialect, table, schema);
-  const layout = await (db.dialect === 'postgres' ? postgresLayout(db, path) : mysqlLayout(db, table, schema));
+  const layout = await (db.dialect === 'postgres'
+    ? postgresLayout(db, path)
+    : mysqlLayout(db, table, schema));
   if (layout !== undefined) return layout;
-  throw new OutboxError('TABLE_MISSING', `there is no table ${path}; create it, or grant this role access to it`);
+  throw new OutboxError(
+    'TABLE_MISSING',
+    `there is no table ${path}; create it, or grant this role access to it`,
+  );
 }
 
 /** The name of a table in a statement. */
@@ -119,32 +128,53 @@ async function postgresLayout(db: SqlConnection, path: string): Promise<Layout |
       const kind = kindOf('postgres', column.type);
       const digits = /^(?:numeric\(\d+,|time(?:stamp)?\(|interval[a-z ]*\()(-?\d+)\)/.exec(declared)?.[1];
       const scale = digits === undefined || kind === 'array' ? undefined : Number(digits);
-      return { ...column, quoted: quoteIdentifier('postgres', column.name), dialect: 'postgres', kind, scale };
+      return {
+        ...column,
+        quoted: quoteIdentifier('postgres', column.name),
+        dialect: 'postgres',
+        kind,
+        scale,
+      };
     }),
   };
 }
 
-async function mysqlLayout(db: SqlConnection, table: string, schema: string | undefined): Promise<Layout | undefined> {
+async function mysqlLayout(
+  db: SqlConnection,
+  table: string,
+  schema: string | undefined,
+): Promise<Layout | undefined> {
   const select = async (columns: string, view: string, where: string): Promise<string[][]> => {
     const list = columns.split(', ').map((column, index) => `convert(${column} using utf8mb4) as c${index}`);
-    const { rows } = await db.query(`select ${list.join(', ')} from information_schema.${view} where ${where}`, [
-      schema ?? null,
-      table,
-    ]);
+    const { rows } = await db.query(
+      `select ${list.join(', ')} from information_schema.${view} where ${where}`,
+      [schema ?? null, table],
+    );
     return rows.map((row) => Object.values(row).map(String));
   };
   const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
-  const columns = await select('column_name, column_type, extra', 'columns', `${ours} order by ordinal_position`);
+  const columns = await select(
+    'column_name, column_type, extra',
+    'columns',
+    `${ours} order by ordinal_position`,
+  );
   if (columns.length === 0) return undefined;
-  const indexed = await select('index_name, column_name', 'statistics', `${ours} and non_unique = 0 order by seq_in_index`);
-  const keyOf = (index: string | undefined): string[] => indexed.flatMap(([name, column = '']) => (name === index ? [column] : []));
+  const indexed = await select(
+    'index_name, column_name',
+    'statistics',
+    `${ours} and non_unique = 0 order by seq_in_index`,
+  );
+  const keyOf = (index: string | undefined): string[] =>
+    indexed.flatMap(([name, column = '']) => (name === index ? [column] : []));
   const references = await select(
     'table_name, referenced_table_name',
     'referential_constraints',
     'constraint_schema = coalesce(?, database()) and ? in (table_name, referenced_table_name)',
   );
   // JSON is a type in MySQL and a constraint in MariaDB; only the definition shows that.
-  const { rows } = await db.query<{ 'Create Table'?: string }>(`show create table ${tablePath('mysql', table, schema)}`);
+  const { rows } = await db.query<{ 'Create Table'?: string }>(
+    `show create table ${tablePath('mysql', table, schema)}`,
+  );
   const definition = rows[0]?.['Create Table'] ?? '';
   return {
     id: table,
@@ -156,10 +186,20 @@ async function mysqlLayout(db: SqlConnection, table: string, schema: string | un
     columns: columns.map(([name = '', type = '', extra = '']) => {
       const quoted = quoteIdentifier('mysql', name);
       const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
-      const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(type)?.[1];
+      const digits = /^(?:(?:decimal|float|double)\(\d+,|(?:datetime|timestamp|time|bit)\()(\d+)\)/.exec(
+        type,
+      )?.[1];
       const scale = digits ?? (/^(?:datetime|time)/.test(type) ? 0 : undefined);
       const generated = /(?:virtual|stored|persistent) generated/i.test(extra);
-      return { name, quoted, dialect: 'mysql', kind, type, scale: scale === undefined ? undefined : Number(scale), generated };
+      return {
+        name,
+        quoted,
+        dialect: 'mysql',
+        kind,
+        type,
+        scale: scale === undefined ? undefined : Number(scale),
+        generated,
+      };
     }),
   };
 }

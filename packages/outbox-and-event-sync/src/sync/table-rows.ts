@@ -74,15 +74,25 @@ export async function readPage(
   }
   const select = selectSql(table, mark === undefined ? '' : `, ${textSql(mark)} as sync_mark`);
   // One more row shows a key that occurs twice at the end of the page.
-  const { rows } = await db.query(`${select} where ${where} order by ${listOf(order)} limit ${limit + 1}`, values);
+  const { rows } = await db.query(
+    `${select} where ${where} order by ${listOf(order)} limit ${limit + 1}`,
+    values,
+  );
   const changes = rows.map((row) => toChange(table, row));
   const hasNull = rows.some((row) => table.key.some((_, index) => row[`sync_k${index}`] === null));
   if (hasNull || new Set(changes.map(({ key }) => key)).size < changes.length)
-    throw unsuitableKey(table.naming.table, table.key.map(({ name }) => name), primaryKey);
+    throw unsuitableKey(
+      table.naming.table,
+      table.key.map(({ name }) => name),
+      primaryKey,
+    );
   const last = rows.slice(0, limit).at(-1);
   if (last === undefined) return undefined;
   const key = keyOf(table, last);
-  return { changes: changes.slice(0, limit), position: mark === undefined ? key : JSON.stringify([last['sync_mark'], key]) };
+  return {
+    changes: changes.slice(0, limit),
+    position: mark === undefined ? key : JSON.stringify([last['sync_mark'], key]),
+  };
 }
 
 const keysOf = (table: Table, keys: readonly string[]): Parameters<typeof overRows>[2] => ({
@@ -99,7 +109,12 @@ export async function readRows(
   lock: '' | 'for update' = '',
 ): Promise<Change<SqlRow>[]> {
   const key = listOf(table.key);
-  const { rows } = await overRows(db, table, keysOf(table, keys), (wanted) => `${selectSql(table)} where (${key}) in (${wanted}) order by ${key} ${lock}`);
+  const { rows } = await overRows(
+    db,
+    table,
+    keysOf(table, keys),
+    (wanted) => `${selectSql(table)} where (${key}) in (${wanted}) order by ${key} ${lock}`,
+  );
   return rows.map((row) => toChange(table, row));
 }
 
@@ -118,7 +133,9 @@ export async function deleteOne(tx: SqlConnection, table: Table, row: SqlRow): P
       const { kind, quoted } = column;
       const value = bind(table, column, row[column.name], values);
       if (table.dialect === 'postgres')
-        return kind === 'decimal' ? `${quoted} is not distinct from ${value}` : `${quoted}::text is not distinct from ${value}::text`;
+        return kind === 'decimal'
+          ? `${quoted} is not distinct from ${value}`
+          : `${quoted}::text is not distinct from ${value}::text`;
       if (kind === 'text') return `${textSql(column)} collate utf8mb4_bin <=> ${value}`;
       return kind === 'float4' ? `${quoted} <=> cast(${value} as float)` : `${quoted} <=> ${value}`;
     });
@@ -146,7 +163,8 @@ function groupsOf(table: Table, changes: Changes): Group[] {
     const values: unknown[] = [];
     let lacking = '';
     for (const [index, { name }] of writable.entries()) {
-      const value = parts[inKey[index] ?? -1] ?? (name === table.version?.name ? (version ?? row[name]) : row[name]);
+      const value =
+        parts[inKey[index] ?? -1] ?? (name === table.version?.name ? (version ?? row[name]) : row[name]);
       if (value === undefined) lacking += `,${index},`;
       else values.push(value);
     }
@@ -161,13 +179,23 @@ function groupsOf(table: Table, changes: Changes): Group[] {
   return [...groups.values()];
 }
 
-function insertSql(table: Table, columns: readonly Column[], rows: string, settings?: readonly string[]): string {
+function insertSql(
+  table: Table,
+  columns: readonly Column[],
+  rows: string,
+  settings?: readonly string[],
+): string {
   const source = table.dialect === 'postgres' ? 'overriding system value' : 'values';
   return `${verb(table.dialect, 'insert', settings)} into ${table.path} (${listOf(columns)}) ${source} ${rows}`;
 }
 
 /** Inserts rows, and fails with a unique violation if one of them exists. `settings` are for MySQL. */
-export async function insertRows(tx: SqlConnection, table: Table, changes: Changes, settings?: readonly string[]): Promise<void> {
+export async function insertRows(
+  tx: SqlConnection,
+  table: Table,
+  changes: Changes,
+  settings?: readonly string[],
+): Promise<void> {
   for (const group of groupsOf(table, changes))
     await overRows(tx, table, group, (rows) => insertSql(table, group.columns, rows, settings));
 }
@@ -184,13 +212,31 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
       const equal = (column: Column): string => `${column.quoted} = v.c${columns.indexOf(column)}`;
       const where = columns.filter(isKey).map((column) => `t.${equal(column)}`);
       const start = `update ${table.path} as t set ${others.map(equal).join(', ')}`;
-      count += (await overRows(tx, table, group, (rows) => `${start} from (${rows}) as v where ${where.join(' and ')}`)).rowCount;
+      count += (
+        await overRows(
+          tx,
+          table,
+          group,
+          (rows) => `${start} from (${rows}) as v where ${where.join(' and ')}`,
+        )
+      ).rowCount;
     } else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
       // For a missing row, `on duplicate key` could change another one that has one of its unique values.
-      const found = await overRows(tx, table, keysOf(table, group.keys), (wanted) => `${verb('mysql', 'select')} 1 from ${table.path} where (${listOf(table.key)}) in (${wanted}) for update`);
+      const found = await overRows(
+        tx,
+        table,
+        keysOf(table, group.keys),
+        (wanted) =>
+          `${verb('mysql', 'select')} 1 from ${table.path} where (${listOf(table.key)}) in (${wanted}) for update`,
+      );
       if (found.rowCount < group.rows.length) return false;
       const overwrite = others.map(({ quoted }) => `${quoted} = values(${quoted})`).join(', ');
-      await overRows(tx, table, group, (rows) => `${insertSql(table, columns, rows)} on duplicate key update ${overwrite}`);
+      await overRows(
+        tx,
+        table,
+        group,
+        (rows) => `${insertSql(table, columns, rows)} on duplicate key update ${overwrite}`,
+      );
       count += group.rows.length;
     } else count += await updateInMysql(tx, table, group, others);
   }
@@ -198,11 +244,19 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
 }
 
 /** Updates some of the columns. An insert would need values for the others. */
-async function updateInMysql(tx: SqlConnection, table: Table, { columns, rows, keys }: Group, others: readonly Column[]): Promise<number> {
+async function updateInMysql(
+  tx: SqlConnection,
+  table: Table,
+  { columns, rows, keys }: Group,
+  others: readonly Column[],
+): Promise<number> {
   for (const [index, row] of rows.entries()) {
     const values = others.map((column) => toParameter(column, row[columns.indexOf(column)], table.path));
     const set = others.map(({ quoted }) => `${quoted} = ?`).join(', ');
-    await tx.query(`${verb('mysql', 'update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`, values);
+    await tx.query(
+      `${verb('mysql', 'update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`,
+      values,
+    );
   }
   return (await readRows(tx, table, keys)).length;
 }
@@ -211,11 +265,18 @@ async function updateInMysql(tx: SqlConnection, table: Table, { columns, rows, k
 export async function moveRow(tx: SqlConnection, table: Table, from: string, to: string): Promise<void> {
   const values: unknown[] = [];
   const parts = table.splitKey(to);
-  const set = table.key.map((column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`);
-  await tx.query(`${verb(table.dialect, 'update')} ${table.path} set ${set.join(', ')} where ${keyIs(table, from, values)}`, values);
+  const set = table.key.map(
+    (column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`,
+  );
+  await tx.query(
+    `${verb(table.dialect, 'update')} ${table.path} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
+    values,
+  );
 }
 
 function keyIs(table: Table, key: string, values: unknown[]): string {
   const parts = table.splitKey(key);
-  return table.key.map((column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`).join(' and ');
+  return table.key
+    .map((column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`)
+    .join(' and ');
 }

@@ -26,7 +26,11 @@ export function joinKey(parts: readonly unknown[]): string {
 }
 
 /** The error for a key that does not identify a row. */
-export function unsuitableKey(table: string, key: readonly string[], primaryKey: readonly string[]): OutboxError {
+export function unsuitableKey(
+  table: string,
+  key: readonly string[],
+  primaryKey: readonly string[],
+): OutboxError {
   return new OutboxError(
     'KEY_UNSUITABLE',
     primaryKey.length === 0
@@ -61,9 +65,12 @@ export class Table {
     this.columns = [...new Map(all.map((column) => [column.name, column])).values()];
     this.writable = this.columns.filter(({ generated }) => !generated);
     const names = this.key.map(({ name }) => name);
-    const isUnique = layout.uniqueKeys.some((unique) => unique.every((name) => this.key.some((one) => this.#isNamed(one, name))));
+    const isUnique = layout.uniqueKeys.some((unique) =>
+      unique.every((name) => this.key.some((one) => this.#isNamed(one, name))),
+    );
     // A view has no keys, and is trusted.
-    if (!isUnique && layout.primaryKey.length > 0) throw unsuitableKey(naming.table, names, layout.primaryKey);
+    if (!isUnique && layout.primaryKey.length > 0)
+      throw unsuitableKey(naming.table, names, layout.primaryKey);
   }
 
   /** Reads the catalog. Throws `TABLE_MISSING`, `COLUMN_MISSING` or `KEY_UNSUITABLE`. */
@@ -79,7 +86,10 @@ export class Table {
   column(name: string): Column {
     const found = this.layout.columns.find((column) => this.#isNamed(column, name));
     if (found !== undefined) return { ...found, name };
-    throw new OutboxError('COLUMN_MISSING', `${this.path} has no column ${name}; add it, or list the others in \`columns\``);
+    throw new OutboxError(
+      'COLUMN_MISSING',
+      `${this.path} has no column ${name}; add it, or list the others in \`columns\``,
+    );
   }
 
   /** Refuses a source whose rows do not fill this table as it is meant to be. */
@@ -91,7 +101,9 @@ export class Table {
         `the key of ${id} is (${key.join(', ')}) in the source and (${own.join(', ')}) in the copy; give both the same`,
       );
     if (this.naming.columns === undefined) for (const name of columns) this.column(name);
-    const lacking = this.naming.columns?.find((name) => !columns.includes(name) && !this.column(name).generated);
+    const lacking = this.naming.columns?.find(
+      (name) => !columns.includes(name) && !this.column(name).generated,
+    );
     if (lacking !== undefined)
       throw new OutboxError(
         'COLUMN_MISSING',
@@ -115,7 +127,11 @@ export class Table {
     if (this.key.length === 1) return [key];
     const parts: unknown = key.startsWith('[') ? JSON.parse(key) : undefined;
     if (Array.isArray(parts) && parts.length === this.key.length) return parts.map(String);
-    throw new InvalidOptionError('key', key, `a JSON array of ${this.key.map(({ name }) => name).join(', ')}`);
+    throw new InvalidOptionError(
+      'key',
+      key,
+      `a JSON array of ${this.key.map(({ name }) => name).join(', ')}`,
+    );
   }
 
   /** A key as this table reads it back. */
@@ -130,6 +146,8 @@ export class Table {
   }
 
   #isNamed(column: Column, name: string): boolean {
-    return column.name === name || (this.dialect === 'mysql' && column.name.toLowerCase() === name.toLowerCase());
+    return (
+      column.name === name || (this.dialect === 'mysql' && column.name.toLowerCase() === name.toLowerCase())
+    );
   }
 }

@@ -58,10 +58,12 @@ const fieldsOf = (value: unknown): Record<string, unknown> => Object(value) as R
 
 function textsOf<Row>({ changes }: ChangeBatch<Row>): [number, string, string][] {
   return changes.flatMap(({ row }, index) =>
-    Object.entries(typeof row === 'object' ? fieldsOf(row) : {}).flatMap(([column, value]): [number, string, string][] => {
-      const text = exactText(value);
-      return text === undefined ? [] : [[index, column, text]];
-    }),
+    Object.entries(typeof row === 'object' ? fieldsOf(row) : {}).flatMap(
+      ([column, value]): [number, string, string][] => {
+        const text = exactText(value);
+        return text === undefined ? [] : [[index, column, text]];
+      },
+    ),
   );
 }
 

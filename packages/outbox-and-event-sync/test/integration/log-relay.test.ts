@@ -150,6 +150,22 @@ it('takes messages from SQL, and passes over other content', async () => {
   expect(errors.items.map(String)).toEqual([expect.stringContaining('nonsense')]);
 });
 
+it.each([
+  ['LATIN1', 'Grüße'],
+  ['WIN1251', 'Привет'],
+])('reads the text of a database in %s, and keeps the digits of numbers', async (encoding, text) => {
+  await db.query(`create database ${slot} encoding '${encoding}' template template0`);
+  const connectionString = server.url.replace(/postgres$/, slot);
+  const other = new pg.Pool({ connectionString }).on('error', () => {});
+  onTestFinished(() => other.end());
+  await db.query('select pg_drop_replication_slot($1)', [slot]);
+  await createOutboxSlot(pgDatabase(other), slot);
+  const payloadJson = `["${text}", 1234567890123456789]`;
+  await other.query('select pg_logical_emit_message(true, $1, $2::text)', [slot, `1{"id":"${text}","payload":${payloadJson},"topic":"t"}`]);
+  await start({ db: pgDatabase(other), connect: () => new pg.Client({ connectionString, replication: 'database' } as pg.ClientConfig) });
+  expect(await arrived.count(1)).toMatchObject([{ id: text, payload: [text, expect.any(Number)], payloadJson }]);
+});
+
 it('refuses messages that the log would lose or cannot reorder', async () => {
   await expect(publish({ ...message(1), deliverAt: 1 })).rejects.toMatchObject({
     option: 'messages[0].deliverAt',

@@ -100,7 +100,11 @@ describe.each([
       item('tie', time + 1n, 3),
     ]);
     const both = { from: table(from), to: table(to) };
-    expect(await reconcile({ ...both, compare: 'versions' })).toEqual({ repaired: 0, removed: 0, conflicts: ['2'] });
+    expect(await reconcile({ ...both, compare: 'versions' })).toEqual({
+      repaired: 0,
+      removed: 0,
+      conflicts: ['2'],
+    });
     expect(await reconcile(both)).toEqual({ repaired: 1, removed: 0, conflicts: ['2'] });
     expect((await rowsOf(to)).map(({ name }) => name)).toEqual(['newer', 'stored', 'tie', 'stored']);
   });

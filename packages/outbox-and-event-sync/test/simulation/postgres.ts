@@ -25,7 +25,15 @@ export interface Disk {
   slot: { confirmed: number; flushed: number } | undefined;
 }
 
-export const newDisk = (system: string): Disk => ({ system, timeline: 1, switches: [], end: 1_000, log: [], rows: new Map(), slot: undefined });
+export const newDisk = (system: string): Disk => ({
+  system,
+  timeline: 1,
+  switches: [],
+  end: 1_000,
+  log: [],
+  rows: new Map(),
+  slot: undefined,
+});
 
 /** All transactions are as long, so that two histories use the same positions. */
 const RECORD_BYTES = 100;
@@ -49,7 +57,8 @@ export class SimulatedPostgres {
       else disk.rows.set(key, value);
       return existed || value !== undefined ? [{ key, value, existed }] : [];
     });
-    if (done.length > 0) disk.log.push({ commit: disk.end + 10, atMs: Math.floor(this.simulation.nowMs), writes: done });
+    if (done.length > 0)
+      disk.log.push({ commit: disk.end + 10, atMs: Math.floor(this.simulation.nowMs), writes: done });
     disk.end += RECORD_BYTES;
     if (disk.slot !== undefined && this.simulation.random() < 0.1) disk.slot.flushed = disk.slot.confirmed;
     for (const connection of this.connections) connection.send();
@@ -135,7 +144,12 @@ class Connection {
       this.#data('B', int64(commit), int64(atMs * 1_000), int(4, 1));
       for (const { key, value, existed } of writes) {
         const row = [int(2, 2), text(key), value === undefined ? Buffer.from('n') : text(value)];
-        this.#data(value === undefined ? 'D' : existed ? 'U' : 'I', int(4, 7), Buffer.from(value === undefined ? 'K' : 'N'), ...row);
+        this.#data(
+          value === undefined ? 'D' : existed ? 'U' : 'I',
+          int(4, 7),
+          Buffer.from(value === undefined ? 'K' : 'N'),
+          ...row,
+        );
       }
       this.#data('C', int(1, 0), int64(commit), int64(commit + 40), int64(atMs * 1_000));
     }
@@ -149,21 +163,31 @@ class Connection {
     if (sql.includes('pg_backend_pid')) return [{ pid: '1', sender_timeout: String(server.timeoutMs) }];
     if (sql.includes('pg_try_advisory_lock')) {
       const locked = (server.lockHolder ??= this) === this ? 't' : 'f';
-      return [{ wal_level: 'logical', version: '150000', standby: 'f', database: '5', published: 't', locked }];
+      return [
+        { wal_level: 'logical', version: '150000', standby: 'f', database: '5', published: 't', locked },
+      ];
     }
     if (sql.startsWith('select *, database'))
-      return disk.slot === undefined ? [] : [{ plugin: 'pgoutput', here: 't', confirmed_flush_lsn: lsn(disk.slot.confirmed) }];
-    if (sql === 'IDENTIFY_SYSTEM') return [{ systemid: disk.system, timeline: String(disk.timeline), xlogpos: lsn(disk.end) }];
+      return disk.slot === undefined
+        ? []
+        : [{ plugin: 'pgoutput', here: 't', confirmed_flush_lsn: lsn(disk.slot.confirmed) }];
+    if (sql === 'IDENTIFY_SYSTEM')
+      return [{ systemid: disk.system, timeline: String(disk.timeline), xlogpos: lsn(disk.end) }];
     if (sql.startsWith('TIMELINE_HISTORY'))
-      return [{ content: disk.switches.map(([timeline, end]) => `${timeline}\t${lsn(end)}\tpromoted\n`).join('') }];
+      return [
+        { content: disk.switches.map(([timeline, end]) => `${timeline}\t${lsn(end)}\tpromoted\n`).join('') },
+      ];
     if (sql.includes('pg_publication_tables')) return [{ tables: JSON.stringify([TABLE]) }];
     if (sql.startsWith('CREATE_REPLICATION_SLOT')) {
       this.#snapshot = { position: (disk.end += RECORD_BYTES), rows: [...disk.rows] };
       return [{ consistent_point: lsn(disk.end) }];
     }
-    if (sql.startsWith('fetch')) return this.#snapshot!.rows.splice(0, Number(sql.split(' ')[1])).map(([id, value]) => ({ id, value }));
-    if (sql.includes('pg_copy_logical')) disk.slot = { confirmed: this.#snapshot!.position, flushed: this.#snapshot!.position };
-    else if (sql.includes('pg_drop_replication_slot')) disk.slot = sql.includes(`'quorate_`) ? disk.slot : undefined;
+    if (sql.startsWith('fetch'))
+      return this.#snapshot!.rows.splice(0, Number(sql.split(' ')[1])).map(([id, value]) => ({ id, value }));
+    if (sql.includes('pg_copy_logical'))
+      disk.slot = { confirmed: this.#snapshot!.position, flushed: this.#snapshot!.position };
+    else if (sql.includes('pg_drop_replication_slot'))
+      disk.slot = sql.includes(`'quorate_`) ? disk.slot : undefined;
     else if (!/^(?:begin|commit|declare|close|select 1|select from pg_stat_activity)|limit 0$/.test(sql))
       server.simulation.fail('model', `unknown statement: ${sql}`);
     return [];
@@ -176,7 +200,12 @@ class Connection {
       query: () => {
         if (this.#isDropped) return this.drop();
         this.#sent = this.server.disk.slot!.confirmed;
-        const columns = TABLE.columns.flatMap(({ name, key }) => [int(1, Number(key)), Buffer.from(`${name}\0`), int(4, 25), int(4, 0)]);
+        const columns = TABLE.columns.flatMap(({ name, key }) => [
+          int(1, Number(key)),
+          Buffer.from(`${name}\0`),
+          int(4, 25),
+          int(4, 0),
+        ]);
         this.#data('R', int(4, 7), Buffer.from('public\0item\0d'), int(2, 2), ...columns);
         this.send();
       },
@@ -231,9 +260,23 @@ class Connection {
 }
 
 const TABLE = {
-  ...{ oid: '7', schema: 'public', name: 'item', visible: true, partitioned: false, filter: null, root: null },
+  ...{
+    oid: '7',
+    schema: 'public',
+    name: 'item',
+    visible: true,
+    partitioned: false,
+    filter: null,
+    root: null,
+  },
   ...{ unpublished: [], parents: [], primaryKey: ['id'] },
-  columns: ['id', 'value'].map((name) => ({ name, typeOid: 25, key: name === 'id', definition: '', filled: false })),
+  columns: ['id', 'value'].map((name) => ({
+    name,
+    typeOid: 25,
+    key: name === 'id',
+    definition: '',
+    filled: false,
+  })),
 };
 
 function int(bytes: number, value: number): Buffer {

@@ -1,5 +1,10 @@
 // Two processes copy a table from PostgreSQL's log, while source and target are emptied, set back and swapped.
-import { type ChangeBatch, pgTablesSource, startSync, type SyncTarget } from '@quorate/outbox-and-event-sync/sync';
+import {
+  type ChangeBatch,
+  pgTablesSource,
+  startSync,
+  type SyncTarget,
+} from '@quorate/outbox-and-event-sync/sync';
 import { errorCode, QuorateError, type Runtime, sleep } from '@quorate/runtime';
 import { historyFaults, nemesis, type Scenario, type Simulation } from '@quorate/simulator';
 import type { SqlRow } from '@quorate/sql';
@@ -38,7 +43,8 @@ class World {
     const { simulation, server } = this;
     const pick = (below: number) => Math.floor(simulation.random() * below);
     const size = simulation.random() < 0.2 ? 4 + pick(6) : pick(3);
-    const write = (): Write => (pick(3) === 0 ? [`k${pick(14)}`] : [`k${pick(14)}`, `${server.disk.system}:${++this.#writes}`]);
+    const write = (): Write =>
+      pick(3) === 0 ? [`k${pick(14)}`] : [`k${pick(14)}`, `${server.disk.system}:${++this.#writes}`];
     server.commit(Array.from({ length: size }, write));
     this.states.add(print(server.disk.rows));
   }
@@ -46,14 +52,20 @@ class World {
   /** A target with the contract of `sqlTables`. */
   target(runtime: Runtime): SyncTarget<SqlRow> {
     const travel = () => sleep(runtime, this.simulation.random() * 8);
-    const receiveWhole = async (_: string, batches: AsyncIterable<ChangeBatch<SqlRow>> | ChangeBatch<SqlRow>[], after?: string, call?: { signal: AbortSignal }) => {
+    const receiveWhole = async (
+      _: string,
+      batches: AsyncIterable<ChangeBatch<SqlRow>> | ChangeBatch<SqlRow>[],
+      after?: string,
+      call?: { signal: AbortSignal },
+    ) => {
       await travel();
       const before = this.copy;
       if (before.position !== after) throw new QuorateError('SYNC_OVERTAKEN', 'the position has moved');
       const next = structuredClone(before);
       let isLoading = false;
       for await (const batch of batches) {
-        if (batch.expectsEmpty && next.rows.size > 0) throw new QuorateError('TARGET_NOT_EMPTY', 'it has rows');
+        if (batch.expectsEmpty && next.rows.size > 0)
+          throw new QuorateError('TARGET_NOT_EMPTY', 'it has rows');
         if (batch.reset) next.rows.clear();
         for (const { key, row } of batch.changes)
           if (row === undefined) next.rows.delete(key);
@@ -66,12 +78,17 @@ class World {
       if (this.copy !== before) throw new QuorateError('SYNC_OVERTAKEN', 'the position has moved');
       next.origin = /^pg1 (\d+)/.exec(next.position ?? '')?.[1];
       if (before.origin !== undefined && next.origin !== before.origin)
-        this.simulation.fail('strangers', `the data of ${before.origin} was changed on the word of ${next.origin}`);
+        this.simulation.fail(
+          'strangers',
+          `the data of ${before.origin} was changed on the word of ${next.origin}`,
+        );
       // A lost write, a deleted row that returns and half a transaction all make a state that no source has had.
-      if (!isLoading && !this.states.has(print(next.rows))) this.simulation.fail('states', `no source ever had: ${print(next.rows)}`);
+      if (!isLoading && !this.states.has(print(next.rows)))
+        this.simulation.fail('states', `no source ever had: ${print(next.rows)}`);
       this.copy = next;
       await travel();
-      if (this.simulation.nowMs < DURATION_MS && this.simulation.random() < 0.01) throw new Error('the answer was lost');
+      if (this.simulation.nowMs < DURATION_MS && this.simulation.random() < 0.01)
+        throw new Error('the answer was lost');
       return [];
     };
     return {
@@ -124,7 +141,11 @@ async function run(simulation: Simulation): Promise<void> {
   };
   const stranger = (): Copy => {
     const hasRun = simulation.random() < 0.5;
-    return { rows: new Map([['k1', 'theirs']]), position: hasRun ? 'pg1 99/5 1 shape 1000 999@0' : undefined, origin: '99' };
+    return {
+      rows: new Map([['k1', 'theirs']]),
+      position: hasRun ? 'pg1 99/5 1 shape 1000 999@0' : undefined,
+      origin: '99',
+    };
   };
   historyFaults(simulation, {
     durationMs: DURATION_MS,
@@ -136,10 +157,12 @@ async function run(simulation: Simulation): Promise<void> {
         name: 'source',
         users: NODES,
         empty: () => replaceSource(newDisk(String(++systems)), 0),
-        swap: () => replaceSource({ ...newDisk(String(++systems)), slot: { confirmed: 1_000, flushed: 1_000 } }, 100),
+        swap: () =>
+          replaceSource({ ...newDisk(String(++systems)), slot: { confirmed: 1_000, flushed: 1_000 } }, 100),
         snapshot() {
           const backup = structuredClone(server.disk);
-          return () => replaceSource(restored(backup, simulation.random()), simulation.random() < 0.5 ? 0 : 60);
+          return () =>
+            replaceSource(restored(backup, simulation.random()), simulation.random() < 0.5 ? 0 : 60);
         },
       },
       {
@@ -160,7 +183,10 @@ async function run(simulation: Simulation): Promise<void> {
   server.commit([['last', 'write']]);
   world.states.add(print(server.disk.rows));
   const isForeign = () => (world.copy.origin ?? server.disk.system) !== server.disk.system;
-  await simulation.runUntil(() => (isForeign() ? world.refusedAtMs > calmAtMs : print(world.copy.rows) === print(server.disk.rows)), 20_000);
+  await simulation.runUntil(
+    () => (isForeign() ? world.refusedAtMs > calmAtMs : print(world.copy.rows) === print(server.disk.rows)),
+    20_000,
+  );
   if (isForeign()) counts.refusals++;
 }
 

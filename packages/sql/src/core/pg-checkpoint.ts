@@ -38,10 +38,19 @@ export interface Checkpoint extends History {
 }
 
 const UNKNOWN = -1;
-const FORMAT = /^pg1 (\d+\/\d+) (\d+) (\S+) (\d+) (\d+)@(-?\d+)(?: part (\d+)@(-?\d+) (\d+))?(?: copying (\S+))?$/;
+const FORMAT =
+  /^pg1 (\d+\/\d+) (\d+) (\S+) (\d+) (\d+)@(-?\d+)(?: part (\d+)@(-?\d+) (\d+))?(?: copying (\S+))?$/;
 
 /** Writes a checkpoint as `docs/formats.md` describes. */
-export function encodeCheckpoint({ source, timeline, shape, position, last, part, copying }: Checkpoint): string {
+export function encodeCheckpoint({
+  source,
+  timeline,
+  shape,
+  position,
+  last,
+  part,
+  copying,
+}: Checkpoint): string {
   const commit = ({ commitPosition, committedAtMs }: Commit): string => `${commitPosition}@${committedAtMs}`;
   return [
     `pg1 ${source} ${timeline} ${shape} ${position} ${commit(last)}`,
@@ -54,7 +63,8 @@ export function encodeCheckpoint({ source, timeline, shape, position, last, part
 export function decodeCheckpoint(text: string): Checkpoint | undefined {
   const match = FORMAT.exec(text);
   if (match === null) return undefined;
-  const [, source = '', timeline, shape = '', position = '', at = '', ms, partAt, partMs, changes, copying] = match;
+  const [, source = '', timeline, shape = '', position = '', at = '', ms, partAt, partMs, changes, copying] =
+    match;
   return {
     source,
     timeline: Number(timeline),
@@ -76,7 +86,10 @@ export function startingAt({ source, timeline }: History, shape: string, positio
 
 /** The checkpoint of a consumer that is trusted to have everything before `position`. Its last transaction is unknown. */
 export function trustedAt(history: History, shape: string, position: bigint): Checkpoint {
-  return { ...startingAt(history, shape, position), last: { commitPosition: position - 1n, committedAtMs: UNKNOWN } };
+  return {
+    ...startingAt(history, shape, position),
+    last: { commitPosition: position - 1n, committedAtMs: UNKNOWN },
+  };
 }
 
 /** The furthest byte of the log that a checkpoint relies on. */
@@ -107,7 +120,8 @@ export class Replay {
   /** `confirmed` is the slot's position, from which the server sends. */
   constructor(checkpoint: Checkpoint, confirmed: bigint) {
     this.#checkpoint = checkpoint;
-    this.#awaitsLast = checkpoint.last.committedAtMs !== UNKNOWN && confirmed <= checkpoint.last.commitPosition;
+    this.#awaitsLast =
+      checkpoint.last.committedAtMs !== UNKNOWN && confirmed <= checkpoint.last.commitPosition;
     this.#partLeft = checkpoint.part?.changes ?? 0;
     this.#isPast = confirmed >= checkpoint.position;
   }

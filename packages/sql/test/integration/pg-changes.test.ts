@@ -1,10 +1,11 @@
+import type { Socket } from 'node:net';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { type PgChangeBatch, pgChanges, type PgChangesOptions, UNCHANGED } from '@quorate/sql/pg-changes';
 import { isolated, startPostgres } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
-const server = await isolated('postgres', { settings: { wal_sender_timeout: '5s' } });
+const server = await isolated('postgres', { settings: { wal_sender_timeout: '5s', max_replication_slots: '20' } });
 let pool: pg.Pool;
 beforeAll(async () => {
   pool = new pg.Pool({ connectionString: server.url });
@@ -167,6 +168,57 @@ test('what was not acknowledged comes again, and large transactions come in part
   await changes.return(undefined);
 });
 
+test('no part of a large transaction comes again when the server has forgotten its acknowledgement', async () => {
+  const changes = changesOf('forgotten', { snapshot: false, maxChanges: 40 });
+  const first = next(changes);
+  await active('forgotten');
+  await pool.query('insert into product select i from generate_series(1001, 1100) i');
+  [await first, await next(changes), await next(changes)].at(-1)?.acknowledge();
+  await server.kill();
+  await server.restart();
+  await expect.poll(() => pool.query('insert into product values (1101)')).toBeDefined();
+  expect((await next(changes)).changes).toMatchObject([{ row: { id: '1101' } }]);
+  await changes.return(undefined);
+});
+
+test('reads no more from the server than its buffer holds', async () => {
+  await pool.query(`select pg_create_logical_replication_slot('bounded', 'pgoutput')`);
+  await pool.query(`select pg_logical_emit_message(true, 'large', repeat('x', 100000)) from generate_series(1, 200)`);
+  const client = connectTo(server.url)();
+  const changes = changesOf('bounded', { connect: () => client, maxBufferedBytes: 1_000_000 });
+  expect((await next(changes)).changes).toHaveLength(3);
+  const socket = client.connection.stream as Socket;
+  await expect.poll(() => socket.isPaused()).toBe(true);
+  expect(socket.bytesRead).toBeLessThan(2_000_000);
+  await changes.return(undefined);
+});
+
+test('waits for a slot as long as the server works on it, and says when it runs', async () => {
+  const blocker = await pool.connect();
+  await blocker.query('begin; select txid_current()');
+  let probes = -1;
+  const connect = () => (probes++, connectTo(server.url)());
+  // Only the wait for the slot is hurried.
+  const runtime: Runtime = { ...systemRuntime, setTimer: (ms, run, options) => systemRuntime.setTimer(ms === 30_000 && isWaiting && probes === 0 ? 1 : ms, run, options) };
+  let isWaiting = false;
+  const watched = () => {
+    const client = connect();
+    const query = client.query.bind(client) as (config: { text?: string }) => unknown;
+    return Object.assign(client, { query: (config: { text?: string }) => ((isWaiting = config.text?.startsWith('CREATE') === true), query(config)) }) as never;
+  };
+  const errors: Error[] = [];
+  const changes = pgChanges({ connect: watched, slot: 'patient', publication: 'search', runtime, onError: (error) => errors.push(error) });
+  expect(changes.health().status).toBe('stalled');
+  const first = next(changes);
+  await expect.poll(() => probes).toBe(1);
+  await expect.poll(async () => (await pool.query(`select from pg_stat_activity where backend_type = 'walsender'`)).rowCount).toBe(1);
+  await blocker.query('commit');
+  blocker.release();
+  expect([(await first).snapshot, changes.health().status, errors]).toEqual([true, 'working', []]);
+  await changes.close();
+  expect(changes.health().status).toBe('stalled');
+});
+
 test('the slot of a server that has it is one that survives a fail-over', async () => {
   await using newer = await startPostgres({ recent: true });
   const client = new pg.Client({ connectionString: newer.url });
@@ -189,6 +241,15 @@ test('the slot of a server that has it is one that survives a fail-over', async 
     .poll(async () => (await client.query<object>(slots)).rows)
     .toEqual([{ slot_name: 'standby', failover: true, temporary: false }]);
   await changes.return(undefined);
+
+  // From PostgreSQL 18 on the stream has generated columns, so the copy needs them too.
+  if (Number.parseInt(newer.version) >= 18) {
+    await client.query(`alter table t add twice int generated always as (2 * id) stored;
+      alter publication search set (publish_generated_columns = stored)`);
+    changes = changesOf('generated', { connect: connectTo(newer.url) });
+    expect((await next(changes)).changes[0]).toMatchObject({ row: { id: '1', twice: '2' } });
+    await changes.return(undefined);
+  }
   await client.end();
 });
 
