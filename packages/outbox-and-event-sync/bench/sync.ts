@@ -1,0 +1,62 @@
+// A copy of pgbench's tables beside PostgreSQL's own subscription: `npm run bench:sync -w @quorate/outbox-and-event-sync`.
+// Both servers wait for the disk. `SCALE=0.02` makes a quick run.
+import { systemRuntime } from '@quorate/runtime';
+import { startPostgres } from '@quorate/testing';
+import { readable } from '@quorate/testing/bench';
+import pg from 'pg';
+import { follower, pgbench, sql, until } from './sync-stage.js';
+
+const scaled = (count: number): number => Math.ceil(count * Number(process.env['SCALE'] ?? 1));
+const SIZES = [scaled(200_000), 10 * scaled(200_000)];
+const CLIENTS = 4;
+const TRANSACTIONS = CLIENTS * scaled(12_500);
+const MARKER = 'create table marker (id int primary key)';
+
+const settings = { fsync: 'on', full_page_writes: 'on', shared_buffers: '512MB', max_wal_size: '4GB', wal_retrieve_retry_interval: '10ms' };
+await using origin = await startPostgres({ settings, databases: SIZES.map((rows) => `source${rows}`) });
+await using copies = await startPostgres({ settings, databases: SIZES.flatMap((rows) => [`own${rows}`, `theirs${rows}`]) });
+
+/** Seconds from now until a query on `url` has a row. */
+async function secondsUntil(url: string, query: string): Promise<number> {
+  const began = systemRuntime.monotonic();
+  const client = new pg.Client(url);
+  await client.connect();
+  await until(async () => (await client.query(query)).rowCount !== 0, 10).finally(() => client.end());
+  return (systemRuntime.monotonic() - began) / 1_000;
+}
+
+function print(what: string, count: number, own: number, theirs: number, megabytes: number): void {
+  const cells = [what, readable(count / own), readable(count / theirs), (theirs / own).toFixed(2), readable(megabytes)];
+  console.log(`| ${cells.join(' | ')} |`);
+}
+
+console.log('| | sync, per second | subscription, per second | ratio | peak memory of sync, MB |\n| --- | --- | --- | --- | --- |');
+for (const rows of SIZES) {
+  const [source, own, theirs] = [origin.database(`source${rows}`), copies.database(`own${rows}`), copies.database(`theirs${rows}`)];
+  await pgbench(source, '-i', '-q', '-s', String(Math.ceil(rows / 100_000)));
+  await sql(source, `delete from pgbench_accounts where aid > ${rows}; ${MARKER}; create publication p for all tables`);
+  for (const url of [own, theirs]) await pgbench(url, '-i', '-I', 'dtp').then(() => sql(url, MARKER));
+  await sql(source, 'checkpoint');
+
+  let running = await follower(source, own, `own${rows}`);
+  const ownLoad = await secondsUntil(source, `select from pg_replication_slots where slot_name = 'own${rows}'`);
+  const loadMegabytes = await running.stop();
+  await sql(own, 'checkpoint');
+  await sql(theirs, `create subscription theirs${rows} connection '${source}' publication p`);
+  const theirLoad = await secondsUntil(theirs, `select from pg_subscription_rel having bool_and(srsubstate in ('s', 'r'))`);
+  print(`first load, ${readable(rows)} rows`, rows, ownLoad, theirLoad, loadMegabytes);
+
+  await secondsUntil(theirs, `select from pg_subscription_rel having bool_and(srsubstate = 'r')`);
+  await sql(theirs, `alter subscription theirs${rows} disable`);
+  await pgbench(`${source}?options=-csynchronous_commit%3Doff`, '-n', '-c', String(CLIENTS), '-t', String(TRANSACTIONS / CLIENTS));
+  await sql(source, 'insert into marker values (1)');
+  await sql(own, 'checkpoint');
+  running = await follower(source, own, `own${rows}`);
+  const ownStream = await secondsUntil(own, 'select from marker');
+  const streamMegabytes = await running.stop();
+  await sql(own, 'checkpoint');
+  await sql(theirs, `alter subscription theirs${rows} enable`);
+  const theirStream = await secondsUntil(theirs, 'select from marker');
+  print(`backlog of ${readable(TRANSACTIONS)} transactions on them`, TRANSACTIONS, ownStream, theirStream, streamMegabytes);
+  await sql(theirs, `drop subscription theirs${rows}`);
+}
