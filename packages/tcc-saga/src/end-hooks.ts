@@ -3,8 +3,9 @@
  * `bench/tcc.ts` measures what sharing gains.
  */
 import { coalesce } from '@quorate/runtime';
-import type { SqlTransaction } from '@quorate/sql';
-import type { EndHook, Store, Stored, StoreRow } from './store.js';
+import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { workTransaction } from '@quorate/sql/internal';
+import type { EndHook, Store, Stored, StoreOptions, StoreRow } from './store.js';
 
 interface End {
   readonly row: StoreRow;
@@ -13,19 +14,26 @@ interface End {
 
 type Written = Promise<(Stored | undefined)[]>;
 
-/** Makes `Store.storeWith` from a store's way to begin a transaction and to write rows in it. */
+/** Makes `Store.storeWith` from a store's way to write rows in a transaction. */
 export function storeWithHooks(
-  hooksPerCommit: number,
-  transaction: (work: (tx: SqlTransaction) => Written) => Written,
-  write: (tx: SqlTransaction, rows: readonly StoreRow[]) => Written,
+  db: SqlDatabase<Dialect>,
+  options: StoreOptions,
+  write: (tx: SqlTransaction<Dialect>, rows: readonly StoreRow[]) => Written,
 ): Store['storeWith'] {
+  const { runtime, hooksPerCommit, timeoutMs, idleTimeoutMs } = options;
+  const limits = {
+    runtime,
+    idleTimeoutMs,
+    // A statement of a hook may take as long as a lease.
+    statementTimeoutMs: Math.max(timeoutMs, idleTimeoutMs),
+    ...(db.dialect === 'mysql' && { isolation: 'read committed' as const }),
+  };
   const commit = (ends: readonly End[]): Written =>
-    transaction(async (tx) => {
-      const stored = await write(
-        tx,
-        ends.map(({ row }) => row),
-      );
-      for (const [at, { hook }] of ends.entries()) if (stored[at] !== undefined) await hook(tx);
+    workTransaction(db, limits, async (tx) => {
+      const rows = ends.map(({ row }) => row);
+      const stored = await write(tx, rows);
+      const due = ends.filter((_, at) => stored[at] !== undefined && stored[at].locked !== true);
+      for (const { hook } of due) await hook(tx as SqlTransaction);
       return stored;
     });
   if (hooksPerCommit === 1) return async (row, hook) => (await commit([{ row, hook }]))[0];

@@ -10,10 +10,12 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
+  renewalTimeoutMs,
   stateOf,
   type Store,
   type Stored,
   type StoredInstance,
+  type StoreOptions,
   type StoreRow,
 } from './store.js';
 
@@ -44,18 +46,18 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly #db: SqlDatabase;
+  readonly #options: StoreOptions;
 
-  constructor(db: SqlDatabase, hooksPerCommit: number) {
+  constructor(db: SqlDatabase, options: StoreOptions) {
+    this.#options = options;
     this.#db = db;
-    const begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
-    // A dedupe key may have to wait for somebody else's commit, and no other call should wait with it.
-    this.begin = (row) => (row.dedupeKey === undefined ? begin(row) : this.beginIn(db, row));
+    this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
     this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
-    this.storeWith = storeWithHooks(hooksPerCommit, (work) => db.transaction(work), storeRows);
+    this.storeWith = storeWithHooks(db, options, storeRows);
   }
 
-  async beginIn(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await insertRows(connection, [row]);
+  async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
+    const [inserted] = await insertRows(connection ?? this.#db, [row]);
     return inserted;
   }
 
@@ -107,12 +109,11 @@ export class PostgresStore implements Store {
       renewed: Numeric;
       lost: Numeric;
       mail: string | null;
-    }>(sql.renew, [
-      held.map((one) => one.id),
-      held.map((one) => one.fence),
-      leaseMs,
-      held.map((one) => one.mailCount),
-    ]);
+    }>(
+      sql.renew,
+      [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
+      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
+    );
     return rows.map(({ id, renewed, lost, mail }) => ({
       id,
       renewed: Number(renewed) === 1,
@@ -130,9 +131,12 @@ export class PostgresStore implements Store {
     return rows.length > 0;
   }
 
-  async find(filter: InstanceFilter): Promise<StoredInstance[]> {
+  async find(
+    filter: InstanceFilter,
+    connection: SqlConnection<Dialect> = this.#db,
+  ): Promise<StoredInstance[]> {
     const { rows } = await withSchema('tccSagaSchema', () =>
-      this.#db.query<
+      connection.query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
@@ -141,6 +145,7 @@ export class PostgresStore implements Store {
           readonly deadline_ms: Numeric | null;
           readonly next_run_ms: Numeric;
           readonly ended_ms: Numeric | null;
+          readonly now_ms: Numeric;
         }
       >(sql.find, [
         filter.ids ?? null,
@@ -161,6 +166,7 @@ export class PostgresStore implements Store {
       createdMs: Number(row.created_ms),
       deadlineMs: row.deadline_ms === null ? undefined : Number(row.deadline_ms),
       nextRunMs: Number(row.next_run_ms),
+      nowMs: Number(row.now_ms),
       endedMs: row.ended_ms === null ? undefined : Number(row.ended_ms),
     }));
   }
@@ -212,7 +218,7 @@ async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly StoreRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: Numeric; mail: string | null }>(sql.store, [
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(sql.store, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
@@ -224,6 +230,11 @@ async function storeRows(
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
   ]);
-  const stored = new Map(result.rows.map((row) => [Number(row.at), { mail: row.mail ?? undefined }]));
+  const stored = new Map(
+    result.rows.map((row) => [
+      Number(row.at),
+      { mail: row.mail ?? undefined, ...(Number(row.locked) === 1 && { locked: true as const }) },
+    ]),
+  );
   return rows.map((_, at) => stored.get(at + 1));
 }
