@@ -15,11 +15,20 @@ const TYPES: [string, string, string, string?, string?][] = [
   ['numeric(38,18)', 'decimal(38,18)', '12345678901234567890 + random()::numeric / 7'],
   ['float8', 'double', '1 + random()'],
   ['boolean', 'boolean', 'random() < 0.5', '#::int'],
-  ['text', 'longtext', `'Grüße 😀 ' || (select string_agg(md5(random()::text), '') from generate_series(1, 200))`],
+  [
+    'text',
+    'longtext',
+    `'Grüße 😀 ' || (select string_agg(md5(random()::text), '') from generate_series(1, 200))`,
+  ],
   ['bytea', 'blob', `decode('00ff' || md5(random()::text), 'hex')`, `encode(#, 'hex')`, 'lower(hex(#))'],
   ['date', 'date', `date '2026-03-29' + (random() * 400)::int`],
   ['time', 'time(6)', 'clock_timestamp()::time', `to_char(#, 'HH24:MI:SS.US')`],
-  ['timestamp', 'datetime(6)', `timestamp '2026-03-29 02:00' + random() * interval '1 hour'`, `to_char(#, 'YYYY-MM-DD HH24:MI:SS.US')`],
+  [
+    'timestamp',
+    'datetime(6)',
+    `timestamp '2026-03-29 02:00' + random() * interval '1 hour'`,
+    `to_char(#, 'YYYY-MM-DD HH24:MI:SS.US')`,
+  ],
   ['timestamptz', 'timestamp(6) null', 'clock_timestamp()', 'extract(epoch from #)', 'unix_timestamp(#)'],
   ['interval', 'text', `random() * interval '1 year'`],
   ['uuid', 'char(36)', 'gen_random_uuid()'],
@@ -40,7 +49,9 @@ const IN_MARIADB = `
 
 /** A query for the number of rows of each table, and a sum of their hashes. */
 function summary(isMariadb: boolean): string {
-  const values = TYPES.map(([, , , inPostgres = '#', inMariadb = '#'], index) => (isMariadb ? inMariadb : inPostgres).replace('#', `c${index}`));
+  const values = TYPES.map(([, , , inPostgres = '#', inMariadb = '#'], index) =>
+    (isMariadb ? inMariadb : inPostgres).replace('#', `c${index}`),
+  );
   const tables = {
     pgbench_branches: 'bid, bbalance, rtrim(filler)',
     pgbench_tellers: 'tid, bid, tbalance, rtrim(filler)',
@@ -48,9 +59,11 @@ function summary(isMariadb: boolean): string {
     pgbench_history: `tid, bid, aid, delta, ${isMariadb ? 'mtime' : `to_char(mtime, 'YYYY-MM-DD HH24:MI:SS.US')`}`,
     all_types: `id, ${values.join()}`,
   };
-  const number = (hex: string): string => (isMariadb ? `cast(conv(${hex}, 16, 10) as unsigned)` : `('x' || ${hex})::bit(60)::bigint`);
+  const number = (hex: string): string =>
+    isMariadb ? `cast(conv(${hex}, 16, 10) as unsigned)` : `('x' || ${hex})::bit(60)::bigint`;
   const lines = Object.entries(tables).map(
-    ([name, list]) => `select concat('${name} ', count(*), ' rows ', sum(${number(`left(md5(concat_ws('|', ${list})), 15)`)})) as line from ${name}`,
+    ([name, list]) =>
+      `select concat('${name} ', count(*), ' rows ', sum(${number(`left(md5(concat_ws('|', ${list})), 15)`)})) as line from ${name}`,
   );
   return `${lines.join(' union all ')} order by line`;
 }
@@ -71,14 +84,24 @@ await inMariadb(IN_MARIADB);
 const load = new AbortController();
 /** Repeats work that fails while the source is down. */
 async function repeat(work: () => Promise<unknown>): Promise<void> {
-  while (!load.signal.aborted) await work().catch(() => {}).then(() => sleep(systemRuntime, 100));
+  while (!load.signal.aborted)
+    await work()
+      .catch(() => {})
+      .then(() => sleep(systemRuntime, 100));
 }
 const change = `${INSERT}; update all_types set c0 = c0 - 1, c9 = clock_timestamp() where random() < 0.1; delete from all_types where random() < 0.005`;
-const writers = [repeat(() => pgbench(source.url, '-n', '-c', '2', '-R', '300', '-T', '2')), repeat(() => sql(source.url, change))];
+const writers = [
+  repeat(() => pgbench(source.url, '-n', '-c', '2', '-R', '300', '-T', '2')),
+  repeat(() => sql(source.url, change)),
+];
 
 // This zone has no 02:30 on 29 March 2026.
 process.env['TZ'] = 'Europe/Berlin';
-const start = () => Promise.all([follower(source.url, postgres.url, 'to_postgres'), follower(source.url, mariadb.url, 'to_mariadb')]);
+const start = () =>
+  Promise.all([
+    follower(source.url, postgres.url, 'to_postgres'),
+    follower(source.url, mariadb.url, 'to_mariadb'),
+  ]);
 let followers = await start();
 const slots = 'select from pg_replication_slots where not temporary and active';
 for (let round = 1; round <= ROUNDS; round++) {
@@ -94,11 +117,20 @@ for (let round = 1; round <= ROUNDS; round++) {
 load.abort();
 await Promise.all(writers);
 const [{ end } = {}] = await sql(source.url, `select pg_logical_emit_message(true, 'end', '') as end`);
-await until(async () => (await sql(source.url, `${slots} and confirmed_flush_lsn >= '${String(end)}'`)).length === 2, 500);
+await until(
+  async () => (await sql(source.url, `${slots} and confirmed_flush_lsn >= '${String(end)}'`)).length === 2,
+  500,
+);
 await Promise.all(followers.map((one) => one.stop()));
 
-const results = { source: await sql(source.url, summary(false)), postgres: await sql(postgres.url, summary(false)), mariadb: await inMariadb(summary(true)) };
-const texts = Object.entries(results).map(([name, rows]) => [name, rows.map(({ line }) => `  ${String(line)}`).join('\n')] as const);
+const results = {
+  source: await sql(source.url, summary(false)),
+  postgres: await sql(postgres.url, summary(false)),
+  mariadb: await inMariadb(summary(true)),
+};
+const texts = Object.entries(results).map(
+  ([name, rows]) => [name, rows.map(({ line }) => `  ${String(line)}`).join('\n')] as const,
+);
 for (const [name, text] of texts) console.log(`${name}\n${text}`);
 const isEqual = new Set(texts.map(([, text]) => text)).size === 1;
 console.log(isEqual ? 'No difference.' : 'The copies differ.');

@@ -8,13 +8,16 @@ import { compiled } from '@quorate/testing';
 import pg from 'pg';
 
 /** Runs the `pgbench` of the PATH, or the one that `PGBENCH` names. */
-export const pgbench = (url: string, ...args: string[]) => promisify(execFile)(process.env['PGBENCH'] ?? 'pgbench', [...args, url]);
+export const pgbench = (url: string, ...args: string[]) =>
+  promisify(execFile)(process.env['PGBENCH'] ?? 'pgbench', [...args, url]);
 
 /** Runs statements on a connection of their own, and returns the rows of the last. */
 export async function sql(url: string, text: string): Promise<Record<string, unknown>[]> {
   const client = new pg.Client(url).on('error', () => {});
   await client.connect();
-  return [await client.query<Record<string, unknown>>(text).finally(() => client.end())].flat().at(-1)?.rows ?? [];
+  return (
+    [await client.query<Record<string, unknown>>(text).finally(() => client.end())].flat().at(-1)?.rows ?? []
+  );
 }
 
 export async function until(holds: () => Promise<boolean>, everyMs = 50): Promise<void> {

@@ -12,9 +12,18 @@ const CLIENTS = 4;
 const TRANSACTIONS = CLIENTS * scaled(12_500);
 const MARKER = 'create table marker (id int primary key)';
 
-const settings = { fsync: 'on', full_page_writes: 'on', shared_buffers: '512MB', max_wal_size: '4GB', wal_retrieve_retry_interval: '10ms' };
+const settings = {
+  fsync: 'on',
+  full_page_writes: 'on',
+  shared_buffers: '512MB',
+  max_wal_size: '4GB',
+  wal_retrieve_retry_interval: '10ms',
+};
 await using origin = await startPostgres({ settings, databases: SIZES.map((rows) => `source${rows}`) });
-await using copies = await startPostgres({ settings, databases: SIZES.flatMap((rows) => [`own${rows}`, `theirs${rows}`]) });
+await using copies = await startPostgres({
+  settings,
+  databases: SIZES.flatMap((rows) => [`own${rows}`, `theirs${rows}`]),
+});
 
 /** Seconds from now until a query on `url` has a row. */
 async function secondsUntil(url: string, query: string): Promise<number> {
@@ -26,29 +35,57 @@ async function secondsUntil(url: string, query: string): Promise<number> {
 }
 
 function print(what: string, count: number, own: number, theirs: number, megabytes: number): void {
-  const cells = [what, readable(count / own), readable(count / theirs), (theirs / own).toFixed(2), readable(megabytes)];
+  const cells = [
+    what,
+    readable(count / own),
+    readable(count / theirs),
+    (theirs / own).toFixed(2),
+    readable(megabytes),
+  ];
   console.log(`| ${cells.join(' | ')} |`);
 }
 
-console.log('| | sync, per second | subscription, per second | ratio | peak memory of sync, MB |\n| --- | --- | --- | --- | --- |');
+console.log(
+  '| | sync, per second | subscription, per second | ratio | peak memory of sync, MB |\n| --- | --- | --- | --- | --- |',
+);
 for (const rows of SIZES) {
-  const [source, own, theirs] = [origin.database(`source${rows}`), copies.database(`own${rows}`), copies.database(`theirs${rows}`)];
+  const [source, own, theirs] = [
+    origin.database(`source${rows}`),
+    copies.database(`own${rows}`),
+    copies.database(`theirs${rows}`),
+  ];
   await pgbench(source, '-i', '-q', '-s', String(Math.ceil(rows / 100_000)));
-  await sql(source, `delete from pgbench_accounts where aid > ${rows}; ${MARKER}; create publication p for all tables`);
+  await sql(
+    source,
+    `delete from pgbench_accounts where aid > ${rows}; ${MARKER}; create publication p for all tables`,
+  );
   for (const url of [own, theirs]) await pgbench(url, '-i', '-I', 'dtp').then(() => sql(url, MARKER));
   await sql(source, 'checkpoint');
 
   let running = await follower(source, own, `own${rows}`);
-  const ownLoad = await secondsUntil(source, `select from pg_replication_slots where slot_name = 'own${rows}'`);
+  const ownLoad = await secondsUntil(
+    source,
+    `select from pg_replication_slots where slot_name = 'own${rows}'`,
+  );
   const loadMegabytes = await running.stop();
   await sql(own, 'checkpoint');
   await sql(theirs, `create subscription theirs${rows} connection '${source}' publication p`);
-  const theirLoad = await secondsUntil(theirs, `select from pg_subscription_rel having bool_and(srsubstate in ('s', 'r'))`);
+  const theirLoad = await secondsUntil(
+    theirs,
+    `select from pg_subscription_rel having bool_and(srsubstate in ('s', 'r'))`,
+  );
   print(`first load, ${readable(rows)} rows`, rows, ownLoad, theirLoad, loadMegabytes);
 
   await secondsUntil(theirs, `select from pg_subscription_rel having bool_and(srsubstate = 'r')`);
   await sql(theirs, `alter subscription theirs${rows} disable`);
-  await pgbench(`${source}?options=-csynchronous_commit%3Doff`, '-n', '-c', String(CLIENTS), '-t', String(TRANSACTIONS / CLIENTS));
+  await pgbench(
+    `${source}?options=-csynchronous_commit%3Doff`,
+    '-n',
+    '-c',
+    String(CLIENTS),
+    '-t',
+    String(TRANSACTIONS / CLIENTS),
+  );
   await sql(source, 'insert into marker values (1)');
   await sql(own, 'checkpoint');
   running = await follower(source, own, `own${rows}`);
@@ -57,6 +94,12 @@ for (const rows of SIZES) {
   await sql(own, 'checkpoint');
   await sql(theirs, `alter subscription theirs${rows} enable`);
   const theirStream = await secondsUntil(theirs, 'select from marker');
-  print(`backlog of ${readable(TRANSACTIONS)} transactions on them`, TRANSACTIONS, ownStream, theirStream, streamMegabytes);
+  print(
+    `backlog of ${readable(TRANSACTIONS)} transactions on them`,
+    TRANSACTIONS,
+    ownStream,
+    theirStream,
+    streamMegabytes,
+  );
   await sql(theirs, `drop subscription theirs${rows}`);
 }

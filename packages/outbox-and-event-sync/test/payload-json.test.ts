@@ -13,7 +13,14 @@ it('a payload keeps the digits of its numbers, also through an envelope', () => 
   fc.assert(
     fc.property(number, fc.json(), fc.string(), fc.boolean(), (digits, other, key, isBare) => {
       const payload = isBare ? digits : `{"payload":${other},"z":[${digits}]}`;
-      const record = { id: '"payload":1,', key, topic: 't', createdAt: 1, headers: { payload: '}' }, payload };
+      const record = {
+        id: '"payload":1,',
+        key,
+        topic: 't',
+        createdAt: 1,
+        headers: { payload: '}' },
+        payload,
+      };
       expect(stringifyPayload(parsePayload(payload))).toBe(payload);
       expect(fromEnvelope(Buffer.from(toEnvelope(record)), 't')).toEqual(record);
     }),
@@ -22,6 +29,8 @@ it('a payload keeps the digits of its numbers, also through an envelope', () => 
 });
 
 it('has the text only where it is needed, and not for a payload that was changed', () => {
-  expect(parsePayload('{"id": 7, "text": "12345678901234567890"}')).toStrictEqual({ payload: { id: 7, text: '12345678901234567890' } });
+  expect(parsePayload('{"id": 7, "text": "12345678901234567890"}')).toStrictEqual({
+    payload: { id: 7, text: '12345678901234567890' },
+  });
   expect(stringifyPayload({ ...parsePayload('[9007199254740993]'), payload: [1] })).toBe('[1]');
 });

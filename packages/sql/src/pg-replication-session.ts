@@ -150,7 +150,7 @@ export class ReplicationSession {
     );
     // Making a slot waits for open transactions, and a filter may scan for long. Neither is silence.
     while (!(await settleWithin(runtime, timeoutMs, answer)))
-      if (!(await this.#isAtWork()))
+      if (!(await this.#isAtWork()) && !(await settleWithin(runtime, END_MS, answer)))
         throw (this.#lost = new DeadlineError(timeoutMs, 'a statement on PostgreSQL'));
     return (await answer).rows;
   }

@@ -165,7 +165,10 @@ function fits({ kind, scale, dialect }: Column, text: string): boolean {
     if (!Number.isFinite(number)) return true;
     if (scale !== undefined && Number(number.toFixed(scale)) !== number) return fitsAsFloat4(number, scale);
     const digits = text.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '').length;
-    if (kind === 'float8') return !/^-?\d+$/.test(text) ? digits <= 17 : BigInt(number) === BigInt(text) || String(number) === text;
+    if (kind === 'float8')
+      return !/^-?\d+$/.test(text)
+        ? digits <= 17
+        : BigInt(number) === BigInt(text) || String(number) === text;
     const stored = Math.fround(number);
     return stored === number || (digits <= 9 && Number(stored.toPrecision(digits)) === number);
   }

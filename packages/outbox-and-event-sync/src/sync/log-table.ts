@@ -3,7 +3,6 @@ import { OutboxError } from '@quorate/outbox-and-event-sync';
 import type { SqlRow } from '@quorate/sql';
 import {
   type PgChange,
-  type PgChangeBatch,
   type PgChangesOptions,
   type PgPublishedTable,
   type PgRow,
@@ -76,19 +75,10 @@ export class LogTable {
     return name === this.published.name && schema === this.published.schema;
   }
 
-  /** The table with the columns of its last change in a batch. The catalog may be ahead of the log. */
-  describedIn({ changes }: PgChangeBatch): SourceTable {
-    const last = changes.findLast((change) => 'table' in change && this.is(change.table));
-    const now = this.published.columns.map(({ name }) => name);
-    const then = last !== undefined && 'table' in last ? last.table.columns.map(({ name }) => name) : now;
-    const { schema, name } = this.published;
-    return {
-      id: this.id,
-      schema,
-      name,
-      key: this.#key,
-      columns: now.filter((column) => then.includes(column)),
-    };
+  /** The table as a target checks it. */
+  describe(): SourceTable {
+    const { schema, name, columns } = this.published;
+    return { id: this.id, schema, name, key: this.#key, columns: columns.map((column) => column.name) };
   }
 
   /** Appends the changes that stand for one of the log. */

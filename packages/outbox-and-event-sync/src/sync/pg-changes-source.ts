@@ -115,7 +115,7 @@ function logSource(
             (form === 'many' || batch.again === true) && { expectsEmpty: true }),
           more: batch.position === undefined && (isReload || !batch.snapshot),
           log: batch.snapshot ? 'rows' : 'changes',
-          tables: tables.map((table) => table.describedIn(batch)),
+          tables: tables.map((table) => table.describe()),
           position: (position = batch.checkpoint ?? ''),
         };
         batch.acknowledge();

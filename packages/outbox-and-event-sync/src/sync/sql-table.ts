@@ -169,7 +169,10 @@ export function sqlTable(options: TableOptions): SqlTable {
     const { tables = [], log, changes, truncated = [] } = batch;
     if (tables.length > 1)
       throw new InvalidOptionError('to', options.table, 'sqlTables, for a source of several tables');
-    for (const source of tables) table.checkSource(source);
+    // A log sends whole rows, to which a step on the way may add fields. Other sources may leave listed columns out.
+    const row = log === undefined ? undefined : changes.find((change) => change.row !== undefined)?.row;
+    const excused = options.columns?.filter((name) => row === undefined || name in row) ?? [];
+    for (const source of tables) table.checkSource({ ...source, columns: [...source.columns, ...excused] });
     await clearTables(tx, [table], batch, () => truncated.length > 0);
     if (log === undefined || table.version !== undefined || typeof merge === 'function')
       return mergeRows(tx, table, changes, merge);
@@ -199,7 +202,7 @@ export function sqlTable(options: TableOptions): SqlTable {
           async (tx, source) => {
             history = await checkHistory(tx, history);
             const found = await readPage(tx, source.checkReadable(), { after, limit, watermark });
-            return found && { ...found, history };
+            return found && { ...found, history, tables: [source.describe()] };
           },
           timeoutMs,
           signal,

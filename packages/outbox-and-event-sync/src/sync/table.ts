@@ -34,7 +34,7 @@ export function unsuitableKey(
   return new OutboxError(
     'KEY_UNSUITABLE',
     primaryKey.length === 0
-      ? `${table} has no primary key, and (${key.join(', ')}) does not identify its rows; add one, or name unique columns as \`key\``
+      ? `${table} has no primary key, and nothing else identifies its rows; add one, or name unique columns as \`key\``
       : `(${key.join(', ')}) does not identify the rows of ${table}; use its primary key: key: ${JSON.stringify(primaryKey)}`,
   );
 }
@@ -85,11 +85,22 @@ export class Table {
 
   column(name: string): Column {
     const found = this.layout.columns.find((column) => this.#isNamed(column, name));
-    if (found !== undefined) return { ...found, name };
-    throw new OutboxError(
+    if (found === undefined) throw this.#noColumn(name);
+    return { ...found, name };
+  }
+
+  #noColumn(name: string): OutboxError {
+    return new OutboxError(
       'COLUMN_MISSING',
       `${this.path} has no column ${name}; add it, or list the others in \`columns\``,
     );
+  }
+
+  /** The table as a target checks it. */
+  describe(): SourceTable {
+    const { table: name, schema = 'public' } = this.naming;
+    const [key, columns] = [this.key.map((one) => one.name), this.columns.map((one) => one.name)];
+    return { id: schema === 'public' ? name : `${schema}.${name}`, schema, name, key, columns };
   }
 
   /** Refuses a source whose rows do not fill this table as it is meant to be. */
@@ -100,7 +111,8 @@ export class Table {
         'KEY_UNSUITABLE',
         `the key of ${id} is (${key.join(', ')}) in the source and (${own.join(', ')}) in the copy; give both the same`,
       );
-    if (this.naming.columns === undefined) for (const name of columns) this.column(name);
+    const unknown = columns.find((name) => !this.layout.columns.some((column) => column.name === name));
+    if (this.naming.columns === undefined && unknown !== undefined) throw this.#noColumn(unknown);
     const lacking = this.naming.columns?.find(
       (name) => !columns.includes(name) && !this.column(name).generated,
     );

@@ -161,9 +161,17 @@ it.each([
   await db.query('select pg_drop_replication_slot($1)', [slot]);
   await createOutboxSlot(pgDatabase(other), slot);
   const payloadJson = `["${text}", 1234567890123456789]`;
-  await other.query('select pg_logical_emit_message(true, $1, $2::text)', [slot, `1{"id":"${text}","payload":${payloadJson},"topic":"t"}`]);
-  await start({ db: pgDatabase(other), connect: () => new pg.Client({ connectionString, replication: 'database' } as pg.ClientConfig) });
-  expect(await arrived.count(1)).toMatchObject([{ id: text, payload: [text, expect.any(Number)], payloadJson }]);
+  await other.query('select pg_logical_emit_message(true, $1, $2::text)', [
+    slot,
+    `1{"id":"${text}","payload":${payloadJson},"topic":"t"}`,
+  ]);
+  await start({
+    db: pgDatabase(other),
+    connect: () => new pg.Client({ connectionString, replication: 'database' } as pg.ClientConfig),
+  });
+  expect(await arrived.count(1)).toMatchObject([
+    { id: text, payload: [text, expect.any(Number)], payloadJson },
+  ]);
 });
 
 it('refuses messages that the log would lose or cannot reorder', async () => {

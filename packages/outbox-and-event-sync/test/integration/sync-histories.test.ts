@@ -14,10 +14,16 @@ const rowsOf = ({ sql }: Place) => sql('select * from item order by id');
 
 async function setUp() {
   const [source, copy] = await Promise.all([postgresOn(server), postgresOn(elsewhere)]);
-  await source.sql(`${ITEM}; create publication p for table item; insert into item select n, 'old' from generate_series(1, 25) n`);
+  await source.sql(
+    `${ITEM}; create publication p for table item; insert into item select n, 'old' from generate_series(1, 25) n`,
+  );
   await copy.sql(ITEM);
   const reports: string[] = [];
-  const log = { ...logOf(source), maxChanges: 10, onError: ({ message }: Error) => void reports.push(message) };
+  const log = {
+    ...logOf(source),
+    maxChanges: 10,
+    onError: ({ message }: Error) => void reports.push(message),
+  };
   return { source, copy, log, reports, to: sqlTables({ db: copy.db }) };
 }
 
@@ -68,7 +74,9 @@ it("a target that was set back or emptied is copied anew, and a stranger's is le
   await copy.sql('create table old_item as table item; create table old_position as table sync_position');
   await source.sql(`delete from item where id < 5; update item set name = 'new'`);
   await catchUp();
-  await copy.sql('truncate item, sync_position; insert into item table old_item; insert into sync_position table old_position');
+  await copy.sql(
+    'truncate item, sync_position; insert into item table old_item; insert into sync_position table old_position',
+  );
   await catchUp();
   await copy.sql('truncate item, sync_position');
   await catchUp();
@@ -97,12 +105,19 @@ it('a promoted standby that was behind is copied anew, and another server is ref
 
   const stranger = await postgresOn(elsewhere);
   await stranger.sql(`${ITEM}; create publication p for table item`);
-  expect(await follow(stranger, to, { ...log, connect: logOf(stranger).connect }).ended).toMatchObject({ code: 'SOURCE_CHANGED' });
+  expect(await follow(stranger, to, { ...log, connect: logOf(stranger).connect }).ended).toMatchObject({
+    code: 'SOURCE_CHANGED',
+  });
   expect(await rowsOf(copy)).toEqual(await rowsOf(promoted));
 
   // The position of a table is bound to its source, too.
   await copy.sql('truncate item');
-  const byTable = ({ db }: Place) => synchronize({ name: 'n', from: sqlTable({ db, table: 'item' }), to: sqlTable({ db: copy.db, table: 'item' }) });
+  const byTable = ({ db }: Place) =>
+    synchronize({
+      name: 'n',
+      from: sqlTable({ db, table: 'item' }),
+      to: sqlTable({ db: copy.db, table: 'item' }),
+    });
   await source.sql('do $$ begin for n in 1..100 loop perform txid_current(); commit; end loop; end $$');
   await byTable(source);
   await expect(byTable(stranger)).rejects.toThrow(/SOURCE_CHANGED.*another database/);
@@ -115,5 +130,8 @@ it('goes on from the position of an earlier release, without a new load', async 
   await copy.sql(`insert into sync_position values ('${log.slot}', '0')`);
   await source.sql(`insert into item values (99, 'later')`);
   await follow(source, to, log).caughtUp();
-  expect([await rowsOf(copy), await to.position(log.slot)]).toEqual([[[99, 'later']], expect.stringMatching(/^pg1 /)]);
+  expect([await rowsOf(copy), await to.position(log.slot)]).toEqual([
+    [[99, 'later']],
+    expect.stringMatching(/^pg1 /),
+  ]);
 });

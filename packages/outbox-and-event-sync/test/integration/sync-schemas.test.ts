@@ -1,6 +1,12 @@
 // Tables as applications have them: keys of several columns or none, foreign and unique keys, columns that come and go.
 import { main } from '@quorate/outbox-and-event-sync/cli';
-import { pgChangesSource, reconcile, sqlTable, sqlTables, synchronize } from '@quorate/outbox-and-event-sync/sync';
+import {
+  pgChangesSource,
+  reconcile,
+  sqlTable,
+  sqlTables,
+  synchronize,
+} from '@quorate/outbox-and-event-sync/sync';
 import type { SqlDatabase } from '@quorate/sql';
 import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, it } from 'vitest';
@@ -14,7 +20,8 @@ const NAMES = { table: 'item', key: 'id', version: 'version' };
 const NONE = { repaired: 0, removed: 0, conflicts: [] };
 
 async function expectEqual(source: Place, copy: Place, ...tables: string[]): Promise<void> {
-  const all = async ({ sql }: Place, table: string) => (await sql(`select * from ${table}`)).map(String).sort();
+  const all = async ({ sql }: Place, table: string) =>
+    (await sql(`select * from ${table}`)).map(String).sort();
   for (const table of tables) expect(await all(copy, table), table).toEqual(await all(source, table));
 }
 
@@ -40,8 +47,14 @@ describe.each([
       insert into line select id, 'a,"b', 0 from shop; insert into history values (1, 'twice'), (1, 'twice'), (2, null)`);
     const sums = new Set<unknown>();
     let isLoaded = false;
-    const validate = async () => void (isLoaded && sums.add(String(await copy.sql('select sum(n) from line'))));
-    const run = follow(source, sqlTables({ db: copy.db }), { ...logOf(source), maxChanges: 4 }, { validate, quarantine() {} });
+    const validate = async () =>
+      void (isLoaded && sums.add(String(await copy.sql('select sum(n) from line'))));
+    const run = follow(
+      source,
+      sqlTables({ db: copy.db }),
+      { ...logOf(source), maxChanges: 4 },
+      { validate, quarantine() {} },
+    );
     await run.caughtUp();
     isLoaded = true;
     for (const transaction of [
@@ -57,7 +70,9 @@ describe.each([
       await expectEqual(source, copy, 'shop', 'line', 'history');
     }
     expect([...sums]).toEqual(['0']);
-    await source.sql(`insert into history values (3, 'gone'); truncate history; insert into history values (4, 'kept'); update shop set name = 'z' where id = 5`);
+    await source.sql(
+      `insert into history values (3, 'gone'); truncate history; insert into history values (4, 'kept'); update shop set name = 'z' where id = 5`,
+    );
     await run.caughtUp();
     await expectEqual(source, copy, 'shop', 'history');
   });
@@ -79,8 +94,15 @@ describe.each([
 
     // The log does not say that row 2 has got a value.
     await copy.sql('alter table item add cents int');
-    await source.sql('alter table item add cents int default 7; alter table item drop name; update item set version = 2 where id = 1');
-    await expect.poll(() => copy.sql('select version, cents from item order by id')).toEqual([[2, 7], [1, 7]]);
+    await source.sql(
+      'alter table item add cents int default 7; alter table item drop name; update item set version = 2 where id = 1',
+    );
+    await expect
+      .poll(() => copy.sql('select version, cents from item order by id'))
+      .toEqual([
+        [2, 7],
+        [1, 7],
+      ]);
     await run.caughtUp();
     await copy.sql('alter table item drop name');
     await expectEqual(source, copy, 'item');
@@ -89,8 +111,14 @@ describe.each([
 
   it('rows with versions may swap a unique value, over the log and in reconcile', async () => {
     const [source, copy] = await both(ITEM);
-    await source.sql(`create publication p for table item; insert into item values (1, 'ann', 1), (2, 'bob', 1)`);
-    const [from, to, log] = [sqlTable({ db: source.db, ...NAMES }), sqlTable({ db: copy.db, ...NAMES }), logOf(source)];
+    await source.sql(
+      `create publication p for table item; insert into item values (1, 'ann', 1), (2, 'bob', 1)`,
+    );
+    const [from, to, log] = [
+      sqlTable({ db: source.db, ...NAMES }),
+      sqlTable({ db: copy.db, ...NAMES }),
+      logOf(source),
+    ];
     const swap = (first: string, second: string) =>
       source.sql(`update item set name = null, version = version + 1 where id = 1;
         update item set name = '${second}', version = version + 1 where id = 2; update item set name = '${first}', version = version + 1 where id = 1`);
@@ -107,16 +135,31 @@ describe.each([
 
   it('a change without a column leaves it alone, or gives a new row its default', async () => {
     const copy = await target();
-    await copy.sql(`create table item (id int primary key, name varchar(9) not null default 'new', cents int, version int)`);
-    const change = (id: number, version: number, row = {}) => ({ key: String(id), version, row: { id, ...row } });
+    await copy.sql(
+      `create table item (id int primary key, name varchar(9) not null default 'new', cents int, version int)`,
+    );
+    const change = (id: number, version: number, row = {}) => ({
+      key: String(id),
+      version,
+      row: { id, ...row },
+    });
     const table = sqlTable({ db: copy.db, ...NAMES, columns: ['name', 'cents'] });
-    await table.apply([change(1, 1, { name: 'lamp', cents: 5 }), change(1, 2, { name: undefined }), change(2, 1, { cents: 6 })]);
+    await table.apply([
+      change(1, 1, { name: 'lamp', cents: 5 }),
+      change(1, 2, { name: undefined }),
+      change(2, 1, { cents: 6 }),
+    ]);
     await table.apply([change(1, 3), change(2, 2, { cents: null })]);
-    expect(await copy.sql('select * from item order by id')).toEqual([[1, 'lamp', 5, 3], [2, 'new', null, 2]]);
+    expect(await copy.sql('select * from item order by id')).toEqual([
+      [1, 'lamp', 5, 3],
+      [2, 'new', null, 2],
+    ]);
   });
 
   it('reconcile compares values, moves rows in proportion to the differences, and stops before it removes most', async () => {
-    const [source, copy] = await both('create table line (shop int, place varchar(5), n int, primary key (shop, place))');
+    const [source, copy] = await both(
+      'create table line (shop int, place varchar(5), n int, primary key (shop, place))',
+    );
     let moved = 0;
     const counting: SqlDatabase = {
       ...source.db,
@@ -125,14 +168,20 @@ describe.each([
       session: source.db.session.bind(source.db),
       transaction: (work, options) =>
         source.db.transaction((tx) => {
-          const query = (text: string, values?: readonly unknown[]) => tx.query(text, values).then((result) => ((moved += result.rows.length), result));
+          const query = (text: string, values?: readonly unknown[]) =>
+            tx.query(text, values).then((result) => ((moved += result.rows.length), result));
           return work({ dialect: 'postgres', query: query as never, savepoint: tx.savepoint.bind(tx) });
         }, options),
     };
-    const [from, to] = [sqlTable({ db: counting, table: 'line', batchSize: 5_000 }), sqlTable({ db: copy.db, table: 'line' })];
+    const [from, to] = [
+      sqlTable({ db: counting, table: 'line', batchSize: 5_000 }),
+      sqlTable({ db: copy.db, table: 'line' }),
+    ];
     await source.sql(`insert into line select n / 3, n % 3, n from generate_series(1, 12000) n`);
     await synchronize({ name: 'n', from, to });
-    await copy.sql(`delete from line where n <= 10; update line set n = -n where n between 11 and 15; insert into line values (0, 'x', 0)`);
+    await copy.sql(
+      `delete from line where n <= 10; update line set n = -n where n between 11 and 15; insert into line values (0, 'x', 0)`,
+    );
     const found = { repaired: 15, removed: 1, conflicts: [] };
     expect(await reconcile({ from, to, dryRun: true })).toEqual(found);
     moved = 0;
@@ -142,7 +191,9 @@ describe.each([
     await expectEqual(source, copy, 'line');
 
     await source.sql('delete from line where n > 11900');
-    await expect(reconcile({ from, to, maxRemovedShare: 0.001 })).rejects.toMatchObject({ code: 'TOO_MANY_REMOVALS' });
+    await expect(reconcile({ from, to, maxRemovedShare: 0.001 })).rejects.toMatchObject({
+      code: 'TOO_MANY_REMOVALS',
+    });
     await source.sql('delete from line where n > 5000');
     await expect(reconcile({ from, to })).rejects.toThrow("lacks 7000 of the copy's 12000 rows");
     expect(String(await copy.sql('select count(*) from line'))).toBe('12000');
@@ -154,12 +205,19 @@ describe.each([
     const command = async (...args: string[]) => {
       const lines: string[] = [];
       const add = (line: string) => void lines.push(line);
-      return [await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }), lines.join('\n')];
+      return [
+        await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
+        lines.join('\n'),
+      ];
     };
     const saying = (code: number, text: RegExp) => [code, expect.stringMatching(text)];
-    expect(await command('--tables', 'item')).toEqual(saying(0, /\[#{30}\] 2\/2.*item: copied=2 repaired=0 removed=0/s));
+    expect(await command('--tables', 'item')).toEqual(
+      saying(0, /\[#{30}\] 2\/2.*item: copied=2 repaired=0 removed=0/s),
+    );
     await source.sql(`update item set name = 'c' where id = 1`);
-    expect(await command('--tables', 'public.item', '--compare')).toEqual(saying(1, /TABLES_DIFFER: public.item has 1 missing or different/));
+    expect(await command('--tables', 'public.item', '--compare')).toEqual(
+      saying(1, /TABLES_DIFFER: public.item has 1 missing or different/),
+    );
     expect(await command('--tables', 'item')).toEqual(saying(0, /copied=0 repaired=1/));
     expect(await command('--tables', 'item', '--compare')).toEqual(saying(0, /different=0 extra=0/));
     expect(await copy.sql('select * from sync_position')).toEqual([]);
@@ -184,7 +242,9 @@ it('a backlog of small transactions shares commits of the target', async () => {
   await first.stop();
   await source.sql('do $$ begin for n in 1..1000 loop insert into item values (n); commit; end loop; end $$');
   await follow(source, to, log).caughtUp();
-  const [[rows, commits] = []] = await copy.sql('select count(*)::int, count(distinct xmin::text)::int from item');
+  const [[rows, commits] = []] = await copy.sql(
+    'select count(*)::int, count(distinct xmin::text)::int from item',
+  );
   expect(rows).toBe(1_000);
   expect(commits).toBeLessThan(500);
 });
@@ -202,7 +262,8 @@ it('a source that cannot give the whole table is refused before anything is writ
     alter table item enable row level security; create role reader login replication; grant select on item to reader`);
   const reader = postgresAt(source.url.replace('postgres@', 'reader@'));
   const to = sqlTable({ db: copy.db, ...NAMES, columns: ['name'] });
-  const start = (table: string, log = logOf(source)) => follow(source, to, log, { from: pgChangesSource({ ...log, ...NAMES, table }) });
+  const start = (table: string, log = logOf(source)) =>
+    follow(source, to, log, { from: pgChangesSource({ ...log, ...NAMES, table }) });
   const refusals = {
     absent: /TABLE_NOT_PUBLISHED.*add table/,
     parted: /TABLE_NOT_PUBLISHED.*publish_via_partition_root/,
@@ -210,13 +271,21 @@ it('a source that cannot give the whole table is refused before anything is writ
     pair: /KEY_UNSUITABLE.*\["tenant","id"\]/,
     computed: /COLUMN_MISSING.*name/,
   };
-  for (const [table, message] of Object.entries(refusals)) expect(String(await start(table).ended)).toMatch(message);
+  for (const [table, message] of Object.entries(refusals))
+    expect(String(await start(table).ended)).toMatch(message);
   expect(await start('item', logOf(reader)).ended).toMatchObject({ code: 'TABLE_UNREADABLE' });
   const hidden = sqlTable({ db: reader.db, ...NAMES });
   await expect(reconcile({ from: hidden, to })).rejects.toMatchObject({ code: 'TABLE_UNREADABLE' });
-  await expect(synchronize({ name: 'n', from: hidden, to })).rejects.toMatchObject({ code: 'TABLE_UNREADABLE' });
-  await expect(synchronize({ name: 'n', from: sqlTable({ db: source.db, ...NAMES, table: 'pair' }), to })).rejects.toMatchObject({ code: 'KEY_UNSUITABLE' });
-  expect([await copy.sql('select id from item'), await copy.sql('select from sync_position')]).toEqual([[[9]], []]);
+  await expect(synchronize({ name: 'n', from: hidden, to })).rejects.toMatchObject({
+    code: 'TABLE_UNREADABLE',
+  });
+  await expect(
+    synchronize({ name: 'n', from: sqlTable({ db: source.db, ...NAMES, table: 'pair' }), to }),
+  ).rejects.toMatchObject({ code: 'KEY_UNSUITABLE' });
+  expect([await copy.sql('select id from item'), await copy.sql('select from sync_position')]).toEqual([
+    [[9]],
+    [],
+  ]);
 
   await copy.sql('delete from item');
   await start('item').caughtUp();

@@ -1,4 +1,10 @@
-import { pgTablesSource, type PgTablesSourceOptions, synchronize, type SynchronizeOptions, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import {
+  pgTablesSource,
+  type PgTablesSourceOptions,
+  synchronize,
+  type SynchronizeOptions,
+  syncSchema,
+} from '@quorate/outbox-and-event-sync/sync';
 import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -20,7 +26,8 @@ const arrays = (rows: readonly SqlRow[]) => rows.map((row) => Object.values(row)
 export function postgresAt(url: string): Place {
   const pool = new pg.Pool({ connectionString: url, max: 3 }).on('error', () => {});
   onTestFinished(() => pool.end());
-  const sql = async (text: string) => [await pool.query({ text, rowMode: 'array' })].flat().at(-1)!.rows as unknown[][];
+  const sql = async (text: string) =>
+    [await pool.query({ text, rowMode: 'array' })].flat().at(-1)!.rows as unknown[][];
   return { url, db: pgDatabase(pool), sql };
 }
 
@@ -68,7 +75,13 @@ export function follow(
 ) {
   const stopping = new AbortController();
   let failure: Error | undefined;
-  const ended = synchronize({ name: log.slot, from: more.from ?? pgTablesSource(log), to, signal: stopping.signal, ...more }).then(
+  const ended = synchronize({
+    name: log.slot,
+    from: more.from ?? pgTablesSource(log),
+    to,
+    signal: stopping.signal,
+    ...more,
+  }).then(
     () => undefined,
     (error: Error) => (stopping.signal.aborted ? undefined : (failure = error)),
   );

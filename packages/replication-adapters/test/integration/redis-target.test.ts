@@ -18,7 +18,8 @@ afterAll(async () => {
 function follow(name: string, more: Partial<FollowPostgresOptions> = {}) {
   const client = new Redis(cache.url, { keyPrefix: 'app:' }).on('error', () => {});
   const following = followPostgres({
-    connect: () => new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig),
+    connect: () =>
+      new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig),
     slot: name,
     publication: name,
     target: redisTarget(client, { prefix: `${name}:` }),
@@ -33,7 +34,11 @@ function follow(name: string, more: Partial<FollowPostgresOptions> = {}) {
 async function expectRows(name: string, rows: Record<string, Record<string, string>>): Promise<void> {
   const hashes = async () => {
     const [, keys] = await redis.scan(0, 'MATCH', `app:${name}:*`, 'COUNT', 10_000, 'TYPE', 'hash');
-    return Object.fromEntries(await Promise.all(keys.map(async (key) => [key.slice(`app:${name}:`.length), await redis.hgetall(key)] as const)));
+    return Object.fromEntries(
+      await Promise.all(
+        keys.map(async (key) => [key.slice(`app:${name}:`.length), await redis.hgetall(key)] as const),
+      ),
+    );
   };
   await expect.poll(hashes).toEqual(rows);
 }
@@ -47,7 +52,9 @@ it('gives every row a hash of its own with its present columns', async () => {
   void follow('names');
   const b = { id: 'b', secret: 's' };
   await expectRows('names', { 'doc:a': { id: 'a', body, secret: 's' }, 'doc:b': b });
-  await pool.query(`update doc set id = 'rows' where id = 'a'; insert into pair values ('x:y', 'z', 1), ('x', 'y:z', 2); update pair set n = n + 10`);
+  await pool.query(
+    `update doc set id = 'rows' where id = 'a'; insert into pair values ('x:y', 'z', 1), ('x', 'y:z', 2); update pair set n = n + 10`,
+  );
   const docs = { 'doc:#["rows"]': { id: 'rows', body, secret: 's' }, 'doc:b': b };
   const second = { 'pair:#["x","y:z"]': { a: 'x', b: 'y:z', n: '12' } };
   await expectRows('names', { ...docs, 'pair:x:y:z': { a: 'x:y', b: 'z', n: '11' }, ...second });
@@ -55,8 +62,15 @@ it('gives every row a hash of its own with its present columns', async () => {
   await expectRows('names', { ...docs, ...second });
   await pool.query(`truncate pair`);
   await expectRows('names', docs);
-  await pool.query(`alter table doc drop secret; alter publication names add table late; insert into late values (2)`);
-  await expectRows('names', { 'doc:#["rows"]': { id: 'rows', body }, 'doc:b': { id: 'b' }, 'late:1': { id: '1' }, 'late:2': { id: '2' } });
+  await pool.query(
+    `alter table doc drop secret; alter publication names add table late; insert into late values (2)`,
+  );
+  await expectRows('names', {
+    'doc:#["rows"]': { id: 'rows', body },
+    'doc:b': { id: 'b' },
+    'late:1': { id: '1' },
+    'late:2': { id: '2' },
+  });
 });
 
 it('keeps every digit, also with the parsers of pg', async () => {
@@ -64,7 +78,14 @@ it('keeps every digit, also with the parsers of pg', async () => {
     insert into exact values (1, '2026-05-01 10:00:00.1234+00', '[1234567890123456789]', '{"a": 1}', 'Infinity', true);
     create publication digits for table exact`);
   void follow('digits', { types: pg.types });
-  const row = { id: '1', at: '2026-05-01T10:00:00.123400Z', doc: '[1234567890123456789]', small: '{"a":1}', far: 'Infinity', yes: 'true' };
+  const row = {
+    id: '1',
+    at: '2026-05-01T10:00:00.123400Z',
+    doc: '[1234567890123456789]',
+    small: '{"a":1}',
+    far: 'Infinity',
+    yes: 'true',
+  };
   await expectRows('digits', { 'exact:1': row });
 });
 

@@ -5,7 +5,9 @@ import { isolated, startPostgres } from '@quorate/testing';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
-const server = await isolated('postgres', { settings: { wal_sender_timeout: '5s', max_replication_slots: '20' } });
+const server = await isolated('postgres', {
+  settings: { wal_sender_timeout: '5s', max_replication_slots: '20' },
+});
 let pool: pg.Pool;
 beforeAll(async () => {
   pool = new pg.Pool({ connectionString: server.url });
@@ -183,7 +185,9 @@ test('no part of a large transaction comes again when the server has forgotten i
 
 test('reads no more from the server than its buffer holds', async () => {
   await pool.query(`select pg_create_logical_replication_slot('bounded', 'pgoutput')`);
-  await pool.query(`select pg_logical_emit_message(true, 'large', repeat('x', 100000)) from generate_series(1, 200)`);
+  await pool.query(
+    `select pg_logical_emit_message(true, 'large', repeat('x', 100000)) from generate_series(1, 200)`,
+  );
   const client = connectTo(server.url)();
   const changes = changesOf('bounded', { connect: () => client, maxBufferedBytes: 1_000_000 });
   expect((await next(changes)).changes).toHaveLength(3);
@@ -199,19 +203,39 @@ test('waits for a slot as long as the server works on it, and says when it runs'
   let probes = -1;
   const connect = () => (probes++, connectTo(server.url)());
   // Only the wait for the slot is hurried.
-  const runtime: Runtime = { ...systemRuntime, setTimer: (ms, run, options) => systemRuntime.setTimer(ms === 30_000 && isWaiting && probes === 0 ? 1 : ms, run, options) };
+  const runtime: Runtime = {
+    ...systemRuntime,
+    setTimer: (ms, run, options) =>
+      systemRuntime.setTimer(ms === 30_000 && isWaiting && probes === 0 ? 1 : ms, run, options),
+  };
   let isWaiting = false;
   const watched = () => {
     const client = connect();
     const query = client.query.bind(client) as (config: { text?: string }) => unknown;
-    return Object.assign(client, { query: (config: { text?: string }) => ((isWaiting = config.text?.startsWith('CREATE') === true), query(config)) }) as never;
+    return Object.assign(client, {
+      query: (config: { text?: string }) => (
+        (isWaiting = config.text?.startsWith('CREATE') === true),
+        query(config)
+      ),
+    }) as never;
   };
   const errors: Error[] = [];
-  const changes = pgChanges({ connect: watched, slot: 'patient', publication: 'search', runtime, onError: (error) => errors.push(error) });
+  const changes = pgChanges({
+    connect: watched,
+    slot: 'patient',
+    publication: 'search',
+    runtime,
+    onError: (error) => errors.push(error),
+  });
   expect(changes.health().status).toBe('stalled');
   const first = next(changes);
   await expect.poll(() => probes).toBe(1);
-  await expect.poll(async () => (await pool.query(`select from pg_stat_activity where backend_type = 'walsender'`)).rowCount).toBe(1);
+  await expect
+    .poll(
+      async () =>
+        (await pool.query(`select from pg_stat_activity where backend_type = 'walsender'`)).rowCount,
+    )
+    .toBe(1);
   await blocker.query('commit');
   blocker.release();
   expect([(await first).snapshot, changes.health().status, errors]).toEqual([true, 'working', []]);
