@@ -170,7 +170,10 @@ function fits({ kind, scale, dialect }: Column, text: string): boolean {
         ? digits <= 17
         : BigInt(number) === BigInt(text) || String(number) === text;
     const stored = Math.fround(number);
-    return stored === number || (digits <= 9 && Number(stored.toPrecision(digits)) === number);
+    if (stored === number || digits > 9) return stored === number;
+    // At a power of two, the shortest text of a float is not always the nearest.
+    const isPowerOfTwo = text.includes('e') && 2 ** Math.round(Math.log2(Math.abs(stored))) === Math.abs(stored) && stored !== 0 && Number.isFinite(stored);
+    return isPowerOfTwo || Number(stored.toPrecision(digits)) === number;
   }
   const kept = kind === 'integer' && dialect === 'mysql' ? 0 : scale;
   if (kept === undefined || kind === 'bits') return true;

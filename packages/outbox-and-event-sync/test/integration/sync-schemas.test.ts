@@ -256,6 +256,7 @@ it('a source that cannot give the whole table is refused before anything is writ
     create table parted (id int primary key, version int) partition by range (id); create table part partition of parted default;
     create table pair (id int, tenant int, version int, primary key (tenant, id));
     create table computed (id int primary key, version int, name text generated always as (id::text) stored);
+    insert into computed values (1, 1);
     create schema a; create schema b; create table a.twin (like item); create table b.twin (like item);
     create table a.item (like item); insert into a.item values (2, 'other tenant', 1);
     create publication p for table item, parted, pair, computed, a.twin, b.twin, a.item;
