@@ -1,3 +1,5 @@
+import type { Health } from '@quorate/runtime';
+
 /** A position in a log. The first entry has index 1; zero means "before the first". Dense: no index is left out. */
 export type Index = number;
 
@@ -124,6 +126,11 @@ export interface LogStorage extends AsyncDisposable {
   openSnapshot(): Promise<StoredSnapshot | undefined>;
   /** Removes entries up to and including `to`, which a snapshot must cover. May keep more than asked. */
   compact(to: Index): Promise<void>;
-  /** Waits for writes under way, then releases files and the lock. Idempotent. */
-  close(): Promise<void>;
+  /** The condition of a storage on a server. */
+  health?(): Health;
+  /**
+   * Waits for writes under way, then releases files and the lock. Idempotent. A storage on a server gives up after `drainMs`
+   * milliseconds (default 5_000) and a second.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
 }

@@ -1,7 +1,34 @@
-import { coalesce, identifierOption } from '@quorate/runtime';
-import { checkOwnSession, type MigrationSet, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { SnapshotGoneError, SnapshotOutdatedError, StorageLockedError, StorageStateError } from './errors.js';
-import { createHash } from 'node:crypto';
+import {
+  coalesce,
+  DeadlineError,
+  drainOption,
+  errorReporter,
+  type ErrorReporter,
+  type ErrorReportOptions,
+  type Health,
+  identifierOption,
+  numberOption,
+  retry,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  HealthTracker,
+  type Loop,
+  settleWithin,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import { isDataError, type MigrationSet, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
+import {
+  CorruptLogError,
+  LogStorageError,
+  SnapshotGoneError,
+  SnapshotOutdatedError,
+  StorageLockedError,
+  StorageStateError,
+} from './errors.js';
 import { receiveChunks } from './chunks.js';
 import type {
   Entry,
@@ -17,14 +44,22 @@ import { checkBatch, checkCompact, checkMeta, checkRead } from './core/checks.js
 import type { LogShape } from './core/log-shape.js';
 import { Lifecycle } from './lifecycle.js';
 import { sql } from './sql.gen.js';
+import { lockLog } from './sql-lock.js';
 import { LogTables, type StoredRow } from './sql-tables.js';
 
 /** Options of {@link createSqlLog}. */
-export interface SqlLogOptions {
+export interface SqlLogOptions extends ErrorReportOptions {
   /** PostgreSQL, MariaDB or MySQL, over a pool: the log keeps one connection for its lock while it is open. */
   readonly database: SqlDatabase;
   /** Tells the logs of one database apart: a string of 1 to 255 bytes. */
   readonly name: string;
+  /**
+   * The deadline of each statement, in milliseconds. The server frees the log of a machine that vanished after as long.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
 }
 
 /** The tables of all logs of a database: `migrate(db, sqlLogSchema)`. */
@@ -49,17 +84,25 @@ const SNAPSHOTS_PER_EPOCH = 2 ** 20;
  * Only one process has it open. A session lock of the database ensures that and, where that session is lost, an epoch
  * that every transaction checks. A writer that was overtaken is refused with `STORAGE_LOCKED`. Behind a pooler in
  * transaction mode, such as PgBouncer, there is no such lock, and `load` fails with the cause `SESSION_SHARED`.
+ *
+ * A write that gets no answer is reported, and repeated on another connection until it succeeds or the log is closed. If the
+ * database no longer has what it had committed, as after a fail-over to a replica that lagged, the write is refused.
  */
-export function createSqlLog({ database, name }: SqlLogOptions): LogStorage {
-  return new SqlLog(database, identifierOption('name', name));
+export function createSqlLog(options: SqlLogOptions): LogStorage {
+  return new SqlLog(options);
 }
 
-type Work = (tx: SqlConnection) => Promise<void>;
+/** One change of the tables. A group of them can run again after it has committed, with the same result. */
+interface Work {
+  readonly run: (tx: SqlConnection, isRepeated: boolean) => Promise<void>;
+  /** The last index of the log afterwards. */
+  readonly last: Index;
+}
 interface OpenLog {
   readonly epoch: number;
   /** The shape of the log after every call so far, finished or not. */
   readonly shape: LogShape;
-  release(): Promise<void>;
+  readonly lock: Loop;
 }
 
 class SqlLog implements LogStorage {
@@ -67,7 +110,15 @@ class SqlLog implements LogStorage {
   readonly #tables: LogTables;
   readonly #place: string;
   readonly #lifecycle: Lifecycle;
+  readonly #runtime: Runtime;
+  readonly #timeoutMs: number;
+  readonly #report: ErrorReporter;
+  readonly #health: HealthTracker;
+  /** Aborts all statements when a close has run out of time. */
+  readonly #abandon = new AbortController();
   #open: OpenLog | undefined;
+  /** The last index that the database has committed. */
+  #committed = 0;
   /** The snapshot in force once everything that was called so far is done. */
   #snapshot: StoredRow | undefined;
   readonly #staged = new Set<StoredRow>();
@@ -79,8 +130,22 @@ class SqlLog implements LogStorage {
   /** The last work that is not done yet. */
   #running: Promise<void> | undefined;
 
-  constructor(database: SqlDatabase, name: string) {
-    this.#database = database;
+  constructor(options: SqlLogOptions) {
+    const { database, runtime = systemRuntime } = options;
+    const name = identifierOption('name', options.name);
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 3_600_000 });
+    const { signal } = this.#abandon;
+    this.#database = boundedDatabase(database, {
+      runtime,
+      statementTimeoutMs: timeoutMs,
+      idleTimeoutMs: timeoutMs,
+      signal,
+    });
+    this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
+    this.#report = errorReporter(runtime, options);
+    this.#health = new HealthTracker(runtime);
+    this.#health.stopped();
     this.#tables = new LogTables(database.dialect, name);
     this.#place = `the log ${name}`;
     this.#lifecycle = new Lifecycle(this.#place);
@@ -88,7 +153,13 @@ class SqlLog implements LogStorage {
 
   load(): Promise<LoadedLog> {
     return this.#lifecycle.load(async () => {
-      const release = await this.#lock();
+      const lock = await lockLog({
+        database: this.#database,
+        name: this.#tables.name,
+        runtime: this.#runtime,
+        timeoutMs: this.#timeoutMs,
+        report: this.#report,
+      });
       try {
         const tables = this.#tables;
         const { epoch, shape, state, snapshot } = await this.#database.transaction(async (tx) => {
@@ -97,37 +168,15 @@ class SqlLog implements LogStorage {
           await tables.removeSnapshots(tx, loaded.snapshot?.id ?? 0, true);
           return { epoch: taken, ...loaded };
         });
-        this.#open = { epoch, shape, release };
+        this.#open = { epoch, shape, lock };
+        this.#committed = shape.last;
+        this.#health.succeeded();
         this.#snapshot = snapshot;
         return { state, first: shape.first, last: shape.last, ...(snapshot && { snapshot: snapshot.meta }) };
       } catch (error) {
-        await release();
+        await lock.stop(this.#timeoutMs);
         throw error;
       }
-    });
-  }
-
-  /** Holds a lock of the database in a session of its own until the function that it returns is called. */
-  #lock(): Promise<() => Promise<void>> {
-    const { name, dialect } = this.#tables;
-    const key = createHash('sha256').update(`quorate log ${name}`).digest();
-    return new Promise((resolve, reject) => {
-      const session = this.#database.session(async (connection) => {
-        await checkOwnSession(this.#database, connection);
-        if (!(await tryLock(connection, key))) throw new StorageLockedError(this.#place);
-        await new Promise<void>((end) => {
-          resolve(async () => {
-            end();
-            await session;
-          });
-        });
-        const unlock =
-          dialect === 'postgres'
-            ? 'select pg_advisory_unlock($1, $2)'
-            : `select release_lock(${MYSQL_LOCK_NAME})`;
-        await connection.query(unlock, lockValues(dialect, key));
-      });
-      session.catch(reject);
     });
   }
 
@@ -137,8 +186,8 @@ class SqlLog implements LogStorage {
     const { last } = shape;
     const position = shape.plan(batch, this.#snapshot?.meta.index ?? 0);
     shape.append(position, batch.entries);
-    await this.#enqueue(async (tx) => {
-      if (position.index < last) await this.#tables.truncate(tx, position.index);
+    await this.#enqueue(async (tx, isRepeated) => {
+      if (position.index < last || isRepeated) await this.#tables.truncate(tx, position.index);
       await this.#tables.append(tx, batch.entries);
       if (batch.state !== undefined) await this.#tables.setState(tx, batch.state);
     });
@@ -272,8 +321,8 @@ class SqlLog implements LogStorage {
     await this.#enqueue((tx) => this.#tables.setAnchor(tx, anchor));
   }
 
-  async #enqueue(work: Work): Promise<void> {
-    const running = this.#join(work);
+  async #enqueue(run: Work['run']): Promise<void> {
+    const running = this.#join({ run, last: this.#opened().shape.last });
     this.#running = running;
     await running;
     if (this.#running === running) this.#running = undefined;
@@ -282,24 +331,58 @@ class SqlLog implements LogStorage {
   async #commit(group: readonly Work[]): Promise<[]> {
     // Work that was queued behind a failed write would leave a gap.
     this.#lifecycle.throwIfFailed();
+    const last = group.at(-1)?.last ?? this.#committed;
+    let isRepeated = false;
+    const write = async (tx: SqlConnection): Promise<void> => {
+      const found = await this.#tables.head(tx);
+      if (found.epoch !== this.#open?.epoch) throw new StorageLockedError(this.#place);
+      if (found.last !== this.#committed && !(isRepeated && found.last === last)) {
+        const problem = `${this.#place} had entries up to ${String(this.#committed)}: the database was restored or has failed over`;
+        throw new CorruptLogError('table quorate_log_entry', found.last, problem, { unit: 'index' });
+      }
+      for (const { run } of group) await run(tx, isRepeated);
+    };
     try {
-      await this.#database.transaction(async (tx) => {
-        if ((await this.#tables.epoch(tx)) !== this.#open?.epoch) throw new StorageLockedError(this.#place);
-        for (const work of group) await work(tx);
+      await retry(this.#runtime, () => this.#database.transaction(write), {
+        attempts: Infinity,
+        maxMs: 2_000,
+        signal: this.#abandon.signal,
+        // After a silence the way back to the server can fail in many ways.
+        retryable: (error) =>
+          !(error instanceof LogStorageError) && (isRepeated ? !isDataError(error) : isSilence(error)),
+        onRetry: (error) => {
+          isRepeated = true;
+          this.#health.failed(error);
+          this.#report(error, `a write to ${this.#place} failed, and will be repeated`);
+        },
       });
+      this.#committed = last;
+      this.#health.succeeded();
       return [];
     } catch (error) {
+      this.#health.stopped(error);
       throw this.#lifecycle.fail(error);
     }
   }
 
-  close(): Promise<void> {
+  health(): Health {
+    return worstHealth(this.#health.health(), this.#open?.lock.health());
+  }
+
+  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
+    const limitMs = drainOption(drainMs) + CLOSE_GRACE_MS;
     return this.#lifecycle.close(async () => {
-      await this.#running?.catch(() => undefined);
-      const open = this.#open;
+      const lock = this.#open?.lock;
+      const leave = async (): Promise<void> => {
+        await this.#running?.catch(() => undefined);
+        for (const row of this.#staged) await this.#discard(row).catch(() => undefined);
+        await lock?.stop(Infinity);
+      };
+      await settleWithin(this.#runtime, limitMs, leave());
+      this.#abandon.abort(new DeadlineError(limitMs, `closing ${this.#place}`));
+      await lock?.stop(0);
       this.#open = undefined;
-      for (const row of this.#staged) await this.#discard(row).catch(() => undefined);
-      await open?.release();
+      this.#health.stopped();
     });
   }
 
@@ -314,22 +397,7 @@ class SqlLog implements LogStorage {
   }
 }
 
-async function tryLock(connection: SqlConnection, key: Buffer): Promise<boolean> {
-  const { dialect } = connection;
-  const text =
-    dialect === 'postgres'
-      ? 'select pg_try_advisory_lock($1, $2)::int as locked'
-      : `select get_lock(${MYSQL_LOCK_NAME}, 0) as locked`;
-  const { rows } = await connection.query<{ locked: unknown }>(text, lockValues(dialect, key));
-  return Number(rows[0]?.locked) === 1;
+/** Whether a statement, or the COMMIT, got no answer. */
+function isSilence(error: unknown): boolean {
+  return error instanceof DeadlineError || (error as Error | undefined)?.cause instanceof DeadlineError;
 }
-
-/**
- * PostgreSQL locks two integers in a database. MySQL locks a name of at most 64 characters in the whole server, so the
- * name has to include the database.
- */
-function lockValues(dialect: SqlConnection['dialect'], key: Buffer): readonly unknown[] {
-  return dialect === 'postgres' ? [key.readInt32BE(0), key.readInt32BE(4)] : [key.toString('hex')];
-}
-
-const MYSQL_LOCK_NAME = `concat('quorate_log_', left(sha2(concat(?, database()), 256), 40))`;

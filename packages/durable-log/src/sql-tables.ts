@@ -1,4 +1,5 @@
 import { type ServerDialect, type SqlConnection, toSafeInteger } from '@quorate/sql';
+import { withPlaceholders } from '@quorate/sql/internal';
 import type { Entry, Index, SnapshotMeta } from './contract.js';
 import { LogShape, type Position } from './core/log-shape.js';
 import { CorruptLogError } from './errors.js';
@@ -27,9 +28,7 @@ export class LogTables {
     text: string,
     values: readonly unknown[],
   ): Promise<readonly Record<string, unknown>[]> {
-    let parameter = 0;
-    const placed = this.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++parameter)}`) : text;
-    return (await on.query(placed, values)).rows;
+    return (await on.query(withPlaceholders(this.dialect, text), values)).rows;
   }
 
   /** Begins a new epoch of the log, which is returned; creates the log if there is none. */
@@ -48,12 +47,13 @@ export class LogTables {
     return epoch;
   }
 
-  /** The epoch in force; nobody changes it until the transaction ends. */
-  async epoch(on: SqlConnection): Promise<number> {
-    const [row] = await this.#run(on, 'select epoch from quorate_log where log_name = ? for update', [
-      this.name,
-    ]);
-    return row === undefined ? 0 : toSafeInteger(row['epoch']);
+  /** The epoch in force, which nobody changes until the transaction ends, and the last index. */
+  async head(on: SqlConnection): Promise<{ readonly epoch: number; readonly last: Index }> {
+    const last =
+      'coalesce((select max(entry_index) from quorate_log_entry where log_name = ?), anchor_index)';
+    const text = `select epoch, ${last} as last_index from quorate_log where log_name = ? for update`;
+    const [row] = await this.#run(on, text, [this.name, this.name]);
+    return { epoch: toSafeInteger(row?.['epoch'] ?? 0), last: toSafeInteger(row?.['last_index'] ?? 0) };
   }
 
   async load(

@@ -23,7 +23,7 @@ export {
   type RefusedEvent,
   type TroubleEvent,
 } from './events.js';
-export { startNode } from './node.js';
+export { startNode } from './start-node.js';
 export type { NodeOptions } from './options.js';
 export type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';
 export { type Recovery, recoverLog } from './recover.js';

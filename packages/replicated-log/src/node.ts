@@ -1,5 +1,13 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import { describeValue, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
+import {
+  describeValue,
+  drainOption,
+  type Health,
+  InvalidOptionError,
+  numberOption,
+  randomId,
+} from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type {
   ConsensusCore,
@@ -8,7 +16,6 @@ import type {
   Membership,
   MessageCodec,
   ReadLevel,
-  Recovered,
   Result,
 } from './contract.js';
 import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
@@ -17,52 +24,25 @@ import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from './erro
 import { nodeEvents } from './events.js';
 import { HandOver } from './hand-over.js';
 import { catchUpMembership, PendingChanges } from './membership-changes.js';
-import { type CheckedNodeOptions, checkNodeOptions, type NodeOptions } from './options.js';
+import type { CheckedNodeOptions, NodeOptions } from './options.js';
+import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
 import type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';
 import { Replica } from './replica.js';
 import { Retention } from './retention.js';
 import { LogSession, type Untimed } from './session.js';
-import { type Outcome, SessionMachine } from './session-machine.js';
+import type { Outcome, SessionMachine } from './session-machine.js';
 import { Snapshots } from './snapshots.js';
 import { StatusStream } from './status-stream.js';
 import { Ticker } from './ticker.js';
 import { Troubles } from './troubles.js';
 import { Writer } from './writer.js';
 
-/**
- * Starts a node of a replicated log: loads the storage, restores the state machine, and connects the core to the
- * transport. If the storage or the state machine throws, it closes the storage and rejects with that error. Like a
- * server, a node keeps the process alive until it stops.
- */
-export async function startNode<M, S extends CoreStatus, R, Q, A>(
-  options: NodeOptions<M, S, R, Q, A>,
-): Promise<ReplicatedLog<R, Q, A, S>> {
-  const checked = checkNodeOptions(options);
-  const { storage, transport } = options;
-  const loaded = await storage.load();
-  try {
-    const entries =
-      loaded.last < loaded.first
-        ? []
-        : await storage.read(loaded.first, loaded.last + 1, Number.MAX_SAFE_INTEGER);
-    const recovered: Recovered = { loaded, entries };
-    const machine = new SessionMachine(options.stateMachine);
-    const snapshot = await storage.openSnapshot();
-    if (snapshot !== undefined) await machine.restore(snapshot.chunks());
-    const seed = Math.floor(transport.runtime.random() * 2 ** 48);
-    const core = options.core(recovered, seed);
-    return new LogNode(core, machine, options, checked, loaded.snapshot?.index ?? 0);
-  } catch (error) {
-    await storage.close();
-    throw error;
-  }
-}
-
 /** Room for the headers that a core and a transport add to one command. */
 const MESSAGE_OVERHEAD_BYTES = 2_048;
 
-class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A, S> {
+/** Connects a core to its transport, storage and state machine. */
+export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A, S> {
   readonly id: NodeId;
   readonly #core: ConsensusCore<M, S>;
   readonly #options: CheckedNodeOptions;
@@ -80,6 +60,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
   readonly #pending: readonly Pick<PendingCalls<unknown>, 'askAgain' | 'refuse' | 'fail'>[];
   readonly #statuses: StatusStream<S>;
   readonly #troubles: Troubles;
+  readonly #health: NodeHealth;
   readonly #handOver: HandOver<M, S>;
   readonly #clock: ClusterClock;
   readonly #stop = new AbortController();
@@ -116,6 +97,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#transport = transport;
     this.#storage = storage;
     this.#machine = machine;
+    this.#health = new NodeHealth(runtime, storage);
     this.#hasSessions = stateMachine.results !== undefined;
     this.#life = `${core.id}/${randomId(runtime).slice(0, 12)}`;
     this.#maxCommandBytes = transport.capabilities.maxPayload - MESSAGE_OVERHEAD_BYTES;
@@ -269,6 +251,10 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     return { ...this.#core.status(), troubles: this.#troubles.all };
   }
 
+  health(): Health {
+    return this.#health.health();
+  }
+
   watch(): AsyncIterable<Readonly<S>> {
     return this.#statuses.watch();
   }
@@ -278,8 +264,8 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     return this.#replica.snapshot();
   }
 
-  close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
+    return (this.#closing ??= this.#close(drainOption(drainMs)));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -335,7 +321,9 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
 
   #tick(): void {
     this.#core.tick();
-    this.#troubles.inspect(this.#core.status());
+    const status = this.#core.status();
+    this.#troubles.inspect(status);
+    this.#health.observe(status.leader, this.#troubles);
     this.#askAgain();
     void this.#advanceTime();
     this.#wake();
@@ -477,6 +465,7 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
 
   #halt(reason: Error): void {
     this.#stop.abort(reason);
+    this.#health.stopped(reason);
     this.#ticker.stop();
     for (const leave of this.#leave.splice(0)) leave();
     this.#snapshots.close();
@@ -484,16 +473,22 @@ class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A
     this.#statuses.end();
   }
 
-  async #close(): Promise<void> {
+  async #close(drainMs: number): Promise<void> {
+    const { runtime, timeoutMs } = this.#options;
+    const until = runtime.monotonic() + drainMs;
+    const leftMs = (): number => Math.max(0, until - runtime.monotonic());
     this.#closes = true;
     const { signal } = this.#stop;
     const isAlone = !this.#transport.peers().some(({ up }) => up);
-    if (!signal.aborted && !isAlone) await this.#handOver.toAnybody(this.#options.timeoutMs, signal);
+    if (!signal.aborted && !isAlone) await this.#handOver.toAnybody(Math.min(timeoutMs, drainMs), signal);
     const error = refusal('closed');
     if (!this.#stop.signal.aborted) this.#halt(error);
     for (const calls of this.#pending) calls.fail('CLOSED', 'the node was closed', error);
-    await this.#writer.idle();
-    await this.#replica.idle();
-    await this.#storage.close();
+    await settleWithin(
+      runtime,
+      leftMs(),
+      this.#writer.idle().then(() => this.#replica.idle()),
+    );
+    await this.#storage.close({ drainMs: leftMs() });
   }
 }

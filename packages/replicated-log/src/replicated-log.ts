@@ -1,4 +1,5 @@
 import type { Index } from '@quorate/durable-log';
+import type { Health } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import type { CoreStatus, Membership, ReadLevel } from './contract.js';
 import type { Trouble } from './troubles.js';
@@ -105,6 +106,14 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
    * If this node leads and another voter can take over, hands leadership over first, so that the others need not wait
    * for an election timeout. Then rejects waiting calls, waits for writes under way, and closes the storage. The
    * transport stays open: close it afterwards. Idempotent.
+   *
+   * The hand-over and the writes get `drainMs` milliseconds together (default 5_000). A file that is being written is still
+   * waited for.
    */
-  close(): Promise<void>;
+  close(options?: { readonly drainMs?: number }): Promise<void>;
+  /**
+   * `degraded` while it knows no leader, has troubles, or its storage does not answer. `stalled` after 30 seconds without
+   * leader or storage, and once it has stopped.
+   */
+  health(): Health;
 }

@@ -10,6 +10,7 @@ import type { Simulation } from './simulation.js';
  *   `isolate`: one node is cut off, in one direction or both
  * - `clog`: frames from one node to another wait
  * - `reset`: the session of two nodes ends (streams)
+ * - `silence`: it carries nothing until it times out (streams). Only on request, so that seeds keep their meaning
  * - `loss`, `duplicate`: a share of the frames is lost, or arrives twice (datagrams)
  * - `delay`: frames take longer, and some much longer
  * - `clock-jump`: a wall clock jumps; `clock-drift`: a node's clocks run too fast or too slow
@@ -25,6 +26,7 @@ export type FaultName =
   | 'isolate'
   | 'clog'
   | 'reset'
+  | 'silence'
   | 'loss'
   | 'duplicate'
   | 'delay'
@@ -129,20 +131,20 @@ export const FAULT_KINDS: readonly FaultKind[] = [
       return { name: `clog ${from} → ${to}`, begin: () => network.clog(from, to) };
     },
   },
-  {
-    name: 'reset',
+  ...(['reset', 'silence'] as const).map((name): FaultKind => ({
+    name,
     network: 'stream',
     draw({ network }, { nodes }, random) {
       const [one, other] = pair(nodes, random);
       return {
-        name: `reset ${one} – ${other}`,
+        name: `${name} ${one} – ${other}`,
         begin() {
-          network.reset(one, other);
+          network[name](one, other);
           return undefined;
         },
       };
     },
-  },
+  })),
   {
     name: 'loss',
     network: 'datagram',

@@ -53,3 +53,4 @@ export {
   testSeeds,
 } from './seeds.js';
 export { Simulation, type SimulationOptions } from './simulation.js';
+export { silentStore, type SilentStoreOptions } from './silent-store.js';

@@ -131,6 +131,8 @@ interface Held {
 export class Lane {
   opposite: Lane | undefined;
   ended = false;
+  /** Frames no longer arrive, and nobody has noticed yet. */
+  silent = false;
   queuedBytes = 0;
   /** The arrival time of the latest frame. In a stream no frame overtakes it. */
   #lastAt = 0;
@@ -237,7 +239,7 @@ export class Lane {
       delayMs = this.#lastAt - scheduler.nowMs;
     }
     scheduler.schedule(delayMs, this.to.owner, 'frame', this.#name, bytes.length, () => {
-      if (this.ended || !this.to.open) {
+      if (this.ended || this.silent || !this.to.open) {
         network.counts.lost++;
         return;
       }

@@ -18,7 +18,7 @@ export interface NemesisOptions {
   readonly nodes?: readonly NodeId[];
   /**
    * The kinds of faults to use: names of {@link FaultName}, or your own kinds.
-   * @defaultValue all that fit the kind of network, except `bit-flip`
+   * @defaultValue all that fit the kind of network, except `bit-flip` and `silence`
    */
   readonly faults?: readonly (FaultName | FaultKind)[];
   /** Whether each run leaves out some kinds. Otherwise every run has all of them. @defaultValue true */
@@ -80,7 +80,11 @@ export function nemesis(simulation: Simulation, options: NemesisOptions): readon
 function kindsOf(simulation: Simulation, wanted: NemesisOptions['faults']): readonly FaultKind[] {
   if (wanted === undefined) {
     return FAULT_KINDS.filter(({ name, network }) => {
-      return name !== 'bit-flip' && (network === undefined || network === simulation.network.kind);
+      return (
+        name !== 'bit-flip' &&
+        name !== 'silence' &&
+        (network === undefined || network === simulation.network.kind)
+      );
     });
   }
   const names = FAULT_KINDS.map(({ name }) => name);

@@ -8,6 +8,7 @@
  *   new frames, while frames on their way still arrive. If a direction stays blocked for `sessionTimeoutMs`, the session
  *   ends for both sides, and frames that were held back or on their way are lost: the sender cannot know how many arrived.
  *   When nothing is blocked any more, a new session begins. A reset ends the session at once.
+ *   A silence loses the frames of the present session without a sign, until it times out; the next session works.
  * - `datagram`, like UDP: frames can be lost (`loss`), delivered twice (`duplicate`) and overtaken. A blocked direction loses
  *   new frames, while frames on their way still arrive.
  *
@@ -63,6 +64,8 @@ export interface SimNetwork {
   isolate(node: NodeId, direction?: 'in' | 'out' | 'both'): Unsubscribe;
   /** Ends the session between two nodes, like a connection reset. Frames on their way are lost. */
   reset(a: NodeId, b: NodeId): void;
+  /** Silences the present session of two nodes, like a fail-over: it carries nothing, and ends after `sessionTimeoutMs`. */
+  silence(a: NodeId, b: NodeId): void;
   /** Loses the frames for which `lost` returns true. */
   loseWhen(lost: (from: NodeId, to: NodeId, frame: Uint8Array) => boolean): Unsubscribe;
   /** Undoes every block, clog and disturbance, and ends losses, duplicates and stragglers. */
@@ -228,6 +231,15 @@ export class Network implements SimNetwork, Medium {
 
   reset(a: NodeId, b: NodeId): void {
     this.links.get(a)?.lanes.get(b)?.end('error', 'error');
+  }
+
+  silence(a: NodeId, b: NodeId): void {
+    const lane = this.links.get(a)?.lanes.get(b);
+    if (lane?.opposite === undefined) return;
+    lane.silent = lane.opposite.silent = true;
+    this.scheduler.schedule(this.#sessionTimeoutMs, undefined, 'reset', `${a} ${b}`, 0, () => {
+      lane.end('timeout', 'timeout');
+    });
   }
 
   loseWhen(lost: (from: NodeId, to: NodeId, frame: Uint8Array) => boolean): Unsubscribe {

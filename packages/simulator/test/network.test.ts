@@ -194,3 +194,18 @@ describe('a network', () => {
     expect(pareto.filter((value) => value > 0.5).length / pareto.length).toBeCloseTo(0.01, 2);
   });
 });
+
+it('a silenced session loses its frames without a sign, then times out, and the next one works', async () => {
+  const { simulation, network, transports, got, send } = await nodes(['x', 'y'], { sessionTimeoutMs: 1_000 });
+  const events: string[] = [];
+  transports.get('x')?.onPeer((event) => events.push(event.type === 'down' ? event.reason : 'up'));
+  network.silence('x', 'y');
+  send('x', 'y', '1');
+  send('y', 'x', '2');
+  await simulation.runFor(900);
+  expect([got, events]).toEqual([[], ['up']]);
+  await simulation.runFor(200);
+  send('x', 'y', '3');
+  await simulation.runFor(100);
+  expect([got, events]).toEqual([['xy a3'], ['up', 'timeout', 'up']]);
+});

@@ -1,4 +1,7 @@
 import {
+  errorReporter,
+  type ErrorReportOptions,
+  type Health,
   identifierOption,
   integerOption,
   InvalidOptionError,
@@ -9,7 +12,9 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import { MalformedBytesError } from '@quorate/runtime/bytes';
+import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
 import { BrokerCheck } from './broker-check.js';
+import { BrokerWatch } from './broker-watch.js';
 import {
   type Capabilities,
   type DownReason,
@@ -42,10 +47,15 @@ export interface Bus {
   /** The largest message that the broker accepts, in bytes. */
   readonly maxBytes: number;
   /**
-   * Whether a node receives what it publishes on its own subjects. If so, the link checks at its start that messages pass.
+   * Whether a node receives what it publishes on its own subjects. If so, the link checks at its start that messages pass,
+   * and reports it when they no longer do.
    * @defaultValue false
    */
   readonly echoes?: boolean;
+  /** Ends that report, where only the user's client can reconnect: the settings that make it do so. */
+  readonly advice?: string;
+  /** Replaces the connections that the adapter opened, because they have fallen silent. */
+  reconnect?(): void;
   /**
    * Subscribes to the subjects, and again after each interruption. Resolves when messages published from now on arrive.
    * Rejects if the broker cannot be reached or refuses.
@@ -68,7 +78,7 @@ export interface BusEvents {
 }
 
 /** Options of {@link createBrokerLink}. */
-export interface BrokerLinkOptions {
+export interface BrokerLinkOptions extends ErrorReportOptions {
   /** This node's name. Two living nodes with one name take turns in losing their sessions. */
   readonly self: NodeId;
   /** The cluster's name. Clusters on the same broker do not see each other. */
@@ -137,6 +147,8 @@ export function createBrokerLink(options: BrokerLinkOptions): Link {
     heartbeatMs: true,
     connectTimeoutMs: true,
     runtime: true,
+    onError: true,
+    logger: true,
   });
   return new BrokerLink(options);
 }
@@ -155,6 +167,7 @@ class BrokerLink implements Link {
   readonly #batchBytes: number;
   readonly #closed = new AbortController();
   readonly #check: BrokerCheck;
+  readonly #watch: BrokerWatch;
   readonly #peers = new Map<NodeId, Peer>();
   /** Peers with packets to send. */
   readonly #due = new Set<Peer>();
@@ -188,6 +201,7 @@ class BrokerLink implements Link {
     this.#batchBytes = maxPayload + FRAME_OVERHEAD_BYTES + PACKET_OVERHEAD;
     const connectTimeoutMs = numberOption('connectTimeoutMs', options.connectTimeoutMs ?? 10_000, { min: 1 });
     this.#check = new BrokerCheck(runtime, connectTimeoutMs, this.#closed.signal);
+    this.#watch = new BrokerWatch(runtime, bus, this.#heartbeatMs, errorReporter(runtime, options));
     this.#everybody = subjectOf(this.#clusterId);
     this.#bounds = {
       gapMs: this.#heartbeatMs,
@@ -262,6 +276,10 @@ class BrokerLink implements Link {
     }));
   }
 
+  health(): Health {
+    return this.#watch.health();
+  }
+
   async close(drainMs: number): Promise<void> {
     if (this.#events === undefined) return;
     this.#closed.abort(notOpen(undefined));
@@ -269,7 +287,11 @@ class BrokerLink implements Link {
     this.#flush();
     for (const { live } of this.#peers.values()) {
       while (live !== undefined && live.window.queuedBytes > 0 && this.#runtime.monotonic() < until) {
-        await this.#changedBefore(live.window, until);
+        await settleWithin(
+          this.#runtime,
+          Math.max(0, until - this.#runtime.monotonic()),
+          live.window.changed(),
+        );
       }
     }
     this.#events = undefined;
@@ -277,16 +299,7 @@ class BrokerLink implements Link {
     this.#publish(this.#everybody, { kind: 'bye' });
     for (const peer of this.#peers.values()) peer.live?.window.end();
     this.#peers.clear();
-    await this.#bus.close();
-  }
-
-  async #changedBefore(window: SendWindow, untilMs: number): Promise<void> {
-    let timer: Timer | undefined;
-    const over = new Promise<void>((resolve) => {
-      timer = this.#runtime.setTimer(untilMs - this.#runtime.monotonic(), resolve, { keepAlive: true });
-    });
-    await Promise.race([window.changed(), over]);
-    timer?.cancel();
+    await settleWithin(this.#runtime, CLOSE_GRACE_MS, this.#bus.close());
   }
 
   /** Shows that this node is there, and looks after the sessions. */
@@ -295,6 +308,7 @@ class BrokerLink implements Link {
       this.#beat();
     });
     this.#announce();
+    if (this.#bus.echoes === true) this.#watch.announced();
     for (const [id, peer] of this.#peers) {
       peer.silent++;
       if (peer.silent > FORGET_AFTER) this.#peers.delete(id);
@@ -320,6 +334,7 @@ class BrokerLink implements Link {
     const { from } = message;
     if (from === this.self) {
       this.#check.received(bytes);
+      this.#watch.echoed();
       return;
     }
     const peer = this.#peers.get(from) ?? this.#meet(from);

@@ -1,4 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
+import type { Health, Runtime } from '@quorate/runtime';
 
 /** The name of a node: 1 to 255 bytes of UTF-8 without control characters. */
 export type NodeId = string;
@@ -79,6 +79,8 @@ export interface Link {
    * is emitted and no handle is open.
    */
   close(drainMs: number): Promise<void>;
+  /** The condition of the medium, such as a broker, where the link can tell it apart from that of its peers. */
+  health?(): Health | undefined;
 }
 
 /**
@@ -192,6 +194,11 @@ export interface Transport extends AsyncDisposable {
    * the transport ends every session, with a `down` for each.
    */
   onPeer(listen: (event: PeerEvent) => void): Unsubscribe;
+  /**
+   * `degraded` while a known peer is lost or the broker is silent; `stalled` once the broker has been for 30 seconds, and
+   * unless the transport is open. Every transport of `createTransport` has it.
+   */
+  health?(): Health | undefined;
   /**
    * Refuses new work, waits at most `drainMs` milliseconds (5,000 by default) for pending requests in both
    * directions, rejects the rest with `CLOSED`, and closes the link. Idempotent; leaves no handle open. A later call

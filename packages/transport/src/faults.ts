@@ -3,6 +3,7 @@ import {
   choiceOption,
   deadline,
   DeadlineError,
+  type Health,
   linkSignals,
   numberOption,
   type Runtime,
@@ -249,6 +250,10 @@ class FaultyTransport implements Transport {
 
   respond(channel: string, handle: Responder): Unsubscribe {
     return this.#inner.respond(channel, handle);
+  }
+
+  health(): Health | undefined {
+    return this.#inner.health?.();
   }
 
   peers(): readonly PeerStatus[] {

@@ -1,5 +1,6 @@
 import {
   abortable,
+  type Health,
   integerOption,
   InvalidOptionError,
   linkSignals,
@@ -129,6 +130,10 @@ class FifoLink implements Link {
     // Only a queued frame uses up a number, so that a refused one leaves no gap.
     if (outcome === 'queued') peer.state.sent();
     return outcome;
+  }
+
+  health(): Health | undefined {
+    return this.#inner.health?.();
   }
 
   peers(): readonly LinkPeer[] {

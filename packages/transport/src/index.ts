@@ -43,5 +43,6 @@ export { fromJson, toJson } from './json.js';
 export { createMemoryNetwork, type MemoryNetwork, type MemoryNetworkOptions } from './memory.js';
 export { namespace } from './namespace.js';
 export { SendWindow } from './send-window.js';
-export { createTransport, type TransportOptions } from './transport.js';
+export { createTransport } from './transport.js';
+export type { TransportOptions } from './transport-options.js';
 export { whenReady } from './when-ready.js';

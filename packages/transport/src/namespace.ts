@@ -1,4 +1,11 @@
-import { drainOption, functionOption, identifierOption, linkSignals, type Runtime } from '@quorate/runtime';
+import {
+  drainOption,
+  functionOption,
+  type Health,
+  identifierOption,
+  linkSignals,
+  type Runtime,
+} from '@quorate/runtime';
 import type {
   Capabilities,
   Message,
@@ -91,6 +98,10 @@ class Namespace implements Transport {
         return answer instanceof Uint8Array ? answer : this.#counted(answer);
       }),
     );
+  }
+
+  health(): Health | undefined {
+    return this.#inner.health?.();
   }
 
   peers(): readonly PeerStatus[] {

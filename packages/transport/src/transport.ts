@@ -3,6 +3,8 @@ import {
   Deadlines,
   drainOption,
   functionOption,
+  type Health,
+  type HealthSource,
   integerOption,
   InvalidOptionError,
   numberOption,
@@ -35,36 +37,10 @@ import { Loopback } from './loopback.js';
 import { Receiver } from './receiver.js';
 import { aborted, notOpen, notSent, refused, sessionEnded, timedOut } from './request-errors.js';
 import { Peer, PendingRequest, RecentIds } from './requests.js';
+import { TransportHealth } from './transport-health.js';
+import type { TransportOptions } from './transport-options.js';
 import { UrgentFrames } from './urgent-frames.js';
 import { InFlight } from './in-flight.js';
-
-/** Options of {@link createTransport}. */
-export interface TransportOptions {
-  /**
-   * Clock, timers and randomness.
-   * @defaultValue systemRuntime
-   */
-  readonly runtime?: Runtime;
-  /**
-   * How many requests of one peer may be handled at a time. Further ones are refused with `OVERLOADED` (definite)
-   * before their handler runs.
-   * @defaultValue 1024
-   */
-  readonly maxConcurrentRequestsPerPeer?: number;
-  /**
-   * How many bytes of answers may wait for a peer that reads too slowly, besides those in the link's queue. An answer
-   * beyond that is dropped, and its caller gets `HANDLER_ERROR`. No further handler starts while an answer waits, so
-   * this only happens if many run at once.
-   * @defaultValue 67_108_864
-   */
-  readonly maxWaitingAnswerBytes?: number;
-  /**
-   * Returns the trace context to send with each message and request, in the form of the W3C header `traceparent`:
-   * printable ASCII of at most 255 characters. Called once per message; `undefined` sends none.
-   * @defaultValue the context of the current span, where the process has a `Tracer`
-   */
-  readonly traceparent?: () => string | undefined;
-}
 
 /**
  * Adds channels, requests, deadlines and cancellation to a {@link Link}. The transport owns the link: it starts and
@@ -72,7 +48,7 @@ export interface TransportOptions {
  *
  * Throws `InvalidOptionError` for an invalid option.
  */
-export function createTransport(link: Link, options: TransportOptions = {}): Transport {
+export function createTransport(link: Link, options: TransportOptions = {}): Transport & HealthSource {
   return new LinkTransport(link, options);
 }
 
@@ -91,6 +67,7 @@ class LinkTransport implements Transport {
   readonly #channels = new ChannelTable();
   readonly #peers = new Map<NodeId, Peer>();
   readonly #deadlines: Deadlines;
+  readonly #health: TransportHealth;
   readonly #loopback: Loopback;
   readonly #frames: FrameEncoder;
   readonly #receiver: Receiver;
@@ -120,6 +97,7 @@ class LinkTransport implements Transport {
       traceparent,
     } = options;
     this.#deadlines = new Deadlines(this.runtime);
+    this.#health = new TransportHealth(this.runtime, link);
     this.#frames = new FrameEncoder(
       traceparent === undefined
         ? () => traceHeaders()?.['traceparent']
@@ -269,6 +247,10 @@ class LinkTransport implements Transport {
     });
   }
 
+  health(): Health {
+    return this.#health.health();
+  }
+
   onPeer(listen: (event: PeerEvent) => void): Unsubscribe {
     functionOption('listen', listen);
     const listener = (event: PeerEvent): void => listen(event);
@@ -310,11 +292,13 @@ class LinkTransport implements Transport {
       throw new TransportError('ABORTED', message, { definite: true, cause: signal.reason });
     }
     if (this.#closing !== undefined) throw notOpen(undefined);
+    this.#health.life.succeeded();
   }
 
   async #close(drainMs: number): Promise<void> {
     const until = this.runtime.monotonic() + drainMs;
     this.#state = 'closing';
+    this.#health.life.stopped();
     await this.#inFlight.drain(this.runtime, drainMs);
     this.#state = 'closed';
     for (const peer of [...this.#peers.values()]) this.#end(peer, 'closed');
@@ -337,6 +321,7 @@ class LinkTransport implements Transport {
     this.#peers.set(id, peer);
     peer.session = session;
     peer.refused = 0;
+    this.#health.up(id);
     if (transportEvents.peerUp.active) transportEvents.peerUp.publish({ self: this.self, peer: id, session });
     for (const listener of this.#listeners)
       tellPeerEvent(listener, this.self, { type: 'up', peer: id, session });
@@ -345,6 +330,7 @@ class LinkTransport implements Transport {
   #down(id: NodeId, reason: DownReason): void {
     const peer = this.#peers.get(id);
     if (peer === undefined || id === this.self) return;
+    this.#health.down(id, reason);
     this.#end(peer, reason);
     if (peer.forgettable) this.#peers.delete(id);
   }

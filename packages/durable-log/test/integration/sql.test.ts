@@ -1,4 +1,5 @@
-import { migrate, type SqlDatabase } from '@quorate/sql';
+import { DeadlineError } from '@quorate/runtime';
+import { migrate, type SqlDatabase, UnknownOutcomeError } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase, isolated, service } from '@quorate/testing';
@@ -30,6 +31,8 @@ afterAll(async () => {
   await mysql.drop();
 });
 
+const entryAt = (index: number) => ({ index, term: 1, kind: 'command' as const, data: Buffer.from('x') });
+
 let logs = 0;
 for (const [kind, database] of Object.entries(databases)) {
   conformance({
@@ -43,6 +46,41 @@ for (const [kind, database] of Object.entries(databases)) {
         teardown: () => Promise.resolve(),
       });
     },
+  });
+
+  it(`a write is refused when ${kind} has lost entries that it had committed`, async () => {
+    const name = `log ${String(++logs)}`;
+    await using log = createSqlLog({ database, name });
+    await log.load();
+    await log.write({ entries: [entryAt(1), entryAt(2)] }, { sync: true });
+    await database.query(`delete from quorate_log_entry where log_name = '${name}' and entry_index = 2`);
+    await expect(log.write({ entries: [entryAt(3)] }, { sync: true })).rejects.toThrow(/had entries up to 2/);
+    expect(log.health?.().status).toBe('stalled');
+  });
+
+  it(`a write to ${kind} whose COMMIT took effect without an answer is there once`, async () => {
+    const name = `log ${String(++logs)}`;
+    let losesAnswer = false;
+    const lossy: SqlDatabase = {
+      dialect: database.dialect,
+      query: database.query.bind(database),
+      session: database.session.bind(database),
+      async transaction(work, options) {
+        const result = await database.transaction(work, options);
+        if (!losesAnswer) return result;
+        losesAnswer = false;
+        throw new UnknownOutcomeError(new DeadlineError(1, 'COMMIT'));
+      },
+    };
+    const reports: unknown[] = [];
+    await using log = createSqlLog({ database: lossy, name, onError: (error) => reports.push(error) });
+    await log.load();
+    for (const index of [1, 3]) {
+      losesAnswer = true;
+      await log.write({ entries: [entryAt(index), entryAt(index + 1)] }, { sync: true });
+    }
+    expect((await log.read(1, 5, 1_000)).map(({ index }) => index)).toEqual([1, 2, 3, 4]);
+    expect(reports).toHaveLength(2);
   });
 
   it(`a writer in ${kind} that was overtaken is refused, and changes nothing`, async () => {

@@ -37,6 +37,7 @@ export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): B
 
 class MqttBus implements Bus {
   readonly echoes = true;
+  readonly advice = 'the client replaces a silent connection after its keepalive, so set it to a few seconds';
   readonly #listeners: [string, (...args: never[]) => void][] = [];
   #topics: string[] = [];
 

@@ -25,6 +25,8 @@ export function natsBus(connection: NatsClient): Bus {
 
 class NatsBus implements Bus {
   readonly echoes = true;
+  readonly advice =
+    'the client replaces a silent connection after three times its pingInterval, so set that to a few seconds';
   readonly maxBytes: number;
   #subscriptions: { unsubscribe(): void }[] = [];
   #open = false;

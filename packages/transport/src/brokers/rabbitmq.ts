@@ -3,7 +3,8 @@
  *
  * @packageDocumentation
  */
-import { deferred, retry, type Runtime, systemRuntime } from '@quorate/runtime';
+import { abortable, type Deferred, deferred, onAbort, type Runtime, systemRuntime } from '@quorate/runtime';
+import { type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { Bus, BusEvents } from '@quorate/transport';
 
 /** The methods of a channel of `amqplib` that the bus calls. */
@@ -36,12 +37,15 @@ export interface RabbitmqBusOptions {
 const EXCHANGE = 'quorate';
 /** The largest message that RabbitMQ 4 accepts by default. */
 const MAX_BYTES = 2 ** 24;
+const OPEN_TIMEOUT_MS = 10_000;
+/** A connection whose close is not confirmed in this time is silent. */
+const GOODBYE_MS = 500;
 
 /**
  * RabbitMQ as the medium of `createBrokerLink`. `connect` opens a connection, such as
  * `() => connect(url, { noDelay: true })` of `amqplib`; without `noDelay`, some messages wait for 40 ms. The
  * bus opens two, because RabbitMQ stops reading from a connection that publishes when it runs out of memory, and opens
- * them again when they are lost. Each node has a queue of its own, which goes with its connection.
+ * them again when they are lost or fall silent. Each node has a queue of its own, which goes with its connection.
  */
 export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: RabbitmqBusOptions = {}): Bus {
   return new RabbitmqBus(connect, options.runtime ?? systemRuntime);
@@ -50,60 +54,71 @@ export function rabbitmqBus(connect: () => Promise<AmqpConnection>, options: Rab
 class RabbitmqBus implements Bus {
   readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
-  readonly #closing = new AbortController();
-  #connections: readonly AmqpConnection[] = [];
-  #publisher: AmqpChannel | undefined;
+  #loop: Loop | undefined;
+  /** The present connections. Aborting `lost` ends them. */
+  #open: { readonly publisher: AmqpChannel; readonly lost: AbortController } | undefined;
+  /** Resolves when the connections that were given up have ended. */
+  #ended: Promise<unknown> = Promise.resolve();
 
   constructor(
     readonly connect: () => Promise<AmqpConnection>,
     readonly runtime: Runtime,
   ) {}
 
-  async start(subjects: readonly string[], events: BusEvents): Promise<void> {
-    const first = await this.#open(subjects, events);
-    void this.#keepOpen(first.lost, subjects, events);
+  start(subjects: readonly string[], events: BusEvents): Promise<void> {
+    let first: Deferred<void> | undefined = deferred();
+    const started = first.promise;
+    const turn = async (given: Turn): Promise<number> => {
+      const lost = new AbortController();
+      const publisher = await this.#connect(subjects, events, lost, given);
+      this.#open = { publisher, lost };
+      onAbort(lost.signal, () => {
+        this.#open = undefined;
+        events.down();
+        this.#loop?.wake(50);
+      });
+      if (first === undefined) events.up();
+      first?.resolve();
+      first = undefined;
+      return Infinity;
+    };
+    this.#loop = startLoop({
+      runtime: this.runtime,
+      what: 'connecting to RabbitMQ',
+      turnTimeoutMs: OPEN_TIMEOUT_MS,
+      turn,
+      // Later failures show as heartbeats that do not come back, which the link reports.
+      report: (error) => {
+        if (first !== undefined) void this.#loop?.stop(0);
+        first?.reject(error);
+      },
+    });
+    return started;
   }
 
-  async #keepOpen(lost: Promise<void>, subjects: readonly string[], events: BusEvents): Promise<void> {
-    const { signal } = this.#closing;
-    for (;;) {
-      await lost;
-      if (signal.aborted) return;
-      this.#publisher = undefined;
-      events.down();
-      await this.#end();
-      try {
-        const next = await retry(this.runtime, () => this.#open(subjects, events), {
-          attempts: Infinity,
-          signal,
-        });
-        ({ lost } = next);
-      } catch {
-        return; // closed meanwhile
-      }
-      events.up();
-    }
-  }
-
-  /** `lost` resolves when one of the connections ends. */
-  async #open(subjects: readonly string[], events: BusEvents): Promise<{ readonly lost: Promise<void> }> {
-    const lost = deferred();
+  /** Opens both connections, and resolves with the channel that publishes. They end with `lost`, and the reverse. */
+  async #connect(
+    subjects: readonly string[],
+    events: BusEvents,
+    lost: AbortController,
+    { signal }: Turn,
+  ): Promise<AmqpChannel> {
+    const lose = (): void => {
+      lost.abort();
+    };
     const open = async (): Promise<AmqpChannel> => {
       const connection = await this.connect();
-      this.#connections = [...this.#connections, connection];
       connection.on('error', () => undefined); // `close` follows
-      connection.on('close', () => {
-        lost.resolve();
+      connection.on('close', lose);
+      onAbort(lost.signal, () => {
+        this.#ended = Promise.all([this.#ended, this.#end(connection)]).then(() => undefined);
       });
-      this.#closing.signal.throwIfAborted();
       const channel = await connection.createChannel();
       // The server ends a channel on which it refuses something.
-      channel.on('error', () => {
-        lost.resolve();
-      });
+      channel.on('error', lose);
       return channel;
     };
-    try {
+    const both = async (): Promise<AmqpChannel> => {
       const consumer = await open();
       await consumer.assertExchange(EXCHANGE, 'direct', { durable: false });
       const { queue } = await consumer.assertQueue('', { exclusive: true, durable: false });
@@ -112,39 +127,47 @@ class RabbitmqBus implements Bus {
         queue,
         (message) => {
           // The server cancelled the consumer, as when somebody deletes the queue.
-          if (message === null) lost.resolve();
-          else events.message(message.content);
+          if (message === null) lose();
+          else if (!lost.signal.aborted) events.message(message.content);
         },
         { noAck: true },
       );
-      this.#publisher = await open();
+      return open();
+    };
+    try {
+      const publisher = await abortable(both(), signal);
+      lost.signal.throwIfAborted();
+      return publisher;
     } catch (error) {
-      await this.#end();
+      lose();
       throw error;
     }
-    return { lost: lost.promise };
   }
 
   publish(subject: string, message: Uint8Array): void {
     try {
-      this.#publisher?.publish(
-        EXCHANGE,
-        subject,
-        Buffer.from(message.buffer, message.byteOffset, message.length),
-      );
+      const bytes = Buffer.from(message.buffer, message.byteOffset, message.length);
+      this.#open?.publisher.publish(EXCHANGE, subject, bytes);
     } catch {
       // The channel has ended, and `close` of its connection has not arrived yet.
     }
   }
 
-  async close(): Promise<void> {
-    this.#closing.abort();
-    await this.#end();
+  reconnect(): void {
+    this.#open?.lost.abort();
   }
 
-  async #end(): Promise<void> {
-    const connections = this.#connections;
-    this.#connections = [];
-    await Promise.all(connections.map((connection) => connection.close().catch(() => undefined)));
+  async close(): Promise<void> {
+    await this.#loop?.stop(0);
+    this.#open?.lost.abort();
+    await this.#ended;
+  }
+
+  async #end(connection: AmqpConnection): Promise<void> {
+    if (await settleWithin(this.runtime, GOODBYE_MS, connection.close())) return;
+    // amqplib has no public way to drop a connection. An error of its socket also stops its heartbeats.
+    const { stream } =
+      (connection as { connection?: { stream?: { destroy(error: Error): void } } }).connection ?? {};
+    stream?.destroy(new Error('RabbitMQ does not answer'));
   }
 }

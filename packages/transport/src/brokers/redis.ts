@@ -26,7 +26,7 @@ export interface PubSubRedis {
 /** Redis accepts 512 MB; half of that leaves room for the command. */
 const MAX_BYTES = 2 ** 28;
 /** `close` waits this long for the last messages, such as the node's goodbye. */
-const FLUSH_MS = 1_000;
+const FLUSH_MS = 500;
 
 /**
  * Redis as the medium of `createBrokerLink`. Opens two connections like `redis`, one to publish and one to subscribe, and
