@@ -8,17 +8,18 @@ import {
   transactionOption,
   withSchema,
 } from '@quorate/sql';
+import { DIALECTS } from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
 import { SuspendedError } from './errors.js';
-import { encodeJson } from './json.js';
 import { sql } from './sql.gen.js';
+import { codec, MAX_JSON_BYTES } from './values.js';
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {
   /** `executed`: the work ran now. `duplicate`: it had run before. */
   readonly outcome: 'executed' | 'duplicate';
-  /** The work's result; for a duplicate that of the first run, after a round trip through JSON. */
+  /** The work's result; for a duplicate a copy of that of the first run. */
   readonly result: T;
 }
 
@@ -96,9 +97,6 @@ export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOpt
 
 type Key = Required<BarrierCall>;
 
-/** The dialects that have the barrier's table. */
-export const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
-
 /** Inserts those rows of the call that are missing, and returns how many. */
 async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {
   const rows = barrierRows(op);
@@ -125,7 +123,7 @@ async function readFirst(
   const first = rows[0];
   // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
   if (first === undefined) return { reason: op, result: undefined };
-  return { reason: first.reason, result: first.result === null ? undefined : JSON.parse(first.result) };
+  return { reason: first.reason, result: first.result === null ? undefined : codec.parse(first.result) };
 }
 
 async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | PromiseLike<T>): Promise<T> {
@@ -133,7 +131,7 @@ async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | 
   try {
     const result = await work();
     if (result !== undefined) {
-      const text = encodeJson(`the result of the ${op} of branch ${branch}`, result);
+      const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
       await tx.query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
     }
     return result;

@@ -1,4 +1,4 @@
-import { LockTimeoutError } from '@quorate/distributed-lock';
+import { LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption } from '@quorate/runtime';
 import { type SqlTransaction, transactionOption } from '@quorate/sql';
 import { advisoryId } from '../core/advisory-id.js';
@@ -29,6 +29,7 @@ const MAX_WAIT_MS = 2 ** 31 - 1;
  *
  * @throws LockTimeoutError when `waitMs` is over: the lock is not held, and the transaction can go on. DeadlockError where
  * the server ended this transaction, which holds nothing any more; in a `db.transaction` it is run again.
+ * LockBackendError on a standby, whose locks exclude nobody on the primary.
  */
 export async function transactionLock(
   tx: SqlTransaction,
@@ -43,13 +44,10 @@ export async function transactionLock(
   const suffix = shared ? '_shared' : '';
   try {
     if (waitMs === undefined || waitMs === Number.POSITIVE_INFINITY) {
-      await tx.query(`select pg_advisory_xact_lock${suffix}($1)`, [id]);
+      await onPrimary(tx, key, `pg_advisory_xact_lock${suffix}($1)`, id);
     } else if (numberOption('waitMs', waitMs, { max: MAX_WAIT_MS }) === 0) {
-      const { rows } = await tx.query<{ taken: unknown }>(
-        `select pg_try_advisory_xact_lock${suffix}($1)::int as taken`,
-        [id],
-      );
-      if (Number(rows[0]?.taken) !== 1) throw new LockTimeoutError(key, 0);
+      const taken = await onPrimary(tx, key, `pg_try_advisory_xact_lock${suffix}($1)::int`, id);
+      if (Number(taken) !== 1) throw new LockTimeoutError(key, 0);
     } else {
       // The savepoint undoes the setting and the error. Only a savepoint that is rolled back releases the lock.
       await tx.savepoint(async (inner) => {
@@ -57,11 +55,24 @@ export async function transactionLock(
           `select current_setting('lock_timeout') as before, set_config('lock_timeout', $1, true)`,
           [String(Math.max(1, Math.ceil(waitMs)))],
         );
-        await inner.query(`select pg_advisory_xact_lock${suffix}($1)`, [id]);
+        await onPrimary(inner, key, `pg_advisory_xact_lock${suffix}($1)`, id);
         await inner.query(`select set_config('lock_timeout', $1, true)`, [rows[0]?.before]);
       });
     }
   } catch (error) {
     throw asTransactionLockError(key, waitMs ?? 0, error);
   }
+}
+
+/** Calls a function that takes a lock, and resolves with its result. A standby grants advisory locks too, so it is refused. */
+async function onPrimary(tx: SqlTransaction, key: string, call: string, id: string): Promise<unknown> {
+  const { rows } = await tx.query<{ result: unknown; standby: unknown }>(
+    `select ${call}::text as result, pg_is_in_recovery()::int as standby`,
+    [id],
+  );
+  if (Number(rows[0]?.standby) !== 1) return rows[0]?.result;
+  throw new LockBackendError(
+    key,
+    'this server is a standby, whose locks exclude nobody on the primary: connect to the primary',
+  );
 }
