@@ -20,7 +20,14 @@ import {
   type StatementResult,
   tracedToCaller,
 } from '@quorate/sql';
-import { checkedConnection, destroySocketSoon, PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import {
+  checkedConnection,
+  destroySocketSoon,
+  driverCallOf,
+  LentMysqlClient,
+  LentPool,
+  PING_TIMEOUT_MS,
+} from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -117,6 +124,17 @@ export function mysqlTransaction(
   return adoptTransaction(connection, { dialect: 'mysql', run: (_, text, values) => run(text, values) });
 }
 
+/**
+ * A pool for an ORM whose every statement runs in `tx`, such as a branch of `atomic`. The ORM's `transaction()` becomes a
+ * savepoint. Make the ORM's instance inside the work: `drizzle(mysqlPoolOn<Pool>(tx))`.
+ *
+ * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
+ */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
+export function mysqlPoolOn<Pool extends object = MysqlPool>(tx: SqlTransaction): Pool {
+  return new LentPool(() => new LentMysqlClient(tx)) as Pool;
+}
+
 /** @deprecated Use `mysqlTransaction` for a connection on which you have begun a transaction, and else `mysqlDatabase`. */
 export function mysqlConnection(
   client: MysqlQueryable | MysqlCallbackClient<MysqlQueryable>,
@@ -143,6 +161,8 @@ function isPool(client: MysqlPool | MysqlConnection): client is MysqlPool {
 function runOn(client: MysqlQueryable): RunStatement {
   const inside = callbacksOf(client);
   return (text, values) => {
+    const call = driverCallOf(values);
+    if (call !== undefined) return call(client as never);
     const statement: Statement = { sql: text, rowsAsArray: false, nestTables: false };
     // Statements about transactions and DDL cannot all be prepared; those with values can.
     const bound = values === undefined || values.length === 0 ? undefined : (values.map(bindable) as never[]);
