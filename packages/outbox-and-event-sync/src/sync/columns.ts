@@ -172,7 +172,11 @@ function fits({ kind, scale, dialect }: Column, text: string): boolean {
     const stored = Math.fround(number);
     if (stored === number || digits > 9) return stored === number;
     // At a power of two, the shortest text of a float is not always the nearest.
-    const isPowerOfTwo = text.includes('e') && 2 ** Math.round(Math.log2(Math.abs(stored))) === Math.abs(stored) && stored !== 0 && Number.isFinite(stored);
+    const isPowerOfTwo =
+      text.includes('e') &&
+      2 ** Math.round(Math.log2(Math.abs(stored))) === Math.abs(stored) &&
+      stored !== 0 &&
+      Number.isFinite(stored);
     return isPowerOfTwo || Number(stored.toPrecision(digits)) === number;
   }
   const kept = kind === 'integer' && dialect === 'mysql' ? 0 : scale;

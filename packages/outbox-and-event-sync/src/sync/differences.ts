@@ -107,7 +107,7 @@ function comparedColumns(
   compare: 'values' | 'versions',
 ): (readonly [Column, Column])[] {
   const names = (columns: readonly Column[]): string[] => columns.map(({ name }) => name);
-  
+
   const special = names([...original.key, ...(original.version ? [original.version] : [])]);
   const others = names(original.columns).filter((name) => !special.includes(name));
   // A copy with a list of columns may have more or fewer of them than the source.
