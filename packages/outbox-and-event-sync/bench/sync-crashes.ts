@@ -71,14 +71,16 @@ function summary(isMariadb: boolean): string {
 await using source = await isolated('postgres');
 await using postgres = await isolated('postgres');
 await using mariadb = await isolated('mysql');
-const inMariadb = async (text: string): Promise<Record<string, unknown>[]> => {
-  const connection = await createConnection({ uri: mariadb.url, multipleStatements: true });
+const copyUrl = mariadb.url.replace(/mysql$/, 'copy');
+const inMariadb = async (text: string, uri = copyUrl): Promise<Record<string, unknown>[]> => {
+  const connection = await createConnection({ uri, multipleStatements: true });
   return (await connection.query(text).finally(() => connection.end()))[0] as Record<string, unknown>[];
 };
 await pgbench(source.url, '-i', '-q', '--foreign-keys');
 await sql(source.url, `${allTypes(0)}; ${INSERT}; create publication p for all tables`);
 await pgbench(postgres.url, '-i', '-I', 'dtpf');
 await sql(postgres.url, allTypes(0));
+await inMariadb('create database copy character set utf8mb4', mariadb.url);
 await inMariadb(IN_MARIADB);
 
 const load = new AbortController();
@@ -100,7 +102,7 @@ process.env['TZ'] = 'Europe/Berlin';
 const start = () =>
   Promise.all([
     follower(source.url, postgres.url, 'to_postgres'),
-    follower(source.url, mariadb.url, 'to_mariadb'),
+    follower(source.url, copyUrl, 'to_mariadb'),
   ]);
 let followers = await start();
 const slots = 'select from pg_replication_slots where not temporary and active';

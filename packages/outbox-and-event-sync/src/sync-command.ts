@@ -18,7 +18,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/cli';
-import { databaseOption, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import { databaseOption, isDataError, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 
@@ -166,7 +166,7 @@ async function followLog(
   const estimate = Number(rows[0]?.['total']);
   const ended = deferred();
   const onError = (error: Error): void => {
-    if (REFUSALS.test(errorCode(error.cause) ?? '')) ended.reject(error.cause);
+    if (REFUSALS.test(errorCode(error.cause) ?? '') || isDataError(error.cause)) ended.reject(error.cause);
     else warn(describeError(error));
   };
   const log = pgTablesSource({
