@@ -15,7 +15,7 @@ export function withoutBlocking(backend: LockBackend): LockBackend {
   };
   return new Proxy({} as LockBackend, {
     get(_, name: keyof LockBackend) {
-      const member: unknown = changed[name] ?? backend[name];
+      const member: unknown = Reflect.get(changed, name) ?? Reflect.get(backend, name);
       return typeof member === 'function' ? (member.bind(backend) as unknown) : member;
     },
   });

@@ -42,4 +42,5 @@ export { createLocks, type LockHandle, type Locks, type PermitOptions, type Read
 export type { AcquireOptions, LocksOptions } from './options.js';
 export type { ReentrantLocks } from './reentrant.js';
 export type { Work } from './using.js';
+// eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases import it
 export type { ClaimCall } from './deprecated.js';

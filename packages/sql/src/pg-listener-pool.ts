@@ -69,7 +69,10 @@ export class ListenerPool {
       return {
         query: (text) => client.query(text),
         release: (broken) => {
-          if (broken !== undefined) return this.destroy(client);
+          if (broken !== undefined) {
+            this.destroy(client);
+            return;
+          }
           client.removeListener('error', ignore);
           client.release();
         },

@@ -37,7 +37,10 @@ function locksRow(
       let isClosed = false;
       let jobs = 0;
       const repeat = async (step: () => Promise<unknown>, isDone = () => false) => {
-        for (; !isClosed && !isDone(); await pause()) await step().catch(tell);
+        while (!isClosed && !isDone()) {
+          await step().catch(tell);
+          await pause();
+        }
       };
       void repeat(async () => election.leadership ?? election.campaign());
       return {

@@ -28,7 +28,7 @@ export function glideView(client: GlideCommands, subscriber: GlideMessages): obj
     return client.customCommand(args as never[], options);
   };
   /** The methods that users of the view may call. */
-  const methodsOf = <T>(call: (...words: unknown[]) => T): object => ({
+  const methodsOf = (call: (...words: unknown[]) => unknown): object => ({
     call,
     ...Object.fromEntries(
       ['evalsha', 'eval', 'hdel', 'info', 'wait'].map((name) => [
