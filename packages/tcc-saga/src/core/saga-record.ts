@@ -1,0 +1,80 @@
+/** The plan of a saga, and its durable state. `saga.ts` has the rules by which the state changes. */
+
+/** The status of a saga. `stuck`: a person has to help, because compensations failed too often or a result cannot be stored. */
+export type SagaStatus = 'running' | 'compensating' | 'stuck' | 'completed' | 'compensated';
+
+/** Why a saga is or was compensated. */
+export type SagaReason = 'refused' | 'failed' | 'deadline' | 'cancelled';
+
+/** The two operations of a step. */
+export type SagaOp = 'run' | 'compensate';
+
+/** A step as the core sees it. */
+export interface StepPlan {
+  readonly name: string;
+  /** The steps that must be over before this one begins. They come earlier in the plan. */
+  readonly after: readonly string[];
+  /** Whether it has a compensation. */
+  readonly compensable: boolean;
+  /** Once it is done or skipped, the saga only goes forward. */
+  readonly pivot: boolean;
+  /** The attempts after which the saga turns back. */
+  readonly attempts: number;
+  /** The attempts at its compensation after which a person has to help. */
+  readonly compensationAttempts: number;
+}
+
+/** The durable state of a step that has begun. */
+export interface StepRecord {
+  /** `running`: its intent is stored, and it may have run. `stuck`: its compensation failed too often. */
+  readonly state: 'running' | 'done' | 'skipped' | 'refused' | 'compensated' | 'stuck';
+  /** Whether some attempt had an unknown outcome. */
+  readonly unsure?: true;
+  /** Whether a rerun took it over from the saga that it repeats. It is never compensated. */
+  readonly inherited?: true;
+  /** Failed attempts at the present operation. */
+  readonly attempts?: number;
+  /** Attempts at the run that a coordinator cut short to hand the saga over. They count against no limit. */
+  readonly handOvers?: number;
+  /** The time of the next attempt, in the database's clock. */
+  readonly dueMs?: number;
+  /** For a step that waits: the time at which the wait ends by itself. */
+  readonly untilMs?: number;
+  readonly output?: unknown;
+  /** Notes on the types in a stored `output`. Never set in what the coordinator returns. */
+  readonly types?: unknown;
+  /** Whether its last attempt gave a result that cannot be stored. It is not repeated until a person says so. */
+  readonly unstorable?: true;
+  /** Why it refused, or why its last attempt failed. */
+  readonly error?: string;
+  /** Why the last attempt at its compensation failed. */
+  readonly compensationError?: string;
+  /** The time at which its intent was stored, in the database's clock. */
+  readonly begunMs: number;
+  readonly endedMs?: number;
+  readonly compensatedMs?: number;
+}
+
+/** The origin of a rerun: the id of the saga that it repeats, the step that was named, and who asked. */
+export interface SagaRerun {
+  readonly of: string;
+  readonly from: string;
+  readonly by?: string;
+}
+
+/** The durable state of a saga. */
+export interface SagaRecord {
+  readonly status: SagaStatus;
+  readonly reason?: SagaReason;
+  /** The steps that have begun, in that order. */
+  readonly steps: Readonly<Record<string, StepRecord>>;
+  /** The value of the instance's counter of claims at its last pause. A higher one at a claim tells of deaths since. */
+  readonly claims?: number;
+  /** The number of messages from outside that were dealt with. */
+  readonly read?: number;
+  readonly rerun?: SagaRerun;
+  /** Notes on the types in the input. */
+  readonly inputTypes?: unknown;
+  /** The kinds of the steps when it began, a letter each. */
+  readonly kinds?: string;
+}
