@@ -1,6 +1,6 @@
 // Names of earlier releases.
 import type { Migration, PruneOptions } from '@quorate/sql';
-import type { Instance } from './instance.js';
+import type { Instance } from './operations/instance.js';
 import { barrierSchema, tccSagaSchema } from './schemas.js';
 
 /** @deprecated Use `migrate(db, tccSagaSchema)`. */

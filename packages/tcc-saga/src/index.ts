@@ -1,5 +1,10 @@
-export { barrier, type BarrierResult, type CancelBarrierResult, pruneBarrier } from './barrier.js';
-export type { BarrierCall } from './barrier-call.js';
+export {
+  barrier,
+  type BarrierResult,
+  type CancelBarrierResult,
+  pruneBarrier,
+} from './participant/barrier.js';
+export type { BarrierCall } from './participant/barrier-call.js';
 export type {
   BeginOptions,
   BeginResult,
@@ -8,11 +13,11 @@ export type {
   ListFilter,
   MessageOptions,
   WaitOptions,
-} from './contract.js';
-export { createCoordinator } from './coordinator.js';
+} from './coordinator/contract.js';
+export { createCoordinator } from './coordinator/coordinator.js';
 export type { SagaOp, SagaOrder, SagaReason, SagaRerun, SagaStatus, StepRecord } from './core/saga.js';
 export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js';
-export { checkDefinitions, type CheckedInstance, type DefinitionProblem } from './check.js';
+export { checkDefinitions, type CheckedInstance, type DefinitionProblem } from './operations/check.js';
 export {
   type AnyDefinition,
   defineTcc,
@@ -25,7 +30,7 @@ export {
   type TccDefinition,
   type TccOptions,
   type TccOutcome,
-} from './definition.js';
+} from './definition/definition.js';
 export {
   BranchRefused,
   CoordinatorClosedError,
@@ -52,7 +57,7 @@ export {
   type ChoreographyMember,
   type ChoreographyStep,
   type EventPublisher,
-} from './choreography.js';
+} from './participant/choreography.js';
 export {
   fetchHandler,
   httpBranch,
@@ -60,7 +65,7 @@ export {
   httpParticipant,
   routeHandler,
   type RouteHandler,
-} from './http.js';
+} from './participant/http.js';
 export {
   branchOf,
   type BranchRequest,
@@ -68,24 +73,34 @@ export {
   type Participant,
   participant,
   type ParticipantOptions,
-} from './participant.js';
-export { type RequestTransport, transportHandler, transportParticipant } from './transport.js';
-export { type TwoPhaseMessage, twoPhaseMessage, type TwoPhaseMessageOptions } from './two-phase-message.js';
-export { answerBranch, type BranchResponse } from './wire.js';
+} from './participant/participant.js';
+export { type RequestTransport, transportHandler, transportParticipant } from './participant/transport.js';
+export {
+  type TwoPhaseMessage,
+  twoPhaseMessage,
+  type TwoPhaseMessageOptions,
+} from './definition/two-phase-message.js';
+export { answerBranch, type BranchResponse } from './participant/wire.js';
 export type { BarrierOp } from './core/barrier.js';
-export type { Instance } from './instance.js';
-export type { SagaMessage } from './mail.js';
-export { memoryStore, type MemoryStore } from './memory-store.js';
-export { type AnySaga, saga, type SagaDefinition, type SagaOptions, type SagaOutcome } from './saga.js';
+export type { Instance } from './operations/instance.js';
+export type { SagaMessage } from './stores/mail.js';
+export { memoryStore, type MemoryStore } from './stores/memory-store.js';
+export {
+  type AnySaga,
+  saga,
+  type SagaDefinition,
+  type SagaOptions,
+  type SagaOutcome,
+} from './definition/saga.js';
 export type {
   CompensationContext,
   StepContext,
   StepOptions,
   StepRetryOptions,
   WaitForOptions,
-} from './step.js';
-export type { StepKind } from './step-kinds.js';
-export type { DiagramFormat } from './diagram.js';
-export { describeInstance, drawInstance } from './timeline.js';
+} from './definition/step.js';
+export type { StepKind } from './definition/step-kinds.js';
+export type { DiagramFormat } from './operations/diagram.js';
+export { describeInstance, drawInstance } from './operations/timeline.js';
 export { barrierSchema, tccSagaSchema } from './schemas.js';
 export * from './deprecated.js';

@@ -6,10 +6,10 @@
 import { integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
-import { callOption } from './barrier-call.js';
+import { callOption } from './participant/barrier-call.js';
 import { barrierRows } from './core/barrier.js';
 import { lua } from './lua.gen.js';
-import { MAX_MS } from './store.js';
+import { MAX_MS } from './stores/store.js';
 
 /** A client or cluster of `ioredis`, or of `redis` (node-redis). */
 export type RedisScriptClient =

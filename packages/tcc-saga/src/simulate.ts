@@ -13,12 +13,12 @@ import {
   type MemoryStore,
   type SagaOutcome,
 } from '@quorate/tcc-saga';
-import { type DiagramEvent, type DiagramFormat, drawDiagram, escapeXml } from './diagram.js';
-import { CALL_FAULTS, drawFaults, type Faults, type Plan, runsOf, WRITE_FAULTS } from './faults.js';
-import { callsOf, turnsOf } from './turns.js';
-import { ALWAYS, type Life, Tools, type WorldTools } from './world-tools.js';
+import { type DiagramEvent, type DiagramFormat, drawDiagram, escapeXml } from './operations/diagram.js';
+import { CALL_FAULTS, drawFaults, type Faults, type Plan, runsOf, WRITE_FAULTS } from './simulate/faults.js';
+import { callsOf, turnsOf } from './simulate/turns.js';
+import { ALWAYS, type Life, Tools, type WorldTools } from './simulate/world-tools.js';
 
-export type { FakeBarrier, WorldTools } from './world-tools.js';
+export type { FakeBarrier, WorldTools } from './simulate/world-tools.js';
 
 /** The surroundings of the sagas in one run. */
 export interface SagaWorld {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { resultOf } from '../src/wire.js';
+import { resultOf } from '../src/participant/wire.js';
 
 it('takes a plain OK as done, and a page as an unknown outcome', () => {
   expect(resultOf('stock', 'confirm', 200, 'OK')).toBeUndefined();

@@ -1,8 +1,8 @@
 /** Stand-ins for time and for the barrier, with which users write the fake participants of a simulated saga. */
 import type { Simulation } from '@quorate/simulator';
 import { type BarrierCall, BranchRefused, type CancelBarrierResult, SuspendedError } from '@quorate/tcc-saga';
-import { barrierRows, barrierVerdict, isSuspended, undoOf } from './core/barrier.js';
-import { outputOf, type StoredOutput, storedOutput } from './values.js';
+import { barrierRows, barrierVerdict, isSuspended, undoOf } from '../core/barrier.js';
+import { outputOf, type StoredOutput, storedOutput } from '../values.js';
 
 /** Tools for the fakes of a world. */
 export interface WorldTools {

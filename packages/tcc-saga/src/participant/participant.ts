@@ -13,10 +13,10 @@ import {
 import { DIALECTS, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
 import type { BarrierCall } from './barrier-call.js';
 import { barrier } from './barrier.js';
-import { type BarrierOp, undoOf } from './core/barrier.js';
-import type { TccBranch } from './definition.js';
-import { BranchRefused } from './errors.js';
-import { codec, decodeFields, encodeFields } from './values.js';
+import { type BarrierOp, undoOf } from '../core/barrier.js';
+import type { TccBranch } from '../definition/definition.js';
+import { BranchRefused } from '../errors.js';
+import { codec, decodeFields, encodeFields } from '../values.js';
 
 /** A call of a participant, and the body of a request to it, as JSON. It is a call for `barrier`. */
 export interface BranchRequest<Input = unknown, Outputs = Record<string, unknown>> extends BarrierCall {

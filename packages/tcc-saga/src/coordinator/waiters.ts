@@ -1,10 +1,10 @@
 import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
-import type { Outcome } from './definition.js';
-import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from './errors.js';
+import type { Outcome } from '../definition/definition.js';
+import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import type { Failures } from './failures.js';
-import { endOf } from './instance.js';
-import type { Store, StoredInstance } from './store.js';
+import { endOf } from '../operations/instance.js';
+import type { Store, StoredInstance } from '../stores/store.js';
 
 /** The parts and settings of {@link Waiters}, all checked. */
 export interface WaitersOptions {

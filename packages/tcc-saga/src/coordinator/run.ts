@@ -12,12 +12,12 @@ import {
   withSpan,
 } from '@quorate/runtime';
 import { Lease } from '@quorate/runtime/internal';
-import type { BarrierOp } from './core/barrier.js';
-import type { Outcome } from './definition.js';
-import { LeaseLostError } from './errors.js';
-import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from './events.js';
+import type { BarrierOp } from '../core/barrier.js';
+import type { Outcome } from '../definition/definition.js';
+import { LeaseLostError } from '../errors.js';
+import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import type { Failures } from './failures.js';
-import type { ClaimedInstance, EndHook, Store, Stored, StoreRow } from './store.js';
+import type { ClaimedInstance, EndHook, Store, Stored, StoreRow } from '../stores/store.js';
 
 /** Ids that coordinators make are trace ids, too; those that callers choose need not be. */
 const TRACE_ID = /^(?!0{16})[0-9a-f]{16}(?!0{16})[0-9a-f]{16}$/;

@@ -11,15 +11,15 @@ import {
   type TccOp,
   type TccRecord,
   type TccStep,
-} from './core/tcc.js';
-import type { TccBranch, TccDefinition } from './definition.js';
-import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
-import type { CoordinatorErrorEvent } from './events.js';
-import { readMail } from './mail.js';
-import { byBranch, outcomeOf, outputsOf } from './outcome.js';
+} from '../core/tcc.js';
+import type { TccBranch, TccDefinition } from '../definition/definition.js';
+import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
+import type { CoordinatorErrorEvent } from '../events.js';
+import { readMail } from '../stores/mail.js';
+import { byBranch, outcomeOf, outputsOf } from '../definition/outcome.js';
 import { Run, type RunHost } from './run.js';
-import type { ClaimedInstance, EndHook, StoreRow } from './store.js';
-import { inputOf, storedOutput } from './values.js';
+import type { ClaimedInstance, EndHook, StoreRow } from '../stores/store.js';
+import { inputOf, storedOutput } from '../values.js';
 
 /** A TCC in the hands of one coordinator. It executes what the core commands: the only place where operations are invoked. */
 export class TccRun extends Run {

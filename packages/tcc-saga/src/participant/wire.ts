@@ -2,10 +2,10 @@
 import { asError, describeError, functionOption, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
 import { callOption } from './barrier-call.js';
-import { type BarrierOp, undoOf } from './core/barrier.js';
-import { BranchRefused, SuspendedError } from './errors.js';
+import { type BarrierOp, undoOf } from '../core/barrier.js';
+import { BranchRefused, SuspendedError } from '../errors.js';
 import type { BranchRequest, Participant } from './participant.js';
-import { decodeFields, encodeFields, isObject } from './values.js';
+import { decodeFields, encodeFields, isObject } from '../values.js';
 
 /** The answer of a participant: send `body` as JSON with this `status`. */
 export interface BranchResponse {

@@ -1,9 +1,9 @@
 import { describeError } from '@quorate/runtime';
-import { isPast, NEVER_MS } from './core/saga.js';
+import { isPast, NEVER_MS } from '../core/saga.js';
 import type { Instance } from './instance.js';
-import type { AnyDefinition } from './definition.js';
-import { type AnySaga, isNeeded, scopeOutputs } from './saga.js';
-import { kindOf, type StepKind } from './step-kinds.js';
+import type { AnyDefinition } from '../definition/definition.js';
+import { type AnySaga, isNeeded, scopeOutputs } from '../definition/saga.js';
+import { kindOf, type StepKind } from '../definition/step-kinds.js';
 
 /** An instance that is under way, as `coordinator.list` returns it or `quorate-saga export` writes it. */
 export type CheckedInstance = Pick<

@@ -4,7 +4,7 @@ import {
   type CoordinatorErrorEvent,
   type StuckEvent,
   tccSagaEvents,
-} from './events.js';
+} from '../events.js';
 
 const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
   claim: 'looking for sagas that are due failed, and will be repeated',

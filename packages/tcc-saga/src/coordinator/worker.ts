@@ -11,11 +11,11 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { FairClaims } from './claims.js';
-import type { AnyDefinition, Outcome } from './definition.js';
-import { CoordinatorClosedError } from './errors.js';
+import type { AnyDefinition, Outcome } from '../definition/definition.js';
+import { CoordinatorClosedError } from '../errors.js';
 import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
-import type { ClaimedInstance } from './store.js';
+import type { ClaimedInstance } from '../stores/store.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */

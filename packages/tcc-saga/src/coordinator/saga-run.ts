@@ -13,14 +13,14 @@ import {
   type SagaRecord,
   type SagaTransition,
   type StepResult,
-} from './core/saga.js';
-import { BranchRefused, DefinitionMismatchError, SuspendedError } from './errors.js';
-import { messageOf, readMail, type StoredMessage } from './mail.js';
-import { sagaOutcomeOf, stepValues } from './outcome.js';
+} from '../core/saga.js';
+import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
+import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
+import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import { Run, type RunEnd, type RunHost } from './run.js';
-import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from './saga.js';
-import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow, UNSTORABLE } from './store.js';
-import { inputOf, outputOf, storedOutput } from './values.js';
+import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from '../definition/saga.js';
+import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow, UNSTORABLE } from '../stores/store.js';
+import { inputOf, outputOf, storedOutput } from '../values.js';
 
 /** A saga in the hands of one coordinator. It executes what the core commands: the only place where steps are invoked. */
 export class SagaRun extends Run {

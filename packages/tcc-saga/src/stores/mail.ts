@@ -1,5 +1,5 @@
-import type { SagaOrder } from './core/saga.js';
-import { codec, MAX_JSON_BYTES } from './values.js';
+import type { SagaOrder } from '../core/saga.js';
+import { codec, MAX_JSON_BYTES } from '../values.js';
 
 /** A message to a saga from outside. They are kept in its row, and so are its audit trail. */
 export interface SagaMessage {

@@ -5,14 +5,14 @@ import {
   type SagaRerun,
   type SagaStatus,
   type StepRecord,
-} from './core/saga.js';
-import type { BranchRecord, CancelReason, TccRecord, TccStatus } from './core/tcc.js';
-import type { Outcome } from './definition.js';
-import { messageOf, readMail, type SagaMessage } from './mail.js';
-import { outcomeOf, sagaOutcomeOf } from './outcome.js';
-import { readKinds, type StepKind } from './step-kinds.js';
-import { shownStatus, type StoredInstance } from './store.js';
-import { inputOf, outputOf, type StoredOutput } from './values.js';
+} from '../core/saga.js';
+import type { BranchRecord, CancelReason, TccRecord, TccStatus } from '../core/tcc.js';
+import type { Outcome } from '../definition/definition.js';
+import { messageOf, readMail, type SagaMessage } from '../stores/mail.js';
+import { outcomeOf, sagaOutcomeOf } from '../definition/outcome.js';
+import { readKinds, type StepKind } from '../definition/step-kinds.js';
+import { shownStatus, type StoredInstance } from '../stores/store.js';
+import { inputOf, outputOf, type StoredOutput } from '../values.js';
 
 /** A TCC or a saga as it stands in the database. */
 export interface Instance {

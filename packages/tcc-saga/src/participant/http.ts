@@ -8,8 +8,8 @@ import {
   traceHeaders,
 } from '@quorate/runtime';
 import { UnstorableValueError } from '@quorate/runtime/internal';
-import type { TccBranch } from './definition.js';
-import { MAX_JSON_BYTES } from './values.js';
+import type { TccBranch } from '../definition/definition.js';
+import { MAX_JSON_BYTES } from '../values.js';
 import type { Participant } from './participant.js';
 import { answerRequest, encodeCall, resultOf } from './wire.js';
 

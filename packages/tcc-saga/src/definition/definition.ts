@@ -9,9 +9,9 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import type { CancelReason, TccOp } from './core/tcc.js';
+import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
-import { MAX_MS } from './store.js';
+import { MAX_MS } from '../stores/store.js';
 
 /** The context in which an operation of a branch is called. */
 export interface TccContext<Input, Outputs, Op extends TccOp = TccOp> {

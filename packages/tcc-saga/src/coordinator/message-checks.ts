@@ -1,11 +1,11 @@
 /** Refuses signals and orders that can have no effect, so that their sender learns of it. */
 import { describeValue } from '@quorate/runtime';
-import { graphOf } from './core/rerun.js';
-import type { SagaRecord } from './core/saga.js';
-import type { AnyDefinition } from './definition.js';
-import { TccSagaError } from './errors.js';
-import { readKinds, writeKinds } from './step-kinds.js';
-import type { StoredInstance } from './store.js';
+import { graphOf } from '../core/rerun.js';
+import type { SagaRecord } from '../core/saga.js';
+import type { AnyDefinition } from '../definition/definition.js';
+import { TccSagaError } from '../errors.js';
+import { readKinds, writeKinds } from '../definition/step-kinds.js';
+import type { StoredInstance } from '../stores/store.js';
 
 /** `definition` is that of the instance, if this process has it. */
 export function checkSignal(

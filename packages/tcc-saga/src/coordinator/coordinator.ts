@@ -34,20 +34,20 @@ import type {
   MessageOptions,
   WaitOptions,
 } from './contract.js';
-import { graphOf, rerunRecord } from './core/rerun.js';
-import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from './core/saga.js';
-import { initialRecord } from './core/tcc.js';
-import type { AnyDefinition, InputOf, OutcomeOf } from './definition.js';
-import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from './errors.js';
-import { tccSagaEvents } from './events.js';
+import { graphOf, rerunRecord } from '../core/rerun.js';
+import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
+import { initialRecord } from '../core/tcc.js';
+import type { AnyDefinition, InputOf, OutcomeOf } from '../definition/definition.js';
+import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
+import { tccSagaEvents } from '../events.js';
 import { Failures } from './failures.js';
-import { type Instance, instanceOf } from './instance.js';
-import { type StoredMessage, storedSignal } from './mail.js';
-import { MemoryStore } from './memory-store.js';
+import { type Instance, instanceOf } from '../operations/instance.js';
+import { type StoredMessage, storedSignal } from '../stores/mail.js';
+import { MemoryStore } from '../stores/memory-store.js';
 import { checkSignal, checkSkip } from './message-checks.js';
-import { PortableStore } from './portable-store.js';
-import { PostgresStore } from './postgres-store.js';
-import { writeKinds } from './step-kinds.js';
+import { PortableStore } from '../stores/portable-store.js';
+import { PostgresStore } from '../stores/postgres-store.js';
+import { writeKinds } from '../definition/step-kinds.js';
 import {
   type BeginRow,
   type ClaimedInstance,
@@ -55,8 +55,8 @@ import {
   type Store,
   type StoredInstance,
   type StoreOptions,
-} from './store.js';
-import { codec, MAX_JSON_BYTES } from './values.js';
+} from '../stores/store.js';
+import { codec, MAX_JSON_BYTES } from '../values.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 

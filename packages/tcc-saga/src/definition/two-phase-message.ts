@@ -26,13 +26,13 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { DIALECTS, workLimits, workTransaction } from '@quorate/sql/internal';
-import { barrier } from './barrier.js';
-import type { Coordinator } from './contract.js';
-import { BranchRefused, TccSagaError } from './errors.js';
-import { isObject } from './values.js';
+import { barrier } from '../participant/barrier.js';
+import type { Coordinator } from '../coordinator/contract.js';
+import { BranchRefused, TccSagaError } from '../errors.js';
+import { isObject } from '../values.js';
 import { type AnySaga, saga } from './saga.js';
 import type { StepContext } from './step.js';
-import { MAX_MS } from './store.js';
+import { MAX_MS } from '../stores/store.js';
 
 /** Options of {@link twoPhaseMessage}. */
 export interface TwoPhaseMessageOptions<Input, D extends Dialect = ServerDialect> {

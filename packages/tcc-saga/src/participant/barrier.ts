@@ -10,10 +10,10 @@ import {
 } from '@quorate/sql';
 import { DIALECTS } from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
-import { barrierRows, barrierVerdict, isSuspended } from './core/barrier.js';
-import { SuspendedError } from './errors.js';
-import { sql } from './sql.gen.js';
-import { codec, MAX_JSON_BYTES } from './values.js';
+import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
+import { SuspendedError } from '../errors.js';
+import { sql } from '../sql.gen.js';
+import { codec, MAX_JSON_BYTES } from '../values.js';
 
 /** The outcome of a guarded try or confirm. */
 export interface BarrierResult<T> {

@@ -9,9 +9,9 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import type { SagaReason, StepPlan } from './core/saga.js';
+import type { SagaReason, StepPlan } from '../core/saga.js';
 import type { CompensationContext, StepContext, StepOptions, WaitForOptions } from './step.js';
-import { MAX_MS } from './store.js';
+import { MAX_MS } from '../stores/store.js';
 
 /** A saga at its end, as hooks and waiters see it. */
 export interface SagaOutcome<Input = unknown, Outputs = Readonly<Record<string, unknown>>> {

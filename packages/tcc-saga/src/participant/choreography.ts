@@ -24,9 +24,9 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { DIALECTS, workLimits } from '@quorate/sql/internal';
-import { BranchRefused } from './errors.js';
+import { BranchRefused } from '../errors.js';
 import { decideOnce } from './participant.js';
-import { decodeFields, encodeFields, isObject } from './values.js';
+import { decodeFields, encodeFields, isObject } from '../values.js';
 
 /** The payload of every event of a choreography. It carries the whole state of its saga, as JSON. */
 export interface ChoreographyEvent<Input = unknown> {

@@ -1,6 +1,6 @@
 /** The name of a call, as the barriers in SQL and in Redis take it. */
 import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
-import type { BarrierOp } from './core/barrier.js';
+import type { BarrierOp } from '../core/barrier.js';
 
 /** The call that a barrier guards. The context of an operation is one. */
 export interface BarrierCall<Op extends BarrierOp = BarrierOp> {

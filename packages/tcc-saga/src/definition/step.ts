@@ -1,5 +1,5 @@
 import type { BackoffOptions } from '@quorate/runtime';
-import type { SagaOp } from './core/saga.js';
+import type { SagaOp } from '../core/saga.js';
 
 /** The context in which a step runs. It is a call for `barrier`. */
 export interface StepContext<Input, Outputs, Op extends SagaOp = SagaOp> {

@@ -1,8 +1,8 @@
-import type { SagaRecord, StepRecord } from './core/saga.js';
-import type { BranchRecord, TccRecord, TccStatus } from './core/tcc.js';
+import type { SagaRecord, StepRecord } from '../core/saga.js';
+import type { BranchRecord, TccRecord, TccStatus } from '../core/tcc.js';
 import type { TccOutcome } from './definition.js';
 import { type SagaOutcome, scopeOutputs } from './saga.js';
-import { inputOf, outputOf } from './values.js';
+import { inputOf, outputOf } from '../values.js';
 
 /** The outcome of an instance that has ended, for hooks and waiters. */
 export function outcomeOf(instance: {

@@ -1,5 +1,5 @@
 import type { Instance } from './instance.js';
-import type { StepRecord } from './core/saga.js';
+import type { StepRecord } from '../core/saga.js';
 import { type DiagramEvent, type DiagramFormat, drawDiagram } from './diagram.js';
 
 /** One moment in the life of a saga. */

@@ -1,7 +1,7 @@
 import { coalesce } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
 import { storeWithHooks } from './end-hooks.js';
-import { sql } from './sql.gen.js';
+import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
   type ClaimedInstance,

@@ -1,5 +1,5 @@
 /** The kinds of a saga's steps. They are stored when it begins, because its shape holds only names and order. */
-import { graphOf } from './core/rerun.js';
+import { graphOf } from '../core/rerun.js';
 import type { SagaStep } from './saga.js';
 
 /** `compensable` and `plain` steps run; `sleep` and `signal` wait. */

@@ -1,9 +1,9 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
 import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import type { AnyDefinition, InputOf, OutcomeOf } from './definition.js';
-import type { Instance } from './instance.js';
-import type { MemoryStore } from './memory-store.js';
+import type { AnyDefinition, InputOf, OutcomeOf } from '../definition/definition.js';
+import type { Instance } from '../operations/instance.js';
+import type { MemoryStore } from '../stores/memory-store.js';
 
 /** Options of {@link createCoordinator}. */
 export interface CoordinatorOptions extends ErrorReportOptions {
