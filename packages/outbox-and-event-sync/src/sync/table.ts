@@ -1,0 +1,165 @@
+/** A table's layout together with the columns that the user chose. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { InvalidOptionError } from '@quorate/runtime';
+import type { ServerDialect, SqlConnection } from '@quorate/sql';
+import { type Column, comparableText } from './columns.js';
+import type { SourceTable } from './contract.js';
+import { type Layout, readLayout, tablePath } from './table-layout.js';
+
+/** The names of a table and its columns, as far as they were given. */
+export interface Naming {
+  readonly table: string;
+  readonly schema?: string | undefined;
+  readonly key?: string | readonly string[] | undefined;
+  readonly version?: string | undefined;
+  readonly columns?: readonly string[] | undefined;
+}
+
+/** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
+export function keyColumns(key: Naming['key'], primaryKey: readonly string[]): readonly string[] {
+  return key === undefined ? primaryKey.toSorted() : [key].flat();
+}
+
+/** The key of a change, from the texts of its columns. */
+export function joinKey(parts: readonly unknown[]): string {
+  return parts.length === 1 ? String(parts[0]) : JSON.stringify(parts);
+}
+
+/** The error for a key that does not identify a row. */
+export function unsuitableKey(
+  table: string,
+  key: readonly string[],
+  primaryKey: readonly string[],
+): OutboxError {
+  return new OutboxError(
+    'KEY_UNSUITABLE',
+    primaryKey.length === 0
+      ? `${table} has no primary key, and nothing else identifies its rows; add one, or name unique columns as \`key\``
+      : `(${key.join(', ')}) does not identify the rows of ${table}; use its primary key: key: ${JSON.stringify(primaryKey)}`,
+  );
+}
+
+/** A table that is read or written. */
+export class Table {
+  readonly dialect: ServerDialect;
+  readonly path: string;
+  /** Empty for a table without a key. */
+  readonly key: readonly Column[];
+  readonly version: Column | undefined;
+  /** The key, the version and the others. */
+  readonly columns: readonly Column[];
+  /** The columns that can be written. */
+  readonly writable: readonly Column[];
+
+  private constructor(
+    dialect: ServerDialect,
+    readonly naming: Naming,
+    readonly layout: Layout,
+  ) {
+    this.dialect = dialect;
+    this.path = tablePath(dialect, naming.table, naming.schema);
+    this.key = keyColumns(naming.key, layout.primaryKey).map((name) => this.column(name));
+    this.version = naming.version === undefined ? undefined : this.column(naming.version);
+    const others = naming.columns?.map((name) => this.column(name)) ?? layout.columns;
+    const all = [...this.key, ...(this.version ? [this.version] : []), ...others];
+    this.columns = [...new Map(all.map((column) => [column.name, column])).values()];
+    this.writable = this.columns.filter(({ generated }) => !generated);
+    const names = this.key.map(({ name }) => name);
+    const isUnique = layout.uniqueKeys.some((unique) =>
+      unique.every((name) => this.key.some((one) => this.#isNamed(one, name))),
+    );
+    // A view has no keys, and is trusted.
+    if (!isUnique && layout.primaryKey.length > 0)
+      throw unsuitableKey(naming.table, names, layout.primaryKey);
+  }
+
+  /** Reads the catalog. Throws `TABLE_MISSING`, `COLUMN_MISSING` or `KEY_UNSUITABLE`. */
+  static async read(db: SqlConnection, naming: Naming): Promise<Table> {
+    return new Table(db.dialect, naming, await readLayout(db, naming.table, naming.schema));
+  }
+
+  /** The same table with the columns that are not synchronised, too. */
+  withAllColumns(): Table {
+    return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);
+  }
+
+  column(name: string): Column {
+    const found = this.layout.columns.find((column) => this.#isNamed(column, name));
+    if (found === undefined) throw this.#noColumn(name);
+    return { ...found, name };
+  }
+
+  #noColumn(name: string): OutboxError {
+    return new OutboxError(
+      'COLUMN_MISSING',
+      `${this.path} has no column ${name}; add it, or list the others in \`columns\``,
+    );
+  }
+
+  /** The table as a target checks it. */
+  describe(): SourceTable {
+    const { table: name, schema = 'public' } = this.naming;
+    const [key, columns] = [this.key.map((one) => one.name), this.columns.map((one) => one.name)];
+    return { id: schema === 'public' ? name : `${schema}.${name}`, schema, name, key, columns };
+  }
+
+  /** Refuses a source whose rows do not fill this table as it is meant to be. */
+  checkSource({ id, key, columns }: SourceTable): void {
+    const own = this.key.map(({ name }) => name);
+    if (key.length !== own.length || (key.length > 1 && key.join() !== own.join()))
+      throw new OutboxError(
+        'KEY_UNSUITABLE',
+        `the key of ${id} is (${key.join(', ')}) in the source and (${own.join(', ')}) in the copy; give both the same`,
+      );
+    const unknown = columns.find((name) => !this.layout.columns.some((column) => column.name === name));
+    if (this.naming.columns === undefined && unknown !== undefined) throw this.#noColumn(unknown);
+    const lacking = this.naming.columns?.find(
+      (name) => !columns.includes(name) && !this.column(name).generated,
+    );
+    if (lacking !== undefined)
+      throw new OutboxError(
+        'COLUMN_MISSING',
+        `the source sends no column ${lacking} of ${id}: it was renamed or dropped, is generated, or is not published. ` +
+          'Take it out of `columns`, or make the source send it',
+      );
+  }
+
+  /** Refuses a table of which only a part can be read, or whose rows cannot be told apart. */
+  checkReadable(): this {
+    if (this.key.length === 0) throw unsuitableKey(this.naming.table, [], []);
+    if (!this.layout.isFiltered) return this;
+    throw new OutboxError(
+      'TABLE_UNREADABLE',
+      `row-level security hides rows of ${this.path} from this role; use a role with bypassrls, or a view of the rows to copy`,
+    );
+  }
+
+  /** The texts of the key's columns. */
+  splitKey(key: string): readonly string[] {
+    if (this.key.length === 1) return [key];
+    const parts: unknown = key.startsWith('[') ? JSON.parse(key) : undefined;
+    if (Array.isArray(parts) && parts.length === this.key.length) return parts.map(String);
+    throw new InvalidOptionError(
+      'key',
+      key,
+      `a JSON array of ${this.key.map(({ name }) => name).join(', ')}`,
+    );
+  }
+
+  /** A key as this table reads it back. */
+  normalKey(key: string): string {
+    const parts = this.splitKey(key);
+    return joinKey(
+      this.key.map(({ kind, type }, index) => {
+        const text = comparableText(kind, parts[index] ?? '');
+        return /^(?:bpchar|char\()/.test(type) ? text.replace(/ +$/, '') : text;
+      }),
+    );
+  }
+
+  #isNamed(column: Column, name: string): boolean {
+    return (
+      column.name === name || (this.dialect === 'mysql' && column.name.toLowerCase() === name.toLowerCase())
+    );
+  }
+}

@@ -1,0 +1,416 @@
+/** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
+import { createHash } from 'node:crypto';
+import {
+  choiceOption,
+  describeValue,
+  drainOption,
+  errorReporter,
+  type Health,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  randomId,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import {
+  databaseOption,
+  type Dialect,
+  pruneInBatches,
+  type PruneOptions,
+  type SqlDatabase,
+  type SqlTransaction,
+  transactionOption,
+} from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
+import type {
+  BeginOptions,
+  BeginResult,
+  Coordinator,
+  CoordinatorOptions,
+  ListFilter,
+  MessageOptions,
+  WaitOptions,
+} from './contract.js';
+import { graphOf, rerunRecord } from '../core/rerun.js';
+import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
+import { initialRecord } from '../core/tcc.js';
+import type { AnyDefinition, InputOf, OutcomeOf } from '../definition/definition.js';
+import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
+import { tccSagaEvents } from '../events.js';
+import { Failures } from './failures.js';
+import { type Instance, instanceOf } from '../operations/instance.js';
+import { type StoredMessage, storedSignal } from '../stores/mail.js';
+import { MemoryStore } from '../stores/memory-store.js';
+import { checkSignal, checkSkip } from './message-checks.js';
+import { PortableStore } from '../stores/portable-store.js';
+import { PostgresStore } from '../stores/postgres-store.js';
+import { writeKinds } from '../definition/step-kinds.js';
+import {
+  type BeginRow,
+  type ClaimedInstance,
+  MAX_MS,
+  type Store,
+  type StoredInstance,
+  type StoreOptions,
+} from '../stores/store.js';
+import { codec, MAX_JSON_BYTES } from '../values.js';
+import { Waiters } from './waiters.js';
+import { Worker } from './worker.js';
+
+/**
+ * Makes a coordinator of sagas and TCC transactions over an SQL database. Several on several machines share the work.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ */
+export function createCoordinator(options: CoordinatorOptions): Coordinator {
+  return new TccCoordinator(options);
+}
+
+class TccCoordinator implements Coordinator {
+  readonly owner: string;
+  readonly #store: Store;
+  readonly #runtime: Runtime;
+  readonly #definitions = new Map<string, AnyDefinition>();
+  readonly #leaseMs: number;
+  readonly #waiters: Waiters;
+  readonly #worker: Worker;
+  /** Drops the connections of the worker and the waiters when `close` runs out of time. */
+  readonly #abandon = new AbortController();
+  #closing: Promise<void> | undefined;
+
+  constructor(options: CoordinatorOptions) {
+    optionNames('options', options, {
+      db: true,
+      definitions: true,
+      runtime: true,
+      owner: true,
+      leaseMs: true,
+      pollMs: true,
+      timeoutMs: true,
+      concurrency: true,
+      stuckAfter: true,
+      hooksPerCommit: true,
+      onError: true,
+      logger: true,
+    });
+    this.#runtime = options.runtime ?? systemRuntime;
+    this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
+    this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
+    const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
+    for (const definition of options.definitions ?? []) this.register(definition);
+    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
+    const limits: StoreOptions = {
+      runtime: this.#runtime,
+      hooksPerCommit: integerOption('hooksPerCommit', options.hooksPerCommit ?? 1, { min: 1, max: 256 }),
+      timeoutMs,
+      idleTimeoutMs: Math.max(this.#leaseMs, 1_000),
+    };
+    // The calls of users go on working after `close`.
+    this.#store = storeOf(options.db, limits);
+    const background = {
+      store: storeOf(options.db, limits, this.#abandon.signal),
+      runtime: this.#runtime,
+      failures: new Failures(this.owner, errorReporter(this.#runtime, options)),
+      pollMs,
+      timeoutMs,
+    };
+    this.#waiters = new Waiters({
+      ...background,
+      runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
+    });
+    this.#worker = new Worker({
+      ...background,
+      owner: this.owner,
+      leaseMs: this.#leaseMs,
+      concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
+      stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
+      definitions: () => [...this.#definitions.values()],
+      definitionOf: (name, version) => this.#definitions.get(keyOf({ name, version })),
+      onEnded: (id, outcome) => {
+        this.#waiters.notify(id, outcome);
+      },
+    });
+  }
+
+  start(): PromiseLike<void> {
+    this.#refuseWhenClosed('start');
+    return this.#worker.start();
+  }
+
+  async drain(): Promise<void> {
+    this.#refuseWhenClosed('drain');
+    await this.#worker.drain();
+  }
+
+  health(): Health {
+    return this.#worker.health();
+  }
+
+  register<Definition extends AnyDefinition>(definition: Definition): Definition {
+    const key = keyOf(definition);
+    if ('steps' in definition && definition.steps.length === 0)
+      throw new InvalidOptionError('definitions', key, 'of at least one step');
+    if (this.#definitions.has(key)) {
+      throw new InvalidOptionError('definitions', key, 'of different names or versions');
+    }
+    this.#definitions.set(key, definition);
+    return definition;
+  }
+
+  async begin<Definition extends AnyDefinition>(
+    definition: Definition,
+    options: BeginOptions<InputOf<Definition>>,
+  ): Promise<BeginResult> {
+    this.#refuseWhenClosed('begin');
+    if (this.#definitions.get(keyOf(definition)) !== definition) {
+      throw new InvalidOptionError('definition', keyOf(definition), 'registered at this coordinator');
+    }
+    optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
+    const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
+    const { tx, dedupeKey } = options;
+    if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
+    const { text: input, types: inputTypes } = codec.encode('input', options.input, MAX_JSON_BYTES);
+    const initial =
+      'steps' in definition
+        ? { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps) }
+        : initialRecord(definition.branchNames);
+    const record = { ...initial, inputTypes };
+    // A key that the caller chose may have to wait for somebody else's commit, and no other call should wait with it.
+    const alone = options.id !== undefined || dedupeKey !== undefined;
+    const row: Omit<BeginRow, 'lease'> = {
+      id: options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id),
+      definition: definition.name,
+      version: definition.version,
+      input,
+      record,
+      shape: 'steps' in definition ? definition.shape : '',
+      dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
+      deadlineMs: definition.deadlineMs,
+      delayMs,
+      deferred: tx !== undefined || delayMs > 0,
+    };
+    for (;;) {
+      const created = tx === undefined ? await this.#insert(row, alone) : await this.#enlist(row, tx);
+      if (created) return { id: row.id, created };
+      const existing = await this.#store.findBegun(tx, row);
+      // Undefined when the one that stood in the way was pruned between the two statements.
+      if (existing === undefined) continue;
+      if (existing.definition === row.definition) return { id: existing.id, created };
+      throw new SagaConflictError(row.id, row.definition, existing.definition);
+    }
+  }
+
+  async status(id: string): Promise<Instance | undefined> {
+    const [found] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
+    return found === undefined ? undefined : instanceOf(found);
+  }
+
+  async list(filter: ListFilter = {}): Promise<Instance[]> {
+    optionNames('filter', filter, {
+      definition: true,
+      statuses: true,
+      dedupeKey: true,
+      olderThanMs: true,
+      unfinished: true,
+      text: true,
+      limit: true,
+    });
+    const limit = integerOption('limit', filter.limit ?? 100, { min: 1, max: 100_000 });
+    if (filter.olderThanMs !== undefined) numberOption('olderThanMs', filter.olderThanMs);
+    return (await this.#store.find({ ...filter, limit })).map(instanceOf);
+  }
+
+  async wait<Definition extends AnyDefinition = AnyDefinition>(
+    id: string,
+    options: WaitOptions = {},
+  ): Promise<OutcomeOf<Definition>> {
+    identifierOption('id', id);
+    if (options.timeoutMs !== undefined) numberOption('timeoutMs', options.timeoutMs);
+    this.#refuseWhenClosed('wait');
+    options.signal?.throwIfAborted();
+    // Registered before the look, so that an end in between is not missed.
+    const outcome = this.#waiters.wait(id, options);
+    if (!this.#worker.holds(id))
+      void this.#waiters.pollOne(id).then((isUnderWay) => {
+        if (isUnderWay) this.wake();
+      });
+    return outcome as Promise<OutcomeOf<Definition>>;
+  }
+
+  async signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void> {
+    identifierOption('name', name);
+    await this.#post(id, { signal: storedSignal(name, payload) }, options, (found) => {
+      checkSignal(found, name, this.#definitionOf(found));
+    });
+  }
+
+  cancel(id: string, options?: MessageOptions): Promise<void> {
+    return this.#order(id, { type: 'cancel' }, options);
+  }
+
+  retry(id: string, options?: MessageOptions): Promise<void> {
+    return this.#order(id, { type: 'retry' }, options);
+  }
+
+  async skip(id: string, step: string, options?: MessageOptions): Promise<void> {
+    await this.#post(
+      id,
+      { order: { type: 'skip', step: identifierOption('step', step) } },
+      options,
+      (found) => {
+        checkSkip(found, step);
+      },
+    );
+  }
+
+  async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
+    this.#refuseWhenClosed('rerun');
+    const { by } = optionNames('options', options, { by: true });
+    const [ended] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
+    if (ended === undefined) throw new SagaNotFoundError(id);
+    const { definition, version, shape, record, createdMs, deadlineMs = Infinity } = ended;
+    if (!isSagaOver(record.status))
+      throw new TccSagaError(
+        'SAGA_NOT_ENDED',
+        `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
+      );
+    const rerun = {
+      of: id,
+      from: choiceOption('step', step, [...graphOf(shape).keys()]),
+      ...(by !== undefined && { by: identifierOption('by', by) }),
+    };
+    const row = {
+      id: createHash('sha256').update(`rerun ${id}`).digest('hex').slice(0, 32),
+      definition,
+      version,
+      shape,
+      input: JSON.stringify(ended.input),
+      record: rerunRecord(shape, record as SagaRecord, rerun),
+      dedupeKey: undefined,
+      deadlineMs: Math.min(deadlineMs - createdMs, MAX_MS),
+      delayMs: 0,
+      deferred: false,
+    };
+    return { id: row.id, created: await this.#insert(row, true) };
+  }
+
+  wake(): void {
+    this.#worker.wake();
+  }
+
+  async prune(options: PruneOptions): Promise<number> {
+    return pruneInBatches(options, (olderThanMs, batchSize) => this.#store.prune(olderThanMs, batchSize));
+  }
+
+  async close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    const drainMs = drainOption(options.drainMs);
+    this.#closing ??= this.#close(drainMs);
+    await this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    const answered = await this.#worker.close(drainMs, () => this.#waiters.stopPolls());
+    this.#waiters.close();
+    if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
+  }
+
+  #definitionOf({
+    definition,
+    version,
+  }: Pick<BeginRow, 'definition' | 'version'>): AnyDefinition | undefined {
+    return this.#definitions.get(keyOf({ name: definition, version }));
+  }
+
+  #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
+    return this.#post(id, { order }, options);
+  }
+
+  async #post(
+    id: string,
+    content: Omit<StoredMessage, 'atMs'>,
+    options: MessageOptions = {},
+    check?: (found: StoredInstance) => void,
+  ): Promise<void> {
+    const { by, tx } = optionNames('options', options, { by: true, tx: true });
+    if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
+    if (by !== undefined) identifierOption('by', by);
+    identifierOption('id', id);
+    if (check !== undefined) {
+      const [found] = await this.#store.find({ ids: [id], unfinished: true, limit: 1 }, tx);
+      if (found === undefined) throw new SagaNotFoundError(id);
+      check(found);
+    }
+    const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
+    const posted = await this.#store.post(tx, id, JSON.stringify(message));
+    if (!posted) throw new SagaNotFoundError(id);
+    if (tx === undefined) void this.#worker.deliver(id);
+    else this.#worker.expect();
+  }
+
+  #refuseWhenClosed(what: string): void {
+    if (this.#closing !== undefined) throw new CoordinatorClosedError(what);
+  }
+
+  async #insert(row: Omit<BeginRow, 'lease'>, alone: boolean): Promise<boolean> {
+    const sentAt = this.#runtime.monotonic();
+    const startsHere = row.delayMs === 0 && this.#definitionOf(row) !== undefined;
+    const lease =
+      startsHere && this.#worker.reserve(row.definition)
+        ? { owner: this.owner, leaseMs: this.#leaseMs }
+        : undefined;
+    let nowMs: number | undefined;
+    try {
+      nowMs = await (alone
+        ? this.#store.beginIn(undefined, { ...row, lease })
+        : this.#store.begin({ ...row, lease }));
+      if (nowMs !== undefined) this.#begun(row);
+      return nowMs !== undefined;
+    } finally {
+      const claimed = nowMs === undefined ? undefined : claimedBy(row, nowMs);
+      if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
+      else if (claimed !== undefined && startsHere) this.wake();
+    }
+  }
+
+  async #enlist(row: Omit<BeginRow, 'lease'>, tx: SqlTransaction<Dialect>): Promise<boolean> {
+    const created = (await this.#store.beginIn(tx, { ...row, lease: undefined })) !== undefined;
+    if (created) {
+      this.#begun(row);
+      this.#worker.expect();
+    }
+    return created;
+  }
+
+  #begun(row: Omit<BeginRow, 'lease'>): void {
+    if (!tccSagaEvents.step.active) return;
+    tccSagaEvents.step.publish({ point: 'begun', id: row.id, definition: row.definition, owner: this.owner });
+  }
+}
+
+function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
+  if (db instanceof MemoryStore) return db;
+  const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
+  const bounded = boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
+  return bounded.dialect === 'postgres'
+    ? new PostgresStore(bounded as SqlDatabase, options)
+    : new PortableStore(bounded, options);
+}
+
+function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {
+  return `${definition.name} version ${String(definition.version)}`;
+}
+
+/** An instance that was inserted with its first claim made. */
+function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance {
+  const { id, definition, version, shape, record } = row;
+  const input = JSON.parse(row.input) as unknown;
+  const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
+  return { id, definition, version, shape, record, input, ...claim };
+}

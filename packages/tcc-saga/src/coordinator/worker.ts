@@ -1,0 +1,309 @@
+import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  FairShare,
+  HealthTracker,
+  type Loop,
+  renewalSchedule,
+  settleWithin,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import { FairClaims } from './claims.js';
+import type { AnyDefinition, Outcome } from '../definition/definition.js';
+import { CoordinatorClosedError } from '../errors.js';
+import type { Run, RunHost } from './run.js';
+import { SagaRun } from './saga-run.js';
+import type { ClaimedInstance } from '../stores/store.js';
+import { TccRun } from './tcc-run.js';
+
+/** The parts and settings of a worker, all checked. */
+export interface WorkerOptions extends RunHost {
+  readonly pollMs: number;
+  readonly timeoutMs: number;
+  readonly concurrency: number;
+  readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
+  readonly definitions: () => readonly AnyDefinition[];
+  readonly onEnded: (id: string, outcome: () => Outcome) => void;
+}
+
+/** The first delay before the worker polls for the commit of an enlisted begin; it doubles up to the poll interval. */
+const EXPECT_MS = 10;
+
+/**
+ * Claims instances that are due, holds their leases and runs them.
+ *
+ * One loop claims as many as there are slots, a fair share for each definition. Then it sleeps until the next poll, or until it
+ * is woken: an instance may be due. Another loop renews all leases with one request.
+ */
+export class Worker {
+  readonly #options: WorkerOptions;
+  readonly #runs = new Map<string, Run>();
+  readonly #slots: FairShare;
+  readonly #claims: FairClaims;
+  readonly #notStarted: HealthTracker;
+  readonly #firstPoll = deferred();
+  /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
+  #reserved = 0;
+  #draining = false;
+  #lastDrain = Promise.resolve();
+  #closing = false;
+  #polls: Loop | undefined;
+  #renewals: Loop | undefined;
+  /** Whether the last poll stopped for want of a slot. */
+  #full = false;
+  #expectMs = Infinity;
+  /** Resolves when a slot is freed next. */
+  #freed: Deferred<void> | undefined;
+
+  constructor(options: WorkerOptions) {
+    const { runtime, concurrency } = options;
+    this.#options = options;
+    this.#slots = new FairShare(runtime, { limit: concurrency }, () => {
+      this.#roomMade();
+    });
+    this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
+    this.#notStarted = new HealthTracker(runtime);
+    this.#notStarted.stopped();
+    // Nobody has to wait for the start.
+    this.#firstPoll.promise.catch(() => undefined);
+  }
+
+  /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
+  start(): Promise<void> {
+    const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    this.#renewals ??= this.#startRenewals();
+    this.#polls ??= startLoop({
+      runtime,
+      what: 'claiming sagas',
+      // Each statement has its own deadline, and a claim has up to four.
+      turnTimeoutMs: Math.max(leaseMs, 4 * timeoutMs),
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('claim', error);
+        if (errorCode(error) === 'SCHEMA_MISSING') this.#firstPoll.reject(error);
+        else this.#firstPoll.resolve();
+      },
+      turn: async (turn) => {
+        const claimed = await this.#claimDue(turn);
+        this.#firstPoll.resolve();
+        // More may have become due meanwhile.
+        if (claimed > 0) return 0;
+        const delayMs = Math.min(this.#expectMs, pollMs);
+        this.#expectMs *= 2;
+        return delayMs;
+      },
+    });
+    return this.#firstPoll.promise;
+  }
+
+  /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
+  drain(): Promise<void> {
+    const drained = this.#lastDrain.then(() => this.#drain());
+    this.#lastDrain = drained.catch(() => undefined);
+    return drained;
+  }
+
+  async #drain(): Promise<void> {
+    if (this.#closing) throw new CoordinatorClosedError('drain');
+    this.#renewals ??= this.#startRenewals();
+    this.#draining = true;
+    try {
+      for (;;) {
+        const wasIdle = this.#isIdle();
+        const claimed = await this.#claimDue();
+        if (!this.isWorking()) throw new CoordinatorClosedError('drain');
+        if (wasIdle && claimed === 0 && this.#isIdle()) return;
+        if (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+      }
+    } finally {
+      this.#draining = false;
+      this.#stopUnusedRenewals();
+    }
+  }
+
+  health(): Health {
+    const polls = this.#polls ?? this.#notStarted;
+    return worstHealth(polls.health(), this.#renewals?.health());
+  }
+
+  /** Whether this worker takes up instances. */
+  isWorking(): boolean {
+    return !this.#closing && (this.#polls !== undefined || this.#draining);
+  }
+
+  /** Whether this process works on the instance. */
+  holds(id: string): boolean {
+    return this.#runs.has(id);
+  }
+
+  /** A message was posted: a run of this process need not wait for its next renewal to learn of it. */
+  async deliver(id: string): Promise<void> {
+    const run = this.#runs.get(id);
+    if (run?.renewable !== true) {
+      this.wake();
+      return;
+    }
+    await this.#renew([run]).catch((error: unknown) => {
+      this.#options.failures.error('renew', error);
+    });
+  }
+
+  /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
+  reserve(name: string): boolean {
+    if (this.#polls === undefined || this.#closing || this.#full || this.#room(name) <= 0) return false;
+    this.#reserved++;
+    return true;
+  }
+
+  /** Gives a reserved slot back: to the instance itself, when it was inserted. `sentAt` is from before the insert. */
+  async unreserve(instance: ClaimedInstance | undefined, sentAt: number): Promise<void> {
+    await this.#takeUp(instance === undefined ? [] : [instance], 1, sentAt);
+    this.#roomMade();
+  }
+
+  /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
+  expect(): void {
+    this.#expectMs = EXPECT_MS;
+    this.#polls?.wake(EXPECT_MS);
+  }
+
+  /** Something may be due: polls now. */
+  wake(): void {
+    this.#polls?.wake();
+  }
+
+  /** Lets runs go on for `drainMs`, and hands the rest over. Resolves with whether the store answered in time. */
+  async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
+    const { runtime } = this.#options;
+    this.#closing = true;
+    this.#firstPoll.resolve();
+    const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
+    if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
+    const handOvers = [...this.#runs.values()].map((run) =>
+      run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`)),
+    );
+    const rest = [polled, this.#renewals?.stop(CLOSE_GRACE_MS), this.#idle(), alsoAwaited()];
+    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([...handOvers, ...rest]));
+  }
+
+  #room(name: string): number {
+    return this.isWorking() ? this.#slots.freeFor(name) - this.#reserved : 0;
+  }
+
+  #isIdle(): boolean {
+    return this.#runs.size + this.#reserved === 0;
+  }
+
+  async #idle(): Promise<void> {
+    while (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+  }
+
+  #roomMade(): void {
+    if (this.#full) this.wake();
+    this.#freed?.resolve();
+    this.#freed = undefined;
+    this.#stopUnusedRenewals();
+  }
+
+  /** Claims due instances as long as there are slots, and returns how many. */
+  async #claimDue(turn?: Turn): Promise<number> {
+    const { store, runtime, owner, leaseMs } = this.#options;
+    const definitions = this.#options.definitions();
+    const names = [...new Set(definitions.map(({ name }) => name))];
+    let count = 0;
+    this.#full = await this.#claims.claimDue(names, async (group, limit, retries) => {
+      const wanted = definitions.filter(({ name }) => group.includes(name));
+      const sentAt = runtime.monotonic();
+      let claimed: readonly ClaimedInstance[] = [];
+      this.#reserved += limit;
+      try {
+        claimed = await abortable(store.claim(owner, wanted, limit, leaseMs, retries), turn?.signal);
+        turn?.progress();
+      } finally {
+        await this.#takeUp(claimed, limit, sentAt);
+      }
+      count += claimed.length;
+      return claimed.length;
+    });
+    // A slot that was freed while the loop was on its way out woke nobody.
+    if (this.#full && names.every((name) => this.#room(name) > 0)) this.wake();
+    return count;
+  }
+
+  /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
+  async #takeUp(claimed: readonly ClaimedInstance[], reserved: number, sentAt: number): Promise<void> {
+    const { store, failures } = this.#options;
+    if (!this.#closing) for (const instance of claimed) this.#adopt(instance, sentAt);
+    else if (claimed.length > 0)
+      await store.release(claimed).catch((error: unknown) => {
+        // The leases run out by themselves.
+        failures.error('release', error);
+      });
+    this.#reserved -= reserved;
+    this.#freed?.resolve();
+    this.#freed = undefined;
+  }
+
+  #adopt(instance: ClaimedInstance, sentAt: number): void {
+    const definition = this.#options.definitionOf(instance.definition, instance.version);
+    // Claims name the versions that are held, so there always is one.
+    if (definition === undefined) return;
+    // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
+    this.#runs.get(instance.id)?.lose();
+    const run =
+      'steps' in definition
+        ? new SagaRun(this.#options, instance, definition, sentAt)
+        : new TccRun(this.#options, instance, definition, sentAt);
+    this.#runs.set(instance.id, run);
+    this.#claims.served(definition.name);
+    const slot = this.#slots.take(definition.name);
+    void run.finished.then((end) => {
+      if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
+      if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
+      else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
+      slot.leave();
+    });
+    run.start();
+  }
+
+  #startRenewals(): Loop {
+    const { runtime, leaseMs, failures } = this.#options;
+    return startLoop({
+      ...renewalSchedule(leaseMs),
+      runtime,
+      what: 'renewing the leases of sagas',
+      // Each run watches its own lease, and stops when it runs out.
+      report: (error) => {
+        failures.error('renew', error);
+      },
+      turn: async () => {
+        const dueAt = runtime.monotonic() + leaseMs / 3;
+        await this.#renew([...this.#runs.values()].filter((run) => run.renewable));
+        return dueAt - runtime.monotonic();
+      },
+    });
+  }
+
+  /** A worker that only drains must not keep the process alive afterwards. */
+  #stopUnusedRenewals(): void {
+    if (this.#polls !== undefined || this.#draining || !this.#isIdle()) return;
+    void this.#renewals?.stop(Infinity);
+    this.#renewals = undefined;
+  }
+
+  async #renew(held: readonly Run[]): Promise<void> {
+    const { runtime, store, leaseMs } = this.#options;
+    if (held.length === 0) return;
+    const sentAt = runtime.monotonic();
+    const runs = new Map(held.map((run) => [run.id, run]));
+    for (const { id, renewed, lost, mail } of await store.renew(held, leaseMs)) {
+      const run = runs.get(id);
+      if (renewed) run?.renewed(sentAt);
+      if (mail !== undefined && run?.renewable === true) run.receive(mail);
+      // A run that ended meanwhile did not lose its lease.
+      else if (lost && run?.renewable === true) run.lose();
+    }
+  }
+}

@@ -1,0 +1,106 @@
+import {
+  isSagaOver,
+  type SagaReason,
+  type SagaRecord,
+  type SagaRerun,
+  type SagaStatus,
+  type StepRecord,
+} from '../core/saga.js';
+import type { BranchRecord, CancelReason, TccRecord, TccStatus } from '../core/tcc.js';
+import type { Outcome } from '../definition/definition.js';
+import { messageOf, readMail, type SagaMessage } from '../stores/mail.js';
+import { outcomeOf, sagaOutcomeOf } from '../definition/outcome.js';
+import { readKinds, type StepKind } from '../definition/step-kinds.js';
+import { shownStatus, type StoredInstance } from '../stores/store.js';
+import { inputOf, outputOf, type StoredOutput } from '../values.js';
+
+/** A TCC or a saga as it stands in the database. */
+export interface Instance {
+  readonly id: string;
+  readonly definition: string;
+  readonly version: number;
+  /** The graph of a saga's steps when it began, such as `reserve pay! ship`; empty for a TCC. */
+  readonly shape: string;
+  /** The kind of each step when the saga began; empty for a TCC, and for a saga that an earlier release began. */
+  readonly stepKinds?: Readonly<Record<string, StepKind>>;
+  readonly status: TccStatus | SagaStatus;
+  /** Why it turned back. */
+  readonly reason: CancelReason | SagaReason | undefined;
+  readonly input: unknown;
+  /** The branches of a TCC; none for a saga. */
+  readonly branches: Readonly<Record<string, BranchRecord>>;
+  /** The steps of a saga that have begun, in that order; none for a TCC. */
+  readonly steps: Readonly<Record<string, StepRecord>>;
+  /** The business key with which it was begun. */
+  readonly dedupeKey: string | undefined;
+  /** Set if `rerun` began it. */
+  readonly rerun: SagaRerun | undefined;
+  /** Signals and orders that it got from outside, the oldest first. */
+  readonly messages: readonly SagaMessage[];
+  /** The last error of the instance as a whole, such as that of a hook. */
+  readonly error: string | undefined;
+  /** Rounds begun in the present phase. */
+  readonly attempts: number;
+  /** The coordinator that works on it now, or did last before its process fell silent. */
+  readonly owner: string | undefined;
+  readonly createdAt: Date;
+  /** Undefined until a coordinator has first taken up an instance that began in a transaction. */
+  readonly deadlineAt: Date | undefined;
+  /** The time from which on anybody may take it up; undefined once it has ended. */
+  readonly nextRunAt: Date | undefined;
+  readonly endedAt: Date | undefined;
+}
+
+/** The outcome of an instance that has ended. */
+export function endOf(found: StoredInstance): Outcome {
+  return isSagaOver(found.record.status)
+    ? sagaOutcomeOf(found, found.record as SagaRecord)
+    : outcomeOf({ ...found, record: found.record as TccRecord });
+}
+
+/** An instance as users see it. */
+export function instanceOf(found: StoredInstance): Instance {
+  const { id, definition, version, shape, error, attempts, owner, dedupeKey } = found;
+  const { deadlineMs, endedMs } = found;
+  const {
+    status,
+    reason,
+    rerun,
+    branches = {},
+    steps = {},
+  } = found.record as Pick<Instance, 'status' | 'reason' | 'rerun'> &
+    Partial<Pick<Instance, 'branches' | 'steps'>>;
+  return {
+    id,
+    definition,
+    version,
+    shape,
+    stepKinds: readKinds(shape, (found.record as SagaRecord).kinds),
+    status: shownStatus(status, error) as Instance['status'],
+    reason,
+    input: inputOf(found),
+    branches: withOutputs(branches),
+    steps: withOutputs(steps),
+    dedupeKey,
+    rerun,
+    messages: readMail(found.mail).map(messageOf),
+    error,
+    attempts,
+    owner,
+    createdAt: new Date(found.createdMs),
+    deadlineAt: deadlineMs === undefined ? undefined : new Date(deadlineMs),
+    nextRunAt: endedMs === undefined ? new Date(found.nextRunMs) : undefined,
+    endedAt: endedMs === undefined ? undefined : new Date(endedMs),
+  };
+}
+
+/** The records of steps or branches, with their results as they were given. */
+function withOutputs<Known extends StoredOutput>(
+  records: Readonly<Record<string, Known>>,
+): Record<string, Known> {
+  const decoded = Object.entries(records).map(([name, { types, ...known }]) => [
+    name,
+    types === undefined ? known : { ...known, output: outputOf({ ...known, types }) },
+  ]);
+  return Object.fromEntries(decoded) as Record<string, Known>;
+}

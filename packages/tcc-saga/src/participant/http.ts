@@ -1,0 +1,142 @@
+/** Participants over HTTP: the coordinator's client, and handlers for web frameworks. No framework is imported. */
+import {
+  errorCode,
+  functionOption,
+  InvalidOptionError,
+  optionNames,
+  QuorateError,
+  traceHeaders,
+} from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
+import type { TccBranch } from '../definition/definition.js';
+import { MAX_JSON_BYTES } from '../values.js';
+import type { Participant } from './participant.js';
+import { answerRequest, encodeCall, resultOf } from './wire.js';
+
+/** An answer carries one result and its notes; a call carries the input and all results so far. */
+const MAX_BYTES = { ANSWER: 4 * MAX_JSON_BYTES, CALL: 16 * MAX_JSON_BYTES };
+
+/** Options of {@link httpParticipant} and {@link httpBranch}. */
+export interface HttpBranchOptions {
+  /** Headers of each request, such as `authorization`. A function is called for each request. */
+  readonly headers?: Readonly<Record<string, string>> | (() => Readonly<Record<string, string>>);
+}
+
+/**
+ * A participant in another service: each call is a POST of a `BranchRequest` to `url`, with the trace context in its headers.
+ * `{op}` in the URL stands for the operation, such as `http://stock/orders/{op}`.
+ *
+ * Status 2xx means done, with the `result` in the body. Status 409 to a try or run is a definite refusal (`BranchRefused`).
+ * Everything else has an unknown outcome and is repeated: other statuses, redirects too, a lost connection, no answer in time.
+ */
+export function httpParticipant<Input = unknown, Output = unknown>(
+  url: string,
+  options: HttpBranchOptions = {},
+): Participant<Input, Output> {
+  const { headers } = optionNames('options', options, { headers: true });
+  if (!URL.canParse(url) || !/^https?:/i.test(url))
+    throw new InvalidOptionError('url', url, 'a URL, such as http://stock/orders/{op}');
+  // `fetch` refuses such a URL at every attempt, with an error that quotes it.
+  const { username, password } = new URL(url);
+  if (username + password !== '')
+    throw new InvalidOptionError(
+      'url',
+      withoutSecrets(url),
+      'free of user and password; send them in the header authorization',
+    );
+  return async (call) => {
+    const response = await fetch(url.replaceAll('{op}', call.op), {
+      method: 'POST',
+      headers: {
+        'content-type': 'application/json',
+        ...traceHeaders(),
+        ...(typeof headers === 'function' ? headers() : headers),
+      },
+      body: encodeCall(call),
+      // A redirect can turn the POST into a GET, whose 200 does not mean that the work was done.
+      redirect: 'manual',
+      signal: call.signal ?? null,
+    });
+    const text = await readText(response, 'ANSWER').catch((error: unknown) => {
+      if (!response.ok || errorCode(error) !== 'ANSWER_TOO_LARGE') throw error;
+      // The work is done, and doing it again would give the same answer.
+      const expected = `at most ${MAX_JSON_BYTES} bytes of JSON: send a reference instead`;
+      throw new UnstorableValueError(`the answer of ${withoutSecrets(response.url)}`, response, expected);
+    });
+    return resultOf(withoutSecrets(response.url), call.op, response.status, text) as Output;
+  };
+}
+
+/** The branch of a TCC that {@link httpParticipant} performs. */
+export function httpBranch<Input = unknown, Outputs = Record<string, unknown>, Output = unknown>(
+  url: string,
+  options: HttpBranchOptions = {},
+): TccBranch<Input, Outputs, Output> {
+  const perform = httpParticipant<Input, Output>(url, options);
+  return { try: perform, confirm: perform, cancel: perform };
+}
+
+/** A route of Express or Fastify, by the few members that both have. */
+export type RouteHandler = (
+  request: { readonly body?: unknown },
+  response: { status(code: number): { send(body: unknown): unknown } },
+  next?: (error: unknown) => void,
+) => Promise<void>;
+
+/**
+ * Serves a participant as a POST route of Fastify, of Express (after `express.json()`), or of a NestJS controller (pass `@Req()`
+ * and `@Res()`). A body that is not a call gets 400; errors other than refusals go to the framework's error handler.
+ * Authentication and the limit of the body's size are the framework's.
+ */
+export function routeHandler<Input>(perform: Participant<Input>): RouteHandler {
+  functionOption('participant', perform);
+  return async (request, response, next) => {
+    try {
+      const { status, body } = await answerRequest(perform, () => request.body);
+      // Fastify's reply is a thenable that resolves when it is sent.
+      await response.status(status).send(body);
+    } catch (error) {
+      // Express 4 ignores a rejected promise.
+      if (next === undefined) throw error;
+      next(error);
+    }
+  };
+}
+
+/**
+ * Serves a participant in Hono (pass `c.req.raw`), or wherever a handler maps a `Request` to a `Response`. A body
+ * that is not a call or exceeds 16 MiB gets 400; errors other than refusals are thrown on. It authenticates nobody.
+ */
+export function fetchHandler<Input>(perform: Participant<Input>): (request: Request) => Promise<Response> {
+  functionOption('participant', perform);
+  return async (request) => {
+    const { status, body } = await answerRequest(perform, async () => {
+      // Browsers send forms and plain text to other sites without asking.
+      const type = request.headers.get('content-type') ?? '';
+      if (!/^application\/json\b/i.test(type))
+        throw new InvalidOptionError('content-type', type, 'application/json');
+      return JSON.parse(await readText(request, 'CALL')) as unknown;
+    });
+    return Response.json(body, { status });
+  };
+}
+
+/** A URL for an error, which is stored with its saga: without user, password and query. */
+function withoutSecrets(url: string): string {
+  return url.replace(/[?#].*/s, '').replace(/\/\/[^/]*@/, '//');
+}
+
+async function readText({ body, url }: Request | Response, kind: keyof typeof MAX_BYTES): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {
+    bytes += chunk.byteLength;
+    if (bytes > MAX_BYTES[kind])
+      throw new QuorateError(
+        `${kind}_TOO_LARGE`,
+        `a body at ${withoutSecrets(url)} exceeds ${MAX_BYTES[kind]} bytes: send a reference instead`,
+      );
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
