@@ -1,4 +1,4 @@
-export { auditLog, type AuditRecord } from './audit.js';
+export { auditLog, type AuditRecord } from './operator/audit.js';
 export { backendCapabilities } from './capabilities.js';
 export {
   type Config,
@@ -9,7 +9,7 @@ export {
   openConfig,
   type Preview,
   type Schemas,
-} from './config.js';
+} from './config/config.js';
 export type {
   Backend,
   BackendCall,
@@ -29,18 +29,18 @@ export type { Audience, ConfigInstance, Trial } from './core/rollout.js';
 export type { SecretOptions } from './core/secrets.js';
 export type { Instance } from './core/service-list.js';
 export { ConfigError, type ConfigErrorCode } from './errors.js';
-export type { EvictOptions } from './eviction.js';
-export { environmentLayer, type Layer } from './layers.js';
-export type { CopyStore, MirrorOptions, MirrorStatus } from './mirror.js';
+export type { EvictOptions } from './naming/eviction.js';
+export { environmentLayer, type Layer } from './config/layers.js';
+export type { CopyStore, MirrorOptions, MirrorStatus } from './mirror/mirror.js';
 export {
   type InstanceCall,
   type InstanceOptions,
   type Naming,
   type NamingOptions,
   openNaming,
-} from './naming.js';
-export { followPeers, type PeerList } from './peers.js';
-export type { Registration } from './registration.js';
-export type { DraftOptions, PublishOptions, TrialOptions } from './release-history.js';
-export { type ServiceFetch, serviceFetch } from './service-fetch.js';
+} from './naming/naming.js';
+export { followPeers, type PeerList } from './naming/peers.js';
+export type { Registration } from './naming/registration.js';
+export type { DraftOptions, PublishOptions, TrialOptions } from './config/release-history.js';
+export { type ServiceFetch, serviceFetch } from './naming/service-fetch.js';
 export type { InputOf, OutputOf, Schema, SchemaIssue, SchemaResult } from './standard-schema.js';

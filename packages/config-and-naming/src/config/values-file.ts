@@ -1,0 +1,89 @@
+// Files of values as people save them. Errors name the file, the line and the cause, and never quote it: it may hold secrets.
+import { isUtf8 } from 'node:buffer';
+import { evaluate, parse as parseJson } from '@humanwhocodes/momoa';
+import { ConfigError } from '@quorate/config-and-naming';
+import { isObject } from '../core/rollout.js';
+
+/** The content of a file. */
+export interface ValuesFile {
+  readonly values: Readonly<Record<string, unknown>>;
+  /** The file, and the line of a key if it can be found. */
+  readonly placeOf: (key: string) => string;
+}
+
+/** Reads the bytes of the file `path`. Throws `CONFIG_INVALID` unless they hold an object, or nothing but comments. */
+export function readValuesFile(
+  path: string,
+  bytes: Buffer,
+  parse: (text: string) => unknown = JSON.parse,
+): ValuesFile {
+  const text = decode(path, bytes);
+  let values: unknown;
+  try {
+    values = (parse === JSON.parse ? jsonWithComments(text) : parse(text)) ?? {};
+  } catch (error) {
+    throw invalid(
+      path,
+      lineOf(error),
+      'the syntax is wrong here or just before; check quotes, commas, brackets and indentation',
+    );
+  }
+  if (!isObject(values)) throw invalid(path, undefined, 'it must hold an object with a value for each key');
+  const placeOf = (key: string): string => {
+    const isKey = (line: string): boolean =>
+      line
+        .replaceAll(/["'\s]/g, '')
+        .split(/[{,]/)
+        .some((part) => part.split(/[:=]/, 1)[0] === key);
+    const index = text.split('\n').findIndex(isKey);
+    return place(path, index < 0 ? undefined : index + 1);
+  };
+  return { values, placeOf };
+}
+
+/** UTF-8 or UTF-16, with or without a byte order mark. Other encodings cannot be told apart, so they are refused. */
+function decode(path: string, bytes: Buffer): string {
+  const [first, second] = bytes;
+  const isLittleEndian = (first === 0xff && second === 0xfe) || second === 0;
+  const isBigEndian = (first === 0xfe && second === 0xff) || first === 0;
+  const encoding = isLittleEndian ? 'utf-16le' : isBigEndian ? 'utf-16be' : 'utf-8';
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    if (!text.includes('\0')) return text.replaceAll(/\r\n?/g, '\n');
+  } catch {
+    // Reported below.
+  }
+  const index = bytes
+    .toString('latin1')
+    .split('\n')
+    .findIndex((line) => !isUtf8(Buffer.from(line, 'latin1')));
+  const line = encoding === 'utf-8' && index >= 0 ? index + 1 : undefined;
+  throw invalid(
+    path,
+    line,
+    'its encoding is neither UTF-8 nor UTF-16, but perhaps Windows-1252; save it as UTF-8',
+  );
+}
+
+function jsonWithComments(text: string): unknown {
+  if (text.replaceAll(/\/\/.*|\/\*[^]*?\*\//g, '').trim() === '') return undefined;
+  return evaluate(parseJson(text, { mode: 'jsonc', allowTrailingCommas: true }));
+}
+
+/** The line in an error of our parser, `yaml`, `js-yaml` or `smol-toml`. */
+function lineOf(error: unknown): number | undefined {
+  const { line, linePos, mark } = (error ?? {}) as {
+    readonly line?: number;
+    readonly linePos?: readonly { readonly line: number }[];
+    readonly mark?: { readonly line: number };
+  };
+  return line ?? linePos?.[0]?.line ?? (mark && mark.line + 1);
+}
+
+function place(path: string, line: number | undefined): string {
+  return line === undefined ? path : `${path}, line ${String(line)}`;
+}
+
+function invalid(path: string, line: number | undefined, cause: string): ConfigError {
+  return new ConfigError('CONFIG_INVALID', `${place(path, line)}: ${cause}`);
+}
