@@ -14,6 +14,7 @@ import {
 import { withPlaceholders } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { useExactText, verb } from './statements.js';
+import { historyToSave, savedHistory } from './table-history.js';
 import type { Table } from './table.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
@@ -69,7 +70,7 @@ export function sqlTarget(
     await tx.query(UPDATE, [last?.position ?? after, name]);
     if (last?.history !== undefined) {
       const isNew = (await read(tx, historyName(name), 'for update')) === undefined;
-      await tx.query(isNew ? INSERT : UPDATE, [last.history, historyName(name)]);
+      await tx.query(isNew ? INSERT : UPDATE, [await historyToSave(tx, last.history), historyName(name)]);
     }
     return conflicts;
   }
@@ -88,7 +89,8 @@ export function sqlTarget(
   });
   return {
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
-    history: (name, call) => read(db, historyName(name), '', call ?? { timeoutMs }),
+    history: (name, call) =>
+      db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
     receive: (name, batch, after, call) =>
       db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)),
     receiveWhole: (name, batches, after, call) =>

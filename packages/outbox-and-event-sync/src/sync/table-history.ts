@@ -9,9 +9,29 @@ const HISTORY = {
   mysql: `select concat(lower(hex(database())), ' 0') as history`,
 };
 
+/** Stands for the database that holds the position. Source and position then move together, also through a dump. */
+const OWN = 'own';
+
+const readHistory = async (db: SqlConnection): Promise<string> =>
+  String((await db.query(HISTORY[db.dialect])).rows[0]?.['history']);
+const readOrigin = async (db: SqlConnection): Promise<string> => (await readHistory(db)).replace(/ .*/, '');
+
+/** The form in which a target saves the history of its source. */
+export async function historyToSave(target: SqlConnection, history: string): Promise<string> {
+  return history.startsWith(`${await readOrigin(target)} `) ? OWN : history;
+}
+
+/** Reverses {@link historyToSave}. */
+export async function savedHistory(
+  target: SqlConnection,
+  saved: string | undefined,
+): Promise<string | undefined> {
+  return saved === OWN ? `${await readOrigin(target)} 0` : saved;
+}
+
 /** Reads the history of a source. Throws `SOURCE_CHANGED` unless it continues `saved`. */
 export async function checkHistory(db: SqlConnection, saved: string | undefined): Promise<string> {
-  const history = String((await db.query(HISTORY[db.dialect])).rows[0]?.['history']);
+  const history = await readHistory(db);
   if (saved === undefined) return history;
   const [[origin, count], [savedOrigin, savedCount]] = [history.split(' '), saved.split(' ')];
   if (origin === savedOrigin && Number(count) >= Number(savedCount)) return history;

@@ -134,6 +134,7 @@ async function run(simulation: Simulation): Promise<void> {
   at(() => server.connections.forEach((connection) => (connection.isSilent = true)));
   nemesis(simulation, { durationMs: DURATION_MS, faults: ['crash'] });
   let systems = 1;
+  let reusedTimelines = 0;
   const replaceSource = (disk: Disk, writes: number) => {
     server.restart(disk);
     // The new history may pass the positions of the old one before anybody looks.
@@ -161,8 +162,11 @@ async function run(simulation: Simulation): Promise<void> {
           replaceSource({ ...newDisk(String(++systems)), slot: { confirmed: 1_000, flushed: 1_000 } }, 100),
         snapshot() {
           const backup = structuredClone(server.disk);
-          return () =>
-            replaceSource(restored(backup, simulation.random()), simulation.random() < 0.5 ? 0 : 60);
+          return () => {
+            const disk = restored(backup, simulation.random());
+            if (disk.timeline <= server.disk.timeline) reusedTimelines++;
+            replaceSource(disk, simulation.random() < 0.5 ? 0 : 60);
+          };
         },
       },
       {
@@ -172,7 +176,11 @@ async function run(simulation: Simulation): Promise<void> {
         swap: () => (world.copy = stranger()),
         snapshot() {
           const backup = structuredClone(world.copy);
-          return () => (world.copy = backup);
+          return () => {
+            world.copy = backup;
+            // The manual's limit: after restores of both sides, a position may fit the wrong history. The operator drops the slot.
+            if (reusedTimelines > 0) server.restart({ ...server.disk, slot: undefined });
+          };
         },
       },
     ],
