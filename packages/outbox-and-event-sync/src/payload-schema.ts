@@ -1,17 +1,10 @@
+import { type StandardSchemaV1, validate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from './errors.js';
-import { describeIssues, type SchemaIssue } from './schema-issues.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
 export interface PayloadSchema<Output = unknown> {
-  readonly '~standard': {
-    readonly version: 1;
-    readonly vendor: string;
-    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
-  };
+  readonly '~standard': Pick<StandardSchemaV1.Props<unknown, Output>, 'version' | 'vendor' | 'validate'>;
 }
-
-type SchemaResult<Output> =
-  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
 /**
  * Checks a payload before it is published. It stays as it is: a schema that also converts does so at the consumer, which gets
@@ -28,10 +21,10 @@ export async function checkPayload(
       'UNKNOWN_TOPIC',
       `${at}.topic is ${JSON.stringify(topic)}, which has no schema; there are: ${Object.keys(schemas).join(', ')}`,
     );
-  const { issues } = await schema['~standard'].validate(payload);
-  if (issues !== undefined)
+  const { problem } = await validate(schema, payload);
+  if (problem !== undefined)
     throw new InvalidMessageError(
       'SCHEMA_VIOLATION',
-      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${describeIssues(issues)}`,
+      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${problem}`,
     );
 }

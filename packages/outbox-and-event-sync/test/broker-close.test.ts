@@ -21,7 +21,7 @@ it('closes in time, and says so, when its driver never answers', async () => {
   );
   await broker.subscribe(['placed'], 'mailer', () => undefined);
   const closed = broker.close({ drainMs: 1_000 });
-  await runtime.advance(11_000);
+  await runtime.advance(2_000);
   await closed;
   expect(consumer.close).toHaveBeenCalledOnce();
   expect(onError).toHaveBeenCalledTimes(2);

@@ -1,13 +1,15 @@
 import {
-  abortable,
-  deadline,
+  drainOption,
+  errorCode,
   errorReporter,
   type ErrorReportOptions,
+  type Health,
   identifierOption,
   InvalidOptionError,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { CLOSE_GRACE_MS, HealthTracker, withDeadline, worstHealth } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';
@@ -17,7 +19,6 @@ import { BrokerError } from './errors.js';
 import { sizeOf } from './record-size.js';
 import {
   type ConsumerHandler,
-  GOODBYE_MS,
   GroupSubscription,
   isOrdered,
   type SubscribeOptions,
@@ -27,6 +28,12 @@ import {
 
 /** Options that every broker has. */
 export interface BrokerOptions extends ErrorReportOptions {
+  /**
+   * The time that the server has for each answer, in milliseconds. Past it the call fails, and a connection that the broker
+   * opened itself is replaced.
+   * @defaultValue 10_000; 25_000 on Kafka, whose clients first retry by themselves
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -64,12 +71,17 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
     handler: ConsumerHandler<Pick<T, K>>,
     options?: SubscribeOptions<Pick<T, K>>,
   ) => Promise<Subscription>;
+  /** Whether the last publish reached the server, and the subscriptions do. */
+  readonly health: () => Health;
   /**
    * Closes the subscriptions, and then the connections that the broker opened itself. Idempotent. If the server is silent, it
-   * reports that and resolves at most 10 s after `drainMs`; the client may then still have open sockets.
+   * reports that and resolves within a second after `drainMs`; the client may then still have open sockets.
    */
   readonly close: (options?: { readonly drainMs?: number }) => Promise<void>;
 }
+
+/** The least time for closing the connections, if the subscriptions have used up all. */
+const LAST_MOMENT_MS = 100;
 
 /** A broker over a driver. Adapters call it; users call the function of their adapter, such as `rabbitmqBroker`. */
 export function createBroker<T extends object = Topics>(
@@ -79,6 +91,7 @@ export function createBroker<T extends object = Topics>(
   const { runtime = systemRuntime } = options;
   const report = errorReporter(runtime, options);
   const subscriptions = new Set<GroupSubscription>();
+  const publishes = new HealthTracker(runtime);
   let closed: Promise<void> | undefined;
   const checkOpen = (): void => {
     if (closed !== undefined)
@@ -88,20 +101,35 @@ export function createBroker<T extends object = Topics>(
       );
   };
 
-  const close = async (drainMs: number | undefined): Promise<void> => {
+  const close = async (drainMs: number): Promise<void> => {
+    const until = runtime.monotonic() + drainMs + CLOSE_GRACE_MS;
     await Promise.all([...subscriptions].map((one) => one.close({ drainMs })));
-    using limit = deadline(runtime, GOODBYE_MS, { what: 'closing the connections' });
-    await abortable(driver.close(), limit.signal).catch((error: unknown) => {
-      report(error, `closing ${driver.name} failed`);
-    });
+    const timeoutMs = Math.max(LAST_MOMENT_MS, until - runtime.monotonic());
+    await withDeadline(runtime, { timeoutMs, what: 'closing the connections' }, () => driver.close()).catch(
+      (error: unknown) => {
+        report(error, `closing ${driver.name} failed`);
+      },
+    );
+    publishes.stopped();
   };
   const broker: Broker<T> = {
     name: driver.name,
     capabilities: driver.capabilities,
     async publish(messages, signal) {
       checkOpen();
-      return publishRecords(driver, messages.map(toRecord), signal);
+      const records = messages.map(toRecord);
+      const outcomes = await publishRecords(driver, records, signal).catch((error: unknown) => {
+        publishes.failed(error);
+        throw error;
+      });
+      const lost = outcomes.find(
+        (one) => typeof one === 'object' && errorCode(one.failed) === 'BROKER_UNAVAILABLE',
+      );
+      if (typeof lost === 'object') publishes.failed(lost.failed);
+      else if (closed === undefined) publishes.succeeded();
+      return outcomes;
     },
+    health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),
     async declare(topics, group, { orderBy } = {}) {
       checkOpen();
       await driver.declare(topicsOption(topics), identifierOption('group', group), isOrdered(orderBy));
@@ -127,7 +155,7 @@ export function createBroker<T extends object = Topics>(
       }
       return subscription;
     },
-    close: ({ drainMs } = {}) => (closed ??= close(drainMs)),
+    close: ({ drainMs } = {}) => (closed ??= close(drainOption(drainMs))),
     [Symbol.asyncDispose]: () => broker.close(),
   };
   return broker;

@@ -1,3 +1,4 @@
+import type { Health } from '@quorate/runtime';
 import type { PublishOutcome } from '../core/delivery.js';
 
 /** A message as a broker carries it. */
@@ -35,7 +36,7 @@ export interface Delivery {
   readonly origin?: string;
   /** Aborts when the broker may give the message to somebody else, as after a lost connection. */
   readonly signal: AbortSignal;
-  /** Tells the broker that the group is done with it. A rejection means that it may arrive again. */
+  /** Tells the broker that the group is done with it. After a rejection it is called again. */
   readonly acknowledge: () => Promise<void> | void;
 }
 
@@ -60,6 +61,8 @@ export interface DriverConsumer {
   readonly stop: () => Promise<void>;
   /** Gives back what is not acknowledged, so that the next consumer gets it at once, in its order. */
   readonly close: () => Promise<void>;
+  /** Whether it reaches the broker. Without it a subscription counts as working until it is closed. */
+  readonly health?: () => Health;
 }
 
 /**

@@ -1,42 +1,60 @@
-import { describeError, linkSignals, randomId, type Runtime, sleep, type Timer } from '@quorate/runtime';
+import { describeError, type Health, linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
+import {
+  type HeldLease,
+  holdLease,
+  type Loop,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { ConsumeRequest, DriverConsumer } from './contract.js';
 import { BrokerError } from './errors.js';
 
-/** The part of a group's member that differs between brokers. */
+/** The part of a group's member that differs between brokers. Each call needs a deadline of its own. */
 export interface MemberPort {
   /**
    * Takes the lease of the group if it is free, or extends it if `token` holds it, for `leaseMs` milliseconds; zero gives it
-   * up. Returns whether the token holds it now. Called for ordered groups only.
+   * up. Returns whether the token holds it now. Called for ordered groups only. `signal` aborts when the answer is overdue.
    */
-  readonly lease: (token: string, leaseMs: number) => Promise<boolean>;
+  readonly lease: (token: string, leaseMs: number, signal?: AbortSignal) => Promise<boolean>;
   /**
    * Delivers until `open` aborts, beginning with the messages that former members have left. Deliveries carry `held`,
-   * which aborts when another member may have the messages.
+   * which aborts when another member may have the messages. Call `answered` whenever the broker has: it restores the health.
    */
-  readonly receive: (open: AbortSignal, held: AbortSignal) => Promise<void>;
-  /** Tells the broker that this member still works on what it holds. Called three times in each lease. */
-  readonly keep: () => Promise<void>;
+  readonly receive: (open: AbortSignal, held: AbortSignal, answered?: () => void) => Promise<void>;
+  /**
+   * Tells the broker that this member still works on what it holds. Called three times in each lease. In a group without
+   * order this is the renewal, so resolve only once the broker has confirmed it.
+   */
+  readonly keep: (signal?: AbortSignal) => Promise<void>;
   /** Gives back what is not acknowledged. */
   readonly release: () => Promise<void>;
   /** Creates again what the broker may have forgotten, such as the group. */
   readonly declare: () => Promise<void>;
+  /** Ends the messages of failures, where only the user's client can reconnect: the setting that makes it do so. */
+  readonly advice?: string;
 }
 
-/** Standbys look for the lease this often. */
-const LOOK_MS = 500;
+/** Standbys poll for the lease this often. */
+const POLL_MS = 500;
+/** Receiving may wait for room or for messages for any time. */
+const NO_DEADLINE_MS = 2 ** 40;
+
+/** One lease, and the signal of the deliveries under it. */
+interface Tenure {
+  readonly lease: HeldLease;
+  readonly held: AbortController;
+}
 
 /**
- * A member of a group on a broker that does not choose one consumer by itself: of an ordered group, the member that holds
- * the lease receives.
+ * A member of a group on a broker that does not choose one consumer by itself. Of an ordered group, the member that holds
+ * the lease receives. In a group without order all do, and each has a lease on the messages that it holds.
  */
 export class GroupMember implements DriverConsumer {
   readonly #token: string;
-  readonly #stopping = new AbortController();
-  readonly #closed = new AbortController();
-  readonly #finished: Promise<void>;
-  #held = new AbortController();
-  /** Ends the lease by this member's own clock, should the broker be silent. Undefined while there is no lease. */
-  #expiry: Timer | undefined;
+  readonly #loop: Loop;
+  #tenure: Tenure | undefined;
+  #hasFailed = false;
 
   constructor(
     readonly port: MemberPort,
@@ -45,82 +63,87 @@ export class GroupMember implements DriverConsumer {
     readonly runtime: Runtime,
   ) {
     this.#token = randomId(runtime);
-    this.#finished = this.#run();
-    void this.#keepAlive();
-  }
-
-  async #run(): Promise<void> {
-    const stopping = this.#stopping.signal;
-    while (!stopping.aborted) {
-      let held: AbortSignal | undefined;
-      try {
-        while (this.request.ordered && !(await this.#extend(this.leaseMs)))
-          await sleep(this.runtime, LOOK_MS, { signal: stopping });
-        held = this.#held.signal;
-        using open = linkSignals(stopping, held);
-        await this.port.receive(open.signal, held);
-      } catch (error) {
-        if (this.#stopping.signal.aborted) return;
-        // The end of a lease interrupts the receiving, which is no failure.
-        if (held?.aborted === true) continue;
-        this.#report('receiving failed', error);
-        await sleep(this.runtime, LOOK_MS, { signal: stopping }).catch(() => undefined);
-        await this.port.declare().catch(() => undefined);
-      }
-    }
-  }
-
-  async #keepAlive(): Promise<void> {
-    const { signal } = this.#closed;
-    while (!signal.aborted) {
-      try {
-        await sleep(this.runtime, this.leaseMs / 3, { signal, keepAlive: false });
-        if (this.request.ordered && (this.#expiry === undefined || !(await this.#extend(this.leaseMs))))
-          continue;
-        await this.port.keep();
-      } catch (error) {
-        if (!this.#closed.signal.aborted) this.#report('the lease was not renewed', error);
-      }
-    }
-  }
-
-  /** Whether this member holds the lease of its group, from now on for `leaseMs` milliseconds. */
-  async #extend(leaseMs: number): Promise<boolean> {
-    const begun = this.runtime.monotonic();
-    if (!(await this.port.lease(this.#token, leaseMs))) {
-      this.#lose();
-      return false;
-    }
-    this.#expiry?.cancel();
-    this.#expiry = this.runtime.setTimer(begun + leaseMs - this.runtime.monotonic(), () => {
-      this.#lose();
+    this.#loop = startLoop({
+      runtime,
+      what: 'receiving',
+      turnTimeoutMs: NO_DEADLINE_MS,
+      backoff: { minMs: 100, maxMs: 1_000 },
+      turn: (turn) => this.#serve(turn),
+      report: (error, what) => {
+        this.#hasFailed = true;
+        this.#report(error, what);
+      },
     });
-    return true;
   }
 
-  #lose(): void {
-    if (this.#expiry === undefined) return;
-    this.#expiry.cancel();
-    this.#expiry = undefined;
-    this.#held.abort();
-    this.#held = new AbortController();
+  /** Receives for as long as this member has the lease. */
+  async #serve({ stopping, progress }: Turn): Promise<number> {
+    if (this.#hasFailed) await this.port.declare().catch(() => undefined);
+    this.#hasFailed = false;
+    const sentAtMs = this.runtime.monotonic();
+    if (this.request.ordered && !(await this.port.lease(this.#token, this.leaseMs))) {
+      this.#tenure?.lease.lose();
+      return POLL_MS;
+    }
+    if (this.#tenure?.lease.isHeld() !== true) this.#tenure = this.#begin(sentAtMs);
+    const { signal: held } = this.#tenure.held;
+    using open = linkSignals(stopping, held);
+    try {
+      if (!open.signal.aborted) await this.port.receive(open.signal, held, progress);
+    } catch (error) {
+      if (!held.aborted) throw error;
+    }
+    if (held.aborted) throw held.reason;
+    return 0;
   }
 
-  #report(what: string, cause: unknown): void {
-    this.request.failed(new BrokerError('BROKER_UNAVAILABLE', `${what}: ${describeError(cause)}`, { cause }));
+  #begin(sentAtMs: number): Tenure {
+    const { runtime, leaseMs, port, request } = this;
+    const lease = holdLease({
+      runtime,
+      what: `the lease of group ${JSON.stringify(request.group)}`,
+      leaseMs,
+      sentAtMs,
+      keepAlive: false,
+      report: this.#report,
+      renew: async (signal) => {
+        if (!request.ordered) return port.keep(signal).then(() => true);
+        if (!(await port.lease(this.#token, leaseMs, signal))) return false;
+        // The lease alone decides who receives.
+        port.keep().catch((error: unknown) => {
+          if (lease.isHeld()) this.#report(error, 'keeping its messages failed');
+        });
+        return true;
+      },
+    });
+    const held = new AbortController();
+    onAbort(lease.signal, () => {
+      held.abort(lease.signal.reason);
+    });
+    return { lease, held };
   }
 
-  readonly stop = async (): Promise<void> => {
-    this.#stopping.abort();
-    await this.#finished;
+  readonly #report = (cause: unknown, what: string): void => {
+    const advice = this.port.advice === undefined ? '' : `; ${this.port.advice}`;
+    this.request.failed(
+      new BrokerError('BROKER_UNAVAILABLE', `${what}: ${describeError(cause)}${advice}`, { cause }),
+    );
   };
+
+  readonly health = (): Health => {
+    const lease = this.#tenure?.lease;
+    return worstHealth(this.#loop.health(), lease?.isHeld() === true ? lease.health() : undefined);
+  };
+
+  readonly stop = (): Promise<void> => this.#loop.stop(Infinity);
 
   readonly close = async (): Promise<void> => {
     await this.stop();
-    this.#closed.abort();
-    this.#held.abort();
-    const isOurs = !this.request.ordered || this.#expiry !== undefined;
-    this.#expiry?.cancel();
+    if (this.#tenure === undefined) return;
+    const { lease, held } = this.#tenure;
+    const isOurs = !this.request.ordered || lease.isHeld();
+    held.abort();
+    await lease.stop(Infinity);
     if (!isOurs) return;
     await this.port.release();
     if (this.request.ordered) await this.port.lease(this.#token, 0);

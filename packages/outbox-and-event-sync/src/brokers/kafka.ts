@@ -4,14 +4,13 @@
  * @packageDocumentation
  */
 import {
-  abortable,
-  deadline,
   describeError,
   integerOption,
   InvalidOptionError,
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
+import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -25,6 +24,7 @@ import {
 import type { KafkaClient, KafkaRecord } from './kafka/client.js';
 import { KafkaConsumer } from './kafka/consumer.js';
 import { bytesOf, toKafka } from './kafka/records.js';
+import { timeoutOption } from './timeout.js';
 
 export type {
   FetchedRecord,
@@ -71,7 +71,13 @@ export function kafkaBroker<T extends object = Topics>(
   client: KafkaClient,
   options: KafkaBrokerOptions = {},
 ): Broker<T> {
-  optionNames('options', options, { sessionTimeoutMs: true, runtime: true, onError: true, logger: true });
+  optionNames('options', options, {
+    sessionTimeoutMs: true,
+    timeoutMs: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
   const { sessionTimeoutMs = 10_000, runtime = systemRuntime } = options;
   integerOption('sessionTimeoutMs', sessionTimeoutMs, { min: 1_000, max: 300_000 });
   if (typeof (client as Partial<KafkaClient> | undefined)?.member !== 'function')
@@ -80,6 +86,13 @@ export function kafkaBroker<T extends object = Topics>(
       client,
       'the result of kafkajsClient, confluentClient or platformaticClient',
     );
+
+  const limit = {
+    timeoutMs: timeoutOption(options, 25_000),
+    what: 'the request (the client replaces a silent connection after its request time-out, such as requestTimeout of KafkaJS)',
+  };
+  const sendInTime: KafkaClient['send'] = (topic, batch) =>
+    withDeadline(runtime, limit, () => client.send(topic, batch));
 
   const underWay = new Set<Promise<unknown>>();
   const driver: BrokerDriver = {
@@ -91,7 +104,7 @@ export function kafkaBroker<T extends object = Topics>(
       const publishTopic = async (topic: string): Promise<void> => {
         // One call at a time: the clients do not keep the order of calls that overlap.
         for (const batch of batchesOf(records, topic)) {
-          const outcome = await send(client, topic, [...batch.values()]);
+          const outcome = await send(sendInTime, topic, [...batch.values()]);
           for (const index of batch.keys()) outcomes[index] = outcome;
           if (outcome !== 'published' || signal.aborted) return;
         }
@@ -113,8 +126,7 @@ export function kafkaBroker<T extends object = Topics>(
     },
     async close() {
       // A client that closes fails its calls, also those whose records are stored.
-      using limit = deadline(runtime, LAST_CALLS_MS);
-      await abortable(Promise.all(underWay), limit.signal).catch(() => undefined);
+      await settleWithin(runtime, LAST_CALLS_MS, Promise.all(underWay));
       await client.close();
     },
   };
@@ -122,14 +134,14 @@ export function kafkaBroker<T extends object = Topics>(
 }
 
 async function send(
-  client: KafkaClient,
+  sendInTime: KafkaClient['send'],
   topic: string,
   batch: readonly KafkaRecord[],
 ): Promise<PublishOutcome> {
   const refusal = topicRefusal(topic);
   if (refusal !== undefined) return { failed: refusal, retryAfterMs: Number.POSITIVE_INFINITY };
   try {
-    await client.send(topic, batch);
+    await sendInTime(topic, batch);
     return 'published';
   } catch (cause) {
     return {

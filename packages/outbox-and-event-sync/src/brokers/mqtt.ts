@@ -4,11 +4,9 @@
  * @packageDocumentation
  */
 import {
-  abortable,
   booleanOption,
-  coalesce,
+  Deadlines,
   deferred,
-  describeError,
   identifierOption,
   integerOption,
   numberOption,
@@ -32,6 +30,8 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
+import { timeoutOption } from './timeout.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
 export interface MqttConnectOptions {
@@ -45,24 +45,7 @@ export interface MqttConnectOptions {
   readonly properties: { readonly sessionExpiryInterval: number; readonly receiveMaximum: number };
 }
 
-/** A message that a client of `mqtt` has received. */
-export interface MqttMessage {
-  readonly topic: string;
-  readonly payload: string | Uint8Array;
-  readonly messageId?: number | undefined;
-}
-
-/** The members of a client of `mqtt` (5) that the broker uses. */
-export interface MqttBrokerClient {
-  readonly stream: { write(bytes: Uint8Array): unknown; setNoDelay?(): unknown };
-  handleMessage(message: MqttMessage, done: (error?: Error) => void): void;
-  publishAsync(topic: string, payload: string, options: { qos: 1 }): Promise<unknown>;
-  subscribeAsync(topics: string[], options: { qos: 1 }): Promise<unknown>;
-  unsubscribeAsync(topic: string): Promise<unknown>;
-  getLastMessageId(): number;
-  endAsync(force: boolean): Promise<void>;
-  on(event: string, listener: (...args: never[]) => void): unknown;
-}
+export type { MqttBrokerClient, MqttMessage };
 
 /** Options of {@link mqttBroker}. */
 export interface MqttBrokerOptions extends BrokerOptions {
@@ -103,12 +86,8 @@ export interface MqttBrokerOptions extends BrokerOptions {
   readonly awaitSave?: boolean;
 }
 
-/** The reason code of a message that nobody has subscribed to (MQTT 5, section 3.4.2.1). */
-const NO_MATCHING_SUBSCRIBERS = 16;
 /** The room for ids, keys and the packet's header. */
 const ENVELOPE_BYTES = 4_096;
-/** The most bytes of a PUBLISH without properties, besides its topic and payload. */
-const PUBLISH_HEADER_BYTES = 10;
 
 /**
  * MQTT 5 as a broker: `mqttBroker((options) => connect('mqtt://localhost', options))` with `connect` of `mqtt`.
@@ -129,6 +108,7 @@ export function mqttBroker<T extends object = Topics>(
     maxBytes: true,
     leaseMs: true,
     awaitSave: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -143,6 +123,7 @@ export function mqttBroker<T extends object = Topics>(
     maxBytes: integerOption('maxBytes', maxBytes ?? 2 ** 20, { min: 2 * ENVELOPE_BYTES }),
     leaseMs: numberOption('leaseMs', leaseMs ?? 10_000, { min: 1_000, max: 3_600_000 }),
     awaitSave: booleanOption('awaitSave', awaitSave),
+    timeoutMs: timeoutOption(common),
   });
   return createBroker<T>(driver, common);
 }
@@ -154,12 +135,14 @@ interface Settings {
   readonly maxBytes: number;
   readonly leaseMs: number;
   readonly awaitSave: boolean;
+  readonly timeoutMs: number;
 }
 
 class MqttDriver implements BrokerDriver {
   readonly name = 'MQTT';
   readonly capabilities;
   readonly #lines = new Set<Line>();
+  readonly #deadlines: Deadlines;
   #publisher: Promise<Line> | undefined;
 
   constructor(
@@ -167,6 +150,7 @@ class MqttDriver implements BrokerDriver {
     readonly runtime: Runtime,
     readonly settings: Settings,
   ) {
+    this.#deadlines = new Deadlines(runtime);
     this.capabilities = { order: 'group', maxBytes: settings.maxBytes - ENVELOPE_BYTES } as const;
   }
 
@@ -238,7 +222,7 @@ class MqttDriver implements BrokerDriver {
         isHolder = true;
         return true;
       },
-      receive: async (open, held) => {
+      receive: async (open, held, answered) => {
         await receiving?.close();
         const receive = (message: MqttMessage, { lost, acknowledgement }: Line): void => {
           if (open.aborted) return;
@@ -247,8 +231,12 @@ class MqttDriver implements BrokerDriver {
         };
         const line = await this.#open({ session: session.id, receiveMaximum: maxInFlight }, receive);
         receiving = line;
-        onAbort(held, () => void line.close());
+        onAbort(
+          line.lost,
+          onAbort(held, () => void line.close()),
+        );
         await line.subscribe(topics.map(session.filterOf));
+        answered?.();
         const ended = deferred();
         onAbort(open, ended.resolve);
         onAbort(line.lost, ended.resolve);
@@ -309,133 +297,15 @@ class MqttDriver implements BrokerDriver {
       keepalive: Math.ceil(leaseMs / 1_000),
       properties: { sessionExpiryInterval: session === undefined ? 0 : expiry, receiveMaximum },
     });
-    const line = new Line(client, receive);
+    const line = new Line(
+      client,
+      { deadlines: this.#deadlines, timeoutMs: this.settings.timeoutMs },
+      receive,
+    );
     this.#lines.add(line);
     onAbort(line.lost, () => this.#lines.delete(line));
     await line.connected;
     return line;
-  }
-}
-
-/** A connection, from its beginning to its end: it never connects again. */
-class Line {
-  readonly #lost = new AbortController();
-  readonly #connected = deferred();
-  /** Ids of messages that were confirmed, and that nobody has subscribed to. */
-  readonly #unmatched = new Set<number>();
-  /** Messages that were received, in their order. Acknowledgements must have the same (MQTT 5, section 4.6). */
-  readonly #received: { readonly id: number; isDone: boolean }[] = [];
-  readonly #waiting: (() => void)[] = [];
-  /** How many more messages the server takes before it has confirmed others: its Receive Maximum. */
-  #quota = 65_535;
-  /** The server ends a connection that sends a larger packet, and so fails all other messages too. */
-  #maxPacketBytes = Number.POSITIVE_INFINITY;
-  #closed: Promise<void> | undefined;
-  readonly lost = this.#lost.signal;
-  readonly connected = this.#connected.promise;
-
-  constructor(
-    readonly client: MqttBrokerClient,
-    receive: ((message: MqttMessage, line: Line) => void) | undefined,
-  ) {
-    // Each packet is small and awaited, so Nagle's algorithm would only delay it.
-    client.stream.setNoDelay?.();
-    // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
-    client.handleMessage = (message, done) => {
-      if (message.messageId !== undefined) receive?.(message, this);
-      done(new Error('acknowledged later'));
-    };
-    client.on(
-      'connect',
-      ({ properties }: { properties?: { receiveMaximum?: number; maximumPacketSize?: number } }) => {
-        this.#quota = properties?.receiveMaximum ?? this.#quota;
-        this.#maxPacketBytes = properties?.maximumPacketSize ?? this.#maxPacketBytes;
-        this.#connected.resolve();
-      },
-    );
-    client.on('packetreceive', (packet: { cmd: string; messageId?: number; reasonCode?: number }) => {
-      if (packet.cmd === 'puback' && packet.reasonCode === NO_MATCHING_SUBSCRIBERS)
-        this.#unmatched.add(packet.messageId ?? 0);
-    });
-    const end = (cause?: unknown): void => {
-      const error = new BrokerError(
-        'BROKER_UNAVAILABLE',
-        `the connection to the MQTT server ended${cause === undefined ? '' : `: ${describeError(cause)}`}`,
-        { cause },
-      );
-      this.#connected.reject(error);
-      this.#lost.abort(error);
-      void this.close();
-    };
-    client.on('disconnect', ({ reasonCode }: { reasonCode?: number }) => {
-      end(`the server closed it with reason code ${reasonCode ?? 0}`);
-    });
-    client.on('error', end);
-    client.on('close', () => {
-      end();
-    });
-  }
-
-  /** Resolves when the server has confirmed the message, with whether anybody has subscribed to it. */
-  async publish(topic: string, payload: string): Promise<boolean> {
-    const bytes = PUBLISH_HEADER_BYTES + topic.length + Buffer.byteLength(payload);
-    if (bytes > this.#maxPacketBytes)
-      throw new BrokerError(
-        'BROKER_REFUSED',
-        `the MQTT server takes packets of at most ${this.#maxPacketBytes} bytes, and this one has ${bytes}; raise its limit`,
-      );
-    if (this.#quota > 0) this.#quota--;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    try {
-      this.lost.throwIfAborted();
-      const confirmed = this.client.publishAsync(topic, payload, { qos: 1 });
-      const id = this.client.getLastMessageId();
-      await abortable(confirmed, this.lost);
-      return !this.#unmatched.delete(id);
-    } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#quota++;
-      else next();
-    }
-  }
-
-  /**
-   * Resolves when Mosquitto with `autosave_on_changes` has saved what it has confirmed. A message that goes straight to a
-   * subscriber is no change to it, but any UNSUBSCRIBE is. It saves after it has answered, and before it reads on.
-   */
-  async save(unusedTopic: string): Promise<void> {
-    await abortable(this.client.unsubscribeAsync(unusedTopic), this.lost);
-    await this.publish(unusedTopic, '');
-  }
-
-  async subscribe(filters: string[]): Promise<void> {
-    await abortable(this.client.subscribeAsync(filters, { qos: 1 }), this.lost);
-  }
-
-  /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged. */
-  readonly acknowledgement = ({ messageId: id = 0 }: MqttMessage): (() => Promise<void>) => {
-    const message = { id, isDone: false };
-    this.#received.push(message);
-    return () => {
-      message.isDone = true;
-      return this.#acknowledgeDone(undefined);
-    };
-  };
-
-  /** Acknowledgements of one turn of the event loop share a write. */
-  readonly #acknowledgeDone = coalesce<undefined, undefined>(() => {
-    const open = this.#received.findIndex(({ isDone }) => !isDone);
-    const done = this.#received.splice(0, open === -1 ? this.#received.length : open);
-    // PUBACK with two bytes that follow, and no reason code: success.
-    if (done.length > 0 && this.#closed === undefined)
-      this.client.stream.write(Buffer.from(done.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
-    return Promise.resolve([]);
-  });
-
-  close(): Promise<void> {
-    // The client may never report its own end when the connection is lost meanwhile.
-    this.#closed ??= abortable(this.client.endAsync(this.lost.aborted), this.lost).catch(() => undefined);
-    return this.#closed;
   }
 }
 

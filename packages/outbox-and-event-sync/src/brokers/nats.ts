@@ -4,7 +4,8 @@
  * @packageDocumentation
  */
 import { createHash } from 'node:crypto';
-import { identifierOption, numberOption, optionNames, sleep, systemRuntime } from '@quorate/runtime';
+import { identifierOption, numberOption, onAbort, optionNames, sleep, systemRuntime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -20,6 +21,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
 /** A message of `@nats-io/jetstream`. */
@@ -96,6 +98,11 @@ const COLLECT_BATCH = 32;
 /** A publisher notices within this time that a topic has lost its last consumer. */
 const CONSUMERS_MS = 1_000;
 
+/** A stop waits this long for the fetch in flight, whose messages can then be given back. */
+const LAST_FETCH_MS = 300;
+const ADVICE =
+  'the client replaces a silent connection after three times its pingInterval, so set that to a few seconds';
+
 type Consumer = Awaited<ReturnType<JetStream['consumers']['get']>>;
 
 /**
@@ -111,6 +118,7 @@ export function natsBroker<T extends object = Topics>(
   optionNames('options', options, {
     stream: true,
     leaseMs: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -118,7 +126,7 @@ export function natsBroker<T extends object = Topics>(
   identifierOption('stream', stream);
   numberOption('leaseMs', leaseMs, { min: 1_000, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
-  const timeout = Math.max(MIN_PUBLISH_MS, leaseMs / 2);
+  const timeout = timeoutOption(common, Math.max(MIN_PUBLISH_MS, leaseMs / 2));
 
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
@@ -172,7 +180,11 @@ export function natsBroker<T extends object = Topics>(
         runtime.monotonic() - listedAt >= CONSUMERS_MS ||
         [...subjects.values()].some((subject) => !awaited.has(subject))
       )
-        await listConsumers().catch(throwBrokerError);
+        await withDeadline(
+          runtime,
+          { timeoutMs: timeout, what: 'listing the consumers' },
+          listConsumers,
+        ).catch(throwBrokerError);
       return publishByKey(records, async (record) => {
         const subject = subjects.get(record.topic);
         if (subject === undefined || !awaited.has(subject)) throw noSubscriber(record.topic);
@@ -224,7 +236,12 @@ export function natsBroker<T extends object = Topics>(
     /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
     const delivered = new WeakSet<JetStreamMessage>();
 
-    const receiveTopic = async (topic: string, open: AbortSignal, signal: AbortSignal): Promise<void> => {
+    const receiveTopic = async (
+      topic: string,
+      open: AbortSignal,
+      signal: AbortSignal,
+      answered?: () => void,
+    ): Promise<void> => {
       const own = held.get(topic) ?? new Map<number, JetStreamMessage>();
       const consumer = await client.consumers.get(stream, consumerName(group, topic));
       const handOver = (message: JetStreamMessage): void => {
@@ -241,19 +258,26 @@ export function natsBroker<T extends object = Topics>(
         const count = Math.ceil((await room()) / topics.length);
         open.throwIfAborted();
         const before = last;
-        for await (const message of await consumer.fetch({ max_messages: count, expires: FETCH_MS })) {
+        const messages = await consumer.fetch({ max_messages: count, expires: FETCH_MS });
+        const ignore = onAbort(open, () => {
+          runtime.setTimer(LAST_FETCH_MS, () => (messages as { stop?(): void }).stop?.());
+        });
+        for await (const message of messages) {
           const { deliverySequence } = message.info;
           if (ordered && deliverySequence !== last + 1) throw new Error('deliveries were lost on their way');
           last = deliverySequence;
           own.set(message.seq, message);
           handOver(message);
         }
+        ignore();
         // Fails if somebody has deleted the consumer, which a fetch does not tell.
         if (last === before) await consumer.info();
+        answered?.();
       }
     };
 
     return {
+      advice: ADVICE,
       async lease(token, forMs) {
         const { streams } = await admin();
         const last = await streams.getMessage(leases, { last_by_subj: leaseSubject }).catch(() => null);
@@ -272,7 +296,7 @@ export function natsBroker<T extends object = Topics>(
           throw error;
         }
       },
-      async receive(open, signal) {
+      async receive(open, signal, answered) {
         // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
         if (heldUnder !== signal) for (const own of held.values()) own.clear();
         heldUnder = signal;
@@ -281,16 +305,17 @@ export function natsBroker<T extends object = Topics>(
         // The first failure ends the other topics.
         await Promise.all(
           topics.map((topic) =>
-            receiveTopic(topic, any, signal).catch((error: unknown) => {
+            receiveTopic(topic, any, signal, answered).catch((error: unknown) => {
               ended.abort(error);
             }),
           ),
         );
         ended.signal.throwIfAborted();
       },
-      keep() {
+      async keep() {
         for (const own of held.values()) for (const message of own.values()) message.working();
-        return Promise.resolve();
+        // Those have no answer. The answer to a later request shows that they have arrived.
+        if (!ordered) await (await admin()).streams.info(stream);
       },
       release() {
         for (const own of held.values()) {
@@ -312,7 +337,7 @@ export function natsBroker<T extends object = Topics>(
 function throwBrokerError(cause: unknown): never {
   if (cause instanceof Error && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
     throw new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
-  throw unavailable('NATS did not confirm the message', cause);
+  throw unavailable(`NATS did not confirm the message (${ADVICE})`, cause);
 }
 
 function inOrder(messages: ReadonlyMap<number, JetStreamMessage>): JetStreamMessage[] {

@@ -25,8 +25,10 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { databaseOption, type MigrationSet, type SqlDatabase } from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { headersOf } from './headers.js';
+import { timeoutOption } from './timeout.js';
 
 /** The tables of the queue: `migrate(db, queueSchema)`. PostgreSQL. */
 export const queueSchema: MigrationSet = {
@@ -79,15 +81,16 @@ interface Row {
  * `queueSchema`. A message counts as published once it is committed for every group that waits for its topic.
  */
 export function postgresBroker<T extends object = Topics>(
-  db: SqlDatabase,
+  database: SqlDatabase,
   options: PostgresBrokerOptions = {},
 ): Broker<T> {
   const { listener, leaseMs = 10_000, pollMs = listener === undefined ? 100 : 5_000, ...common } = options;
-  databaseOption('db', db, 'postgres');
+  databaseOption('db', database, 'postgres');
   optionNames('options', options, {
     listener: true,
     pollMs: true,
     leaseMs: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -95,6 +98,7 @@ export function postgresBroker<T extends object = Topics>(
   numberOption('leaseMs', leaseMs, { min: 100, max: 3_600_000 });
   numberOption('pollMs', pollMs, { min: 1, max: 3_600_000 });
   const { runtime = systemRuntime } = common;
+  const db = boundedDatabase(database, { statementTimeoutMs: timeoutOption(common), idleTimeoutMs: leaseMs });
 
   /** One for each member. It also remembers a notification that comes while its member looks for messages. */
   const alarms = new Set<Alarm>();
@@ -144,6 +148,7 @@ export function postgresBroker<T extends object = Topics>(
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
+    let heldUnder: AbortSignal | undefined;
     const alarm = new Alarm(runtime);
     const remove = coalesce<string, undefined>(async (numbers) => {
       await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
@@ -151,14 +156,13 @@ export function postgresBroker<T extends object = Topics>(
     });
 
     return {
-      async lease(token, forMs) {
-        const { rows } = await db.query(sql['queue-lease'], [group, token, forMs]);
+      async lease(token, forMs, signal) {
+        const { rows } = await db.query(sql['queue-lease'], [group, token, forMs], { signal });
         return rows.length > 0;
       },
-      async receive(open, signal) {
-        onAbort(signal, () => {
-          held.clear();
-        });
+      async receive(open, signal, answered) {
+        if (heldUnder !== signal) held.clear();
+        heldUnder = signal;
         alarms.add(alarm);
         onAbort(open, () => {
           alarms.delete(alarm);
@@ -170,6 +174,7 @@ export function postgresBroker<T extends object = Topics>(
           const most = await room();
           open.throwIfAborted();
           const { rows } = await db.query<Row>(TAKE, [group, topics, holder, leaseMs, most, ordered]);
+          answered?.();
           if (rows.length === 0) await alarm.wait(pollMs);
           for (const row of [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
             const { seq, id, topic, key, payload, created_at: createdAt } = row;
@@ -193,11 +198,12 @@ export function postgresBroker<T extends object = Topics>(
           }
         }
       },
-      async keep() {
+      async keep(signal) {
         if (held.size === 0) return;
         await db.query(
           `update queue_message set until = clock_timestamp() + $4 * interval '1 ms' where ${HELD_ROWS}`,
           [group, [...held], holder, leaseMs],
+          { signal },
         );
       },
       async release() {

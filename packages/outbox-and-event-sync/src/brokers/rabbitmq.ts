@@ -4,16 +4,20 @@
  * @packageDocumentation
  */
 import {
+  abortable,
   choiceOption,
+  Deadlines,
   deferred,
   describeError,
+  type Health,
   identifierOption,
-  onAbort,
+  linkSignals,
   optionNames,
-  retry,
   type Runtime,
+  sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -27,53 +31,18 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { stringsOf } from './headers.js';
+import {
+  type AmqpBrokerChannel,
+  type AmqpBrokerConnection,
+  type AmqpConfirmChannel,
+  type AmqpMessage,
+  type Line,
+  openLine,
+} from './rabbitmq-line.js';
+import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
-/** A message of `amqplib`. */
-export interface AmqpMessage {
-  readonly content: Buffer;
-  readonly fields: { readonly routingKey: string };
-  readonly properties: {
-    readonly messageId?: unknown;
-    readonly timestamp?: unknown;
-    readonly headers?: Readonly<Record<string, unknown>> | undefined;
-  };
-}
-
-/** The methods of a channel of `amqplib` that the broker calls. */
-export interface AmqpBrokerChannel {
-  assertExchange(name: string, type: string, options: object): Promise<unknown>;
-  assertQueue(name: string, options: object): Promise<unknown>;
-  bindQueue(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
-  bindExchange(destination: string, source: string, key: string): Promise<unknown>;
-  prefetch(count: number): Promise<unknown>;
-  consume(
-    queue: string,
-    receive: (message: AmqpMessage | null) => void,
-  ): Promise<{ readonly consumerTag: string }>;
-  cancel(consumerTag: string): Promise<unknown>;
-  ack(message: AmqpMessage): void;
-  close(): Promise<void>;
-  on(event: string, listener: (message: AmqpMessage) => void): unknown;
-}
-
-/** A confirm channel of `amqplib`. */
-export interface AmqpConfirmChannel extends AmqpBrokerChannel {
-  publish(
-    exchange: string,
-    key: string,
-    content: Buffer,
-    options: object,
-    confirmed: (error: unknown) => void,
-  ): boolean;
-}
-
-/** The methods of a connection of `amqplib` (0.10, 1 or 2) that the broker calls. */
-export interface AmqpBrokerConnection {
-  createConfirmChannel(): Promise<AmqpConfirmChannel>;
-  close(): Promise<void>;
-  on(event: string, listener: () => void): unknown;
-}
+export type { AmqpBrokerChannel, AmqpBrokerConnection, AmqpConfirmChannel, AmqpMessage };
 
 /** Options of {@link rabbitmqBroker}. */
 export interface RabbitmqBrokerOptions extends BrokerOptions {
@@ -119,7 +88,8 @@ const CREATED_HEADER = 'quorate-created-at';
 /**
  * RabbitMQ as a broker, with a durable queue for each group. `connect` opens a connection, such as `() => connect(url)` of
  * `amqplib`. The broker opens one to publish and one for each subscription, because RabbitMQ stops reading from a connection
- * that publishes when it runs out of memory, and opens them again when they are lost.
+ * that publishes when it runs out of memory, and opens them again when they are lost or fall silent. The server frees the
+ * messages of a machine that vanished after two heartbeats, so add `?heartbeat=5` to the address.
  *
  * A message counts as published once RabbitMQ has confirmed that a queue has it.
  */
@@ -134,6 +104,7 @@ export function rabbitmqBroker<T extends object = Topics>(
     queueType: true,
     queueArguments: true,
     withoutSubscriber: true,
+    timeoutMs: true,
     runtime: true,
     onError: true,
     logger: true,
@@ -149,19 +120,12 @@ export function rabbitmqBroker<T extends object = Topics>(
     queueType: choiceOption('queueType', queueType ?? 'quorum', ['quorum', 'classic']),
     queueArguments: queueArguments ?? {},
     withoutSubscriber: choiceOption('withoutSubscriber', withoutSubscriber ?? 'fail', ['fail', 'drop']),
+    timeoutMs: timeoutOption(common),
   });
   return createBroker<T>(driver, common);
 }
 
-type Layout = Required<Omit<RabbitmqBrokerOptions, keyof BrokerOptions>>;
-
-/** An open channel with a connection of its own. */
-interface Line {
-  readonly channel: AmqpConfirmChannel;
-  /** Aborts when the connection or the channel has ended. */
-  readonly lost: AbortSignal;
-  readonly close: () => Promise<void>;
-}
+type Layout = Required<Omit<RabbitmqBrokerOptions, keyof BrokerOptions>> & { readonly timeoutMs: number };
 
 class RabbitmqDriver implements BrokerDriver {
   readonly name = 'RabbitMQ';
@@ -169,17 +133,20 @@ class RabbitmqDriver implements BrokerDriver {
   /** Messages that no queue wants, once for each copy. RabbitMQ returns a message just before it confirms it. */
   readonly #returned: AmqpMessage[] = [];
   readonly #underWay = new Set<Promise<unknown>>();
+  readonly #deadlines: Deadlines;
   #publisher: Promise<Line> | undefined;
 
   constructor(
     readonly connect: () => Promise<AmqpBrokerConnection>,
     readonly runtime: Runtime,
     readonly layout: Layout,
-  ) {}
+  ) {
+    this.#deadlines = new Deadlines(runtime);
+  }
 
   readonly publish: BrokerDriver['publish'] = (records) => {
     const outcomes = this.#publishing().then((line) =>
-      publishByKey(records, (record) => this.#send(line, record)),
+      publishByKey(records, (record) => line.answer(this.#send(line, record))),
     );
     this.#underWay.add(outcomes);
     return outcomes.finally(() => this.#underWay.delete(outcomes));
@@ -246,7 +213,7 @@ class RabbitmqDriver implements BrokerDriver {
     // On a line of its own, because RabbitMQ ends the channel when it refuses.
     const line = await this.#open();
     try {
-      await this.#declareQueue(line.channel, topics, group, ordered);
+      await line.answer(this.#declareQueue(line.channel, topics, group, ordered));
     } finally {
       await line.close();
     }
@@ -298,14 +265,14 @@ class RabbitmqDriver implements BrokerDriver {
       const line = await this.#open();
       try {
         // Again, in case that somebody has deleted it.
-        await this.#declareQueue(line.channel, topics, group, ordered);
+        await line.answer(this.#declareQueue(line.channel, topics, group, ordered));
       } catch (error) {
         await line.close();
         throw error;
       }
       return line;
     };
-    const consumer = new RabbitmqConsumer(open, request, this.runtime);
+    const consumer = new RabbitmqConsumer(open, request, this.runtime, this.layout.timeoutMs);
     await consumer.start();
     return consumer;
   };
@@ -335,47 +302,22 @@ class RabbitmqDriver implements BrokerDriver {
 
   /** Opens a connection with a channel, and makes sure that the exchange exists: a missing one would end the channel. */
   async #open(): Promise<Line> {
-    const ended = new AbortController();
-    const end = (): void => {
-      ended.abort();
-    };
-    let connection: AmqpBrokerConnection | undefined;
+    const { exchange, exchangeType, timeoutMs } = this.layout;
+    const line = await openLine(this.connect, this.#deadlines, timeoutMs);
     try {
-      connection = await this.connect();
-      connection.on('error', () => undefined); // `close` follows
-      connection.on('close', end);
-      const channel = await connection.createConfirmChannel();
-      channel.on('error', () => undefined);
-      channel.on('close', end);
-      const { exchange, exchangeType } = this.layout;
-      await channel.assertExchange(exchange, exchangeType, { durable: true });
-      const opened = connection;
-      let closed: Promise<void> | undefined;
-      const disconnect = (): Promise<void> =>
-        (closed ??= Promise.resolve()
-          .then(() => opened.close())
-          .catch(() => undefined));
-      // RabbitMQ can end a channel and leave its connection open.
-      onAbort(ended.signal, () => void disconnect());
-      return {
-        channel,
-        lost: ended.signal,
-        async close() {
-          // The channel first: RabbitMQ forgets what was sent on a connection that closes without it.
-          await channel.close().catch(() => undefined);
-          await disconnect();
-          end();
-        },
-      };
+      await line.answer(line.channel.assertExchange(exchange, exchangeType, { durable: true }));
+      return line;
     } catch (error) {
-      await connection?.close().catch(() => undefined);
+      await line.close();
       throw unavailable('RabbitMQ cannot be used', error);
     }
   }
 }
 
 class RabbitmqConsumer implements DriverConsumer {
-  readonly #closing = new AbortController();
+  readonly #loop: Loop;
+  readonly #started = deferred();
+  #hasStarted = false;
   #line: Line | undefined;
   #tag = '';
 
@@ -383,70 +325,70 @@ class RabbitmqConsumer implements DriverConsumer {
     readonly open: () => Promise<Line>,
     readonly request: ConsumeRequest,
     readonly runtime: Runtime,
-  ) {}
-
-  async start(): Promise<void> {
-    const line = await this.#receive();
-    void this.#keepReceiving(line);
+    readonly timeoutMs: number,
+  ) {
+    this.#loop = startLoop({
+      runtime,
+      what: 'receiving',
+      // Each request has its own deadline, and several come before the first delivery.
+      turnTimeoutMs: 6 * timeoutMs,
+      backoff: { maxMs: 5_000 },
+      turn: (turn) => this.#receive(turn),
+      report: (error) => {
+        if (this.#hasStarted) request.failed(error);
+        else this.#started.reject(error);
+      },
+    });
   }
 
-  /** Opens a new line whenever the last is lost. */
-  async #keepReceiving(first: Line): Promise<void> {
-    const { signal } = this.#closing;
-    const { failed } = this.request;
-    for (let line = first; ;) {
-      const lost = deferred();
-      onAbort(line.lost, lost.resolve);
-      await lost.promise;
-      if (signal.aborted) return;
-      failed(new BrokerError('BROKER_UNAVAILABLE', 'the connection to RabbitMQ was lost'));
-      try {
-        line = await retry(this.runtime, () => this.#receive(), {
-          attempts: Number.POSITIVE_INFINITY,
-          signal,
-          maxMs: 5_000,
-          onRetry: failed,
-        });
-      } catch {
-        return; // closed meanwhile
+  /** Resolves once it receives, and rejects when the first attempt fails. */
+  async start(): Promise<void> {
+    await this.#started.promise.catch(async (error: unknown) => {
+      await this.close();
+      throw error;
+    });
+  }
+
+  /** Receives on one line, until it is lost or falls silent. A stop leaves it open for the last acknowledgements. */
+  async #receive({ stopping, progress }: Turn): Promise<number> {
+    await this.#line?.close();
+    const line = (this.#line = await this.open());
+    const { channel, lost, answer } = line;
+    const { maxInFlight, group, deliver } = this.request;
+    const receive = (message: AmqpMessage | null): void => {
+      // The server has cancelled the consumer, as when somebody deletes the queue.
+      if (message === null) void line.close();
+      else if (!stopping.aborted) {
+        const acknowledge = (): void => {
+          channel.ack(message);
+        };
+        deliver({ record: toRecord(message), signal: lost, acknowledge });
       }
+    };
+    await answer(channel.prefetch(maxInFlight));
+    this.#tag = (await answer(channel.consume(group, receive))).consumerTag;
+    this.#hasStarted = true;
+    this.#started.resolve();
+    using open = linkSignals(stopping, lost);
+    for (;;) {
+      progress();
+      await sleep(this.runtime, this.timeoutMs / 3, { signal: open.signal });
+      // A ping: the client's own heartbeats notice silence only after two minutes by default.
+      await abortable(answer(channel.prefetch(maxInFlight)), open.signal);
     }
   }
 
-  async #receive(): Promise<Line> {
-    const line = await this.open();
-    this.#line = line;
-    const { channel, lost } = line;
-    const { maxInFlight, group, deliver } = this.request;
-    await channel.prefetch(maxInFlight);
-    const { consumerTag } = await channel.consume(group, (message) => {
-      // The server has cancelled the consumer, as when somebody deletes the queue.
-      if (message === null) void line.close();
-      else if (!this.#closing.signal.aborted) {
-        deliver({
-          record: toRecord(message),
-          signal: lost,
-          acknowledge: () => {
-            channel.ack(message);
-          },
-        });
-      }
-    });
-    this.#tag = consumerTag;
-    // It was closed while it connected again.
-    if (this.#closing.signal.aborted) await line.close();
-    return line;
-  }
+  readonly health = (): Health => this.#loop.health();
 
   readonly stop = async (): Promise<void> => {
-    this.#closing.abort();
+    await this.#loop.stop(Infinity);
     // A cancel would activate a standby, which would get later messages while this member still holds earlier ones.
     if (this.request.ordered) return;
-    if (this.#line?.lost.aborted === false) await this.#line.channel.cancel(this.#tag);
+    if (this.#line?.lost.aborted === false) await this.#line.answer(this.#line.channel.cancel(this.#tag));
   };
 
   readonly close = async (): Promise<void> => {
-    this.#closing.abort();
+    await this.#loop.stop(Infinity);
     await this.#line?.close();
   };
 }

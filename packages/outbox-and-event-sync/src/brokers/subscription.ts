@@ -14,18 +14,25 @@ import {
   type ErrorReporter,
   type ErrorReportOptions,
   functionOption,
+  type Health,
   identifierOption,
   integerOption,
   linkSignals,
   optionNames,
-  type Place,
-  Places,
   randomId,
   retry,
   type Runtime,
   sleep,
   withSpan,
 } from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  FairShare,
+  HealthTracker,
+  type Slot,
+  validate,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
 import type { PayloadSchema } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
@@ -50,7 +57,8 @@ export type ConsumerHandler<T extends object = Topics> = (
 /** Options of a subscription. */
 export interface SubscribeOptions<T extends object = Topics> extends ErrorReportOptions {
   /**
-   * The most handlers that run at a time. One that takes longer than a second gives its place to another.
+   * The most handlers that run at a time. One that takes longer than a second frees its slot, and a free slot goes to
+   * the topic with the fewest handlers.
    * @defaultValue 16
    */
   readonly concurrency?: number;
@@ -85,9 +93,11 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
 export interface Subscription extends AsyncDisposable {
   /** Messages that this member holds and has not acknowledged. */
   readonly inFlight: number;
+  /** Whether it reaches the broker. A member that stands by is `working`; handlers that fail do not count. */
+  readonly health: () => Health;
   /**
    * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 5_000), and
-   * gives the rest back, so that another member goes on at once. Waits at most 5 s longer for a silent server.
+   * gives the rest back, so that another member goes on at once. Waits at most a second longer for a silent server.
    * Never rejects. Idempotent.
    */
   readonly close: (options?: { readonly drainMs?: number | undefined }) => Promise<void>;
@@ -107,8 +117,6 @@ export interface SubscribeSettings {
   readonly reporting: ErrorReportOptions;
 }
 
-/** How long a close waits for a server that does not answer. */
-export const GOODBYE_MS = 5_000;
 /** Headers of a dead letter are short, whatever the error says. */
 const REASON_CHARACTERS = 1_000;
 
@@ -163,8 +171,10 @@ export class GroupSubscription implements Subscription {
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #onClose: () => void;
-  readonly #places: Places;
-  readonly #waiting: (() => void)[] = [];
+  readonly #slots: FairShare;
+  /** The attempts that wait for a slot, by topic. No list is empty. */
+  readonly #waiting = new Map<string, (() => void)[]>();
+  readonly #life: HealthTracker;
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
   readonly #underWay = new Set<Promise<void>>();
@@ -193,13 +203,18 @@ export class GroupSubscription implements Subscription {
     this.#report =
       onError === undefined && logger === undefined ? report : errorReporter(runtime, settings.reporting);
     this.#onClose = onClose;
-    this.#places = new Places(runtime, { limit: settings.concurrency }, () => {
-      while (this.#places.free > 0 && this.#waiting.length > 0) this.#waiting.shift()?.();
+    this.#life = new HealthTracker(runtime);
+    this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
+      this.#admit();
     });
   }
 
   get inFlight(): number {
     return this.#underWay.size;
+  }
+
+  health(): Health {
+    return worstHealth(this.#life.health(), this.#consumer?.health?.());
   }
 
   async start(): Promise<void> {
@@ -236,13 +251,15 @@ export class GroupSubscription implements Subscription {
     this.#closing.abort(new BrokerError('BROKER_CLOSED', 'the subscription closes'));
     this.#roomChanged?.resolve();
     // They see that it is too late to begin, and give their messages back.
-    for (const go of this.#waiting.splice(0)) go();
+    for (const go of [...this.#waiting.values()].flat()) go();
+    this.#waiting.clear();
+    this.#life.stopped();
     const impatience = this.#runtime.setTimer(drainMs, () => {
       this.#ending.abort(
         new BrokerError('BROKER_CLOSED', `the subscription closes, and ${drainMs} ms to drain are over`),
       );
     });
-    using limit = deadline(this.#runtime, drainMs + GOODBYE_MS, { what: 'leaving the group' });
+    using limit = deadline(this.#runtime, drainMs + CLOSE_GRACE_MS, { what: 'leaving the group' });
     try {
       // The consumer is closed even if it could not be stopped; the close tells what is wrong.
       await abortable(Promise.resolve(this.#consumer?.stop()), limit.signal).catch(() => undefined);
@@ -287,12 +304,25 @@ export class GroupSubscription implements Subscription {
     await predecessor;
     try {
       await this.#handle(delivery);
-      await delivery.acknowledge();
+      await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
       if (!delivery.signal.aborted && !this.#closing.signal.aborted)
         this.#report(error, `acknowledging message ${describeValue(delivery.record.id)} failed`);
     }
+  }
+
+  /** Repeats an acknowledgement that failed: the broker would keep the message for as long as this member lives. */
+  async #acknowledge(delivery: Delivery): Promise<void> {
+    const { record, signal } = delivery;
+    await retry(this.#runtime, () => delivery.acknowledge(), {
+      attempts: Number.POSITIVE_INFINITY,
+      maxMs: 2_000,
+      retryable: () => !signal.aborted && !this.#closing.signal.aborted,
+      onRetry: (error) => {
+        this.#report(error, `acknowledging message ${describeValue(record.id)} failed, and will be repeated`);
+      },
+    });
   }
 
   /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
@@ -314,12 +344,12 @@ export class GroupSubscription implements Subscription {
     }
   }
 
-  /** Runs the handler once, as soon as there is a place for it. */
+  /** Runs the handler once, as soon as there is a slot for it. */
   async #attempt(
     { record, signal }: Delivery,
     attempt: number,
   ): Promise<{ readonly error: unknown } | undefined> {
-    const place = await this.#place();
+    const slot = await this.#slot(record.topic);
     using ending = linkSignals(signal, this.#ending.signal);
     try {
       signal.throwIfAborted();
@@ -333,17 +363,27 @@ export class GroupSubscription implements Subscription {
     } catch (error) {
       return { error };
     } finally {
-      place.leave();
+      slot.leave();
     }
   }
 
-  #place(): Place | Promise<Place> {
-    if (this.#places.free > 0) return this.#places.take();
-    const place = deferred<Place>();
-    this.#waiting.push(() => {
-      place.resolve(this.#places.take());
+  #slot(topic: string): Slot | Promise<Slot> {
+    if (this.#slots.freeFor(topic) > 0 || this.#closing.signal.aborted) return this.#slots.take(topic);
+    const slot = deferred<Slot>();
+    const waiting = this.#waiting.get(topic) ?? [];
+    this.#waiting.set(topic, waiting);
+    waiting.push(() => {
+      slot.resolve(this.#slots.take(topic));
     });
-    return place.promise;
+    return slot.promise;
+  }
+
+  #admit(): void {
+    for (let topic; (topic = this.#slots.next(this.#waiting.keys())) !== undefined;) {
+      const waiting = this.#waiting.get(topic) ?? [];
+      waiting.shift()?.();
+      if (waiting.length === 0) this.#waiting.delete(topic);
+    }
   }
 
   /** The message as the handler gets it. Throws {@link UnusableMessageError}. */
@@ -363,11 +403,11 @@ export class GroupSubscription implements Subscription {
     }
     if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
     const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
-    const checked = await schema?.['~standard'].validate(payload);
-    if (checked?.issues !== undefined)
+    const checked = schema && (await validate(schema, payload));
+    if (checked?.problem !== undefined)
       throw new UnusableMessageError(
         'SCHEMA_VIOLATION',
-        `the payload does not fit its schema: ${checked.issues.map(({ message }) => message).join('; ')}`,
+        `the payload does not fit its schema: ${checked.problem}`,
       );
     return {
       id,

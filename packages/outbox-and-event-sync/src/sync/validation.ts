@@ -1,7 +1,7 @@
 /** The validate step: keeps changes from a target that break a schema or a business rule. */
 import type { PayloadSchema } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import { describeIssues } from '../schema-issues.js';
+import { describeIssues } from '@quorate/runtime/internal';
 import type { Change } from './contract.js';
 
 /** The checks that a change has to pass. */

@@ -31,7 +31,7 @@ it('takes over from a dead member whose oldest entries were trimmed, though page
   await expect.poll(() => seen).toEqual([27, 28, 29]);
 });
 
-it('begins again with the entries that it gave up, when a late renewal brings its lease back', async () => {
+it('begins again with the entries that it gave up, when its lease ran out while Redis answered', async () => {
   const redis = new Redis(await service('redis'));
   onTestFinished(() => redis.disconnect());
   // Only the member's clock passes the end of the lease, never that of Redis.
@@ -59,7 +59,13 @@ it('begins again with the entries that it gave up, when a late renewal brings it
     },
   });
   const prefix = newName();
-  await using broker = redisBroker(slow(redis), { prefix, leaseMs, runtime });
+  await using broker = redisBroker(slow(redis), {
+    prefix,
+    leaseMs,
+    timeoutMs: 4 * leaseMs,
+    runtime,
+    onError() {},
+  });
   await broker.declare(['placed'], 'mailer');
   await broker.publish(
     [1, 2, 3].map((n) => message('placed', 'a', n)),
@@ -68,24 +74,18 @@ it('begins again with the entries that it gave up, when a late renewal brings it
   await redis.xreadgroup('GROUP', 'mailer', 'dead', 'COUNT', 3, 'STREAMS', `${prefix}:topic:placed`, '>');
 
   const seen: unknown[] = [];
-  const firstPage = hold('XAUTOCLAIM');
+  const firstPage = hold('xautoclaim');
   await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload), { maxInFlight: 1 });
   await firstPage.reached;
-  const renewal = hold('EVAL');
+  const renewal = hold('evalsha');
   await runtime.advance(leaseMs / 3);
   await renewal.reached;
-  await runtime.advance((2 * leaseMs) / 3);
-  // The first page arrives after the end of the lease, and the second after the renewal.
-  const secondPage = hold('XAUTOCLAIM');
+  await runtime.advance(leaseMs);
+  // The first page and the renewal arrive after the end of the lease.
   firstPage.release();
-  await secondPage.reached;
-  const trimming = hold('XINFO');
   renewal.release();
-  await trimming.reached;
-  trimming.release();
-  secondPage.release();
 
-  await expect.poll(() => seen).toContain(3);
+  await expect.poll(() => runtime.advance(100).then(() => seen)).toContain(3);
   expect(seen).toEqual([1, 2, 3]);
 });
 

@@ -1,6 +1,19 @@
 // Kafka acknowledges a partition up to an offset, and a subscription finishes its messages in any order. So each partition
 // is committed up to its oldest unfinished message: after a crash later ones come again, and none is passed over.
-import { coalesce, deferred, describeError, retry, type Runtime } from '@quorate/runtime';
+//
+// No client tells when the server has ended its session. A commit that succeeds shows that it had not, and extends it, so
+// commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
+import {
+  abortable,
+  coalesce,
+  deferred,
+  describeError,
+  type Health,
+  onAbort,
+  retry,
+  type Runtime,
+} from '@quorate/runtime';
+import { HealthTracker, Lease, type Loop, settleWithin, startLoop } from '@quorate/runtime/internal';
 import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
 import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
 import { fromKafka } from './records.js';
@@ -17,13 +30,20 @@ interface Progress extends KafkaPartition {
   committed?: bigint;
 }
 
+/** The share of the session that the lease lasts: the last heartbeat may be older than the last sign of life. */
+const LEASE_SHARE = 0.9;
+
 /** A subscription's place in a consumer group, over rebalances and failures of the client. */
 export class KafkaConsumer implements DriverConsumer {
   readonly #partitions = new Map<string, Progress>();
   readonly #stopping = new AbortController();
   readonly #closed = deferred();
   readonly #heartbeatMs: number;
+  readonly #health: HealthTracker;
   #member: KafkaMember | undefined;
+  /** Ends the present member, after which another joins. */
+  #ended = new AbortController();
+  #lease: Lease | undefined;
   #running: Promise<void> | undefined;
 
   constructor(
@@ -33,6 +53,7 @@ export class KafkaConsumer implements DriverConsumer {
     readonly runtime: Runtime,
   ) {
     this.#heartbeatMs = Math.floor(sessionTimeoutMs / 10);
+    this.#health = new HealthTracker(runtime);
   }
 
   /** Resolves with the first assignment, and rejects if the first member fails before it. */
@@ -47,14 +68,20 @@ export class KafkaConsumer implements DriverConsumer {
       attempts: Number.POSITIVE_INFINITY,
       signal: this.#stopping.signal,
       retryable: () => hasJoined,
-      onRetry: this.request.failed,
+      onRetry: (error) => {
+        this.#health.failed(error);
+        this.request.failed(error);
+      },
     }).catch(started.reject);
     return started.promise;
   }
 
   /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
   async #beMember(joined: () => void): Promise<void> {
-    const ended = deferred<never>();
+    const ended = (this.#ended = new AbortController());
+    const end = (error: unknown): void => {
+      ended.abort(error);
+    };
     const left = deferred();
     const member: KafkaMember = this.client.member({
       group: this.request.group,
@@ -62,11 +89,15 @@ export class KafkaConsumer implements DriverConsumer {
       sessionTimeoutMs: this.sessionTimeoutMs,
       heartbeatMs: this.#heartbeatMs,
       assigned: (partitions) => {
-        if (this.#member === member) this.#assign(partitions);
+        if (this.#member === member) {
+          this.#assign(partitions);
+          this.#confirmed(this.runtime.monotonic());
+        }
         joined();
       },
       receive: async (record, pause) => {
-        const isOpen = (): boolean => this.#member === member && !this.#stopping.signal.aborted;
+        const isOpen = (): boolean => !ended.signal.aborted && !this.#stopping.signal.aborted;
+        if (isOpen() && this.#lease?.isHeld() === false) end(this.#lease.signal.reason);
         if (isOpen()) this.#deliver(record);
         const room = isOpen() ? this.request.room() : left.promise;
         if (pause === undefined) await room;
@@ -77,25 +108,72 @@ export class KafkaConsumer implements DriverConsumer {
             .then(() => {
               if (isOpen()) resume();
             })
-            .catch(ended.reject);
+            .catch(end);
         }
       },
-      ended: ended.reject,
+      ended: end,
     });
     this.#member = member;
+    const renewals = this.#startRenewals();
     try {
-      await Promise.race([member.join().then(() => this.#closed.promise), ended.promise]);
-      await this.#commit(undefined);
+      await abortable(
+        member.join().then(() => this.#closed.promise),
+        ended.signal,
+      );
+      await this.#commit('progress');
     } catch (cause) {
       throw new BrokerError('BROKER_UNAVAILABLE', `receiving from Kafka failed: ${describeError(cause)}`, {
         cause,
       });
     } finally {
+      ended.abort();
+      void renewals.stop(0);
+      this.#lease?.release();
+      this.#lease = undefined;
       this.#member = undefined;
       this.#assign([]);
       left.resolve();
-      await member.leave().catch(this.request.failed);
+      await settleWithin(this.runtime, this.sessionTimeoutMs, member.leave().catch(this.request.failed));
     }
+  }
+
+  #startRenewals(): Loop {
+    const everyMs = this.sessionTimeoutMs / 4;
+    return startLoop({
+      runtime: this.runtime,
+      what: 'committing',
+      firstDelayMs: everyMs,
+      // A commit waits behind a rebalance, which may take a session.
+      turnTimeoutMs: 2 * this.sessionTimeoutMs,
+      keepAlive: false,
+      turn: () => this.#commit('all').then(() => everyMs),
+      report: (error) => {
+        this.#ended.abort(error);
+      },
+    });
+  }
+
+  /** The server had this member at `sentAtMs` or later. */
+  #confirmed(sentAtMs: number): void {
+    this.#health.succeeded();
+    if (this.#lease?.isHeld() === true) {
+      this.#lease.renewed(sentAtMs);
+      return;
+    }
+    const what = `the session in group ${JSON.stringify(this.request.group)}`;
+    const lease = new Lease({
+      runtime: this.runtime,
+      what,
+      leaseMs: LEASE_SHARE * this.sessionTimeoutMs,
+      sentAtMs,
+    });
+    this.#lease = lease;
+    onAbort(lease.signal, () => {
+      this.#health.failed(lease.signal.reason);
+      // An idle member may only be in a long rebalance, which its leaving would make longer.
+      if ([...this.#partitions.values()].some(({ unfinished }) => unfinished.size > 0))
+        this.#ended.abort(lease.signal.reason);
+    });
   }
 
   #assign(partitions: readonly KafkaPartition[]): void {
@@ -127,25 +205,30 @@ export class KafkaConsumer implements DriverConsumer {
       acknowledge: () => {
         if (progress.unfinished.get(offset) === copy) progress.unfinished.delete(offset);
         // The next message of the key does not wait for it. The next commit makes up for one that failed.
-        void this.#commit(undefined);
+        void this.#commit('progress');
       },
     });
   }
 
-  /** Never rejects. */
-  readonly #commit = coalesce<undefined, undefined>(async () => {
+  /** Commits the offsets that have moved, or all of them. Never rejects. */
+  readonly #commit = coalesce<'progress' | 'all', undefined>(async (wanted) => {
+    const [member, { signal }, sentAtMs] = [this.#member, this.#ended, this.runtime.monotonic()];
     const due = new Map<Progress, KafkaOffset>();
     for (const progress of this.#partitions.values()) {
       const { topic, partition, unfinished, next, committed } = progress;
       if (next === undefined) continue;
       const offset = [...unfinished.keys()].reduce((lowest, one) => (one < lowest ? one : lowest), next);
-      if (offset !== committed) due.set(progress, { topic, partition, offset });
+      if (offset !== committed || wanted.includes('all')) due.set(progress, { topic, partition, offset });
     }
+    if (member === undefined || (due.size === 0 && !wanted.includes('all'))) return [];
     try {
-      if (due.size > 0) await this.#member?.commit([...due.values()]);
+      // A member that has received nothing has nothing to lose.
+      if (due.size > 0) await abortable(member.commit([...due.values()]), signal);
+      if (this.#lease !== undefined) this.#confirmed(sentAtMs);
       for (const [progress, { offset }] of due) progress.committed = offset;
     } catch (error) {
-      this.request.failed(error);
+      const hasMoved = [...due].some(([{ committed }, { offset }]) => offset !== committed);
+      if (hasMoved && !signal.aborted) this.request.failed(error);
     }
     return [];
   });
@@ -160,6 +243,8 @@ export class KafkaConsumer implements DriverConsumer {
       timer.cancel();
     });
   }
+
+  readonly health = (): Health => this.#health.health();
 
   readonly stop = (): Promise<void> => {
     this.#stopping.abort();

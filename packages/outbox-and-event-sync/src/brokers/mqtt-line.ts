@@ -1,0 +1,170 @@
+import {
+  abortable,
+  coalesce,
+  DeadlineError,
+  type Deadlines,
+  deferred,
+  describeError,
+} from '@quorate/runtime';
+import { BrokerError } from '@quorate/outbox-and-event-sync';
+
+/** A message that a client of `mqtt` has received. */
+export interface MqttMessage {
+  readonly topic: string;
+  readonly payload: string | Uint8Array;
+  readonly messageId?: number | undefined;
+}
+
+/** The members of a client of `mqtt` (5) that the broker uses. */
+export interface MqttBrokerClient {
+  readonly stream: { write(bytes: Uint8Array): unknown; setNoDelay?(): unknown; destroy?(): unknown };
+  handleMessage(message: MqttMessage, done: (error?: Error) => void): void;
+  publishAsync(topic: string, payload: string, options: { qos: 1 }): Promise<unknown>;
+  subscribeAsync(topics: string[], options: { qos: 1 }): Promise<unknown>;
+  unsubscribeAsync(topic: string): Promise<unknown>;
+  getLastMessageId(): number;
+  endAsync(force: boolean): Promise<void>;
+  on(event: string, listener: (...args: never[]) => void): unknown;
+}
+
+/** The reason code of a message that nobody has subscribed to (MQTT 5, section 3.4.2.1). */
+const NO_MATCHING_SUBSCRIBERS = 16;
+/** The most bytes of a PUBLISH without properties, besides its topic and payload. */
+const PUBLISH_HEADER_BYTES = 10;
+
+/** A connection, from its beginning to its end: it never connects again. */
+export class Line {
+  readonly #lost = new AbortController();
+  readonly #connected = deferred();
+  /** Ids of messages that were confirmed, and that nobody has subscribed to. */
+  readonly #unmatched = new Set<number>();
+  /** Messages that were received, in their order. Acknowledgements must have the same (MQTT 5, section 4.6). */
+  readonly #received: { readonly id: number; isDone: boolean }[] = [];
+  readonly #waiting: (() => void)[] = [];
+  /** How many more messages the server takes before it has confirmed others: its Receive Maximum. */
+  #quota = 65_535;
+  /** The server ends a connection that sends a larger packet, and so fails all other messages too. */
+  #maxPacketBytes = Number.POSITIVE_INFINITY;
+  #closed: Promise<void> | undefined;
+  readonly lost = this.#lost.signal;
+  readonly connected: Promise<void>;
+
+  constructor(
+    readonly client: MqttBrokerClient,
+    readonly limit: { readonly deadlines: Deadlines; readonly timeoutMs: number },
+    receive: ((message: MqttMessage, line: Line) => void) | undefined,
+  ) {
+    // Each packet is small and awaited, so Nagle's algorithm would only delay it.
+    client.stream.setNoDelay?.();
+    // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
+    client.handleMessage = (message, done) => {
+      if (message.messageId !== undefined) receive?.(message, this);
+      done(new Error('acknowledged later'));
+    };
+    client.on(
+      'connect',
+      ({ properties }: { properties?: { receiveMaximum?: number; maximumPacketSize?: number } }) => {
+        this.#quota = properties?.receiveMaximum ?? this.#quota;
+        this.#maxPacketBytes = properties?.maximumPacketSize ?? this.#maxPacketBytes;
+        this.#connected.resolve();
+      },
+    );
+    client.on('packetreceive', (packet: { cmd: string; messageId?: number; reasonCode?: number }) => {
+      if (packet.cmd === 'puback' && packet.reasonCode === NO_MATCHING_SUBSCRIBERS)
+        this.#unmatched.add(packet.messageId ?? 0);
+    });
+    client.on('disconnect', ({ reasonCode }: { reasonCode?: number }) => {
+      this.drop(`the server closed it with reason code ${reasonCode ?? 0}`);
+    });
+    client.on('error', this.drop);
+    client.on('close', () => {
+      this.drop();
+    });
+    this.connected = this.#answer(this.#connected.promise);
+  }
+
+  /** Ends the connection without a goodbye. */
+  readonly drop = (cause?: unknown): void => {
+    const why = cause === undefined ? '' : `: ${describeError(cause)}`;
+    this.#lost.abort(
+      new BrokerError('BROKER_UNAVAILABLE', `the connection to the MQTT server ended${why}`, { cause }),
+    );
+    void this.close();
+    this.client.stream.destroy?.();
+  };
+
+  /** Waits for an answer of the server, and drops the connection if none comes in time. */
+  async #answer(answer: Promise<unknown>): Promise<void> {
+    const { deadlines, timeoutMs } = this.limit;
+    const timer = deadlines.setTimer(timeoutMs, () => {
+      this.drop(new DeadlineError(timeoutMs, 'a request'));
+    });
+    try {
+      await abortable(answer, this.lost);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /** Resolves when the server has confirmed the message, with whether anybody has subscribed to it. */
+  async publish(topic: string, payload: string): Promise<boolean> {
+    const bytes = PUBLISH_HEADER_BYTES + topic.length + Buffer.byteLength(payload);
+    if (bytes > this.#maxPacketBytes)
+      throw new BrokerError(
+        'BROKER_REFUSED',
+        `the MQTT server takes packets of at most ${this.#maxPacketBytes} bytes, and this one has ${bytes}; raise its limit`,
+      );
+    if (this.#quota > 0) this.#quota--;
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    try {
+      this.lost.throwIfAborted();
+      const confirmed = this.client.publishAsync(topic, payload, { qos: 1 });
+      const id = this.client.getLastMessageId();
+      await this.#answer(confirmed);
+      return !this.#unmatched.delete(id);
+    } finally {
+      const next = this.#waiting.shift();
+      if (next === undefined) this.#quota++;
+      else next();
+    }
+  }
+
+  /**
+   * Resolves when Mosquitto with `autosave_on_changes` has saved what it has confirmed. A message that goes straight to a
+   * subscriber is no change to it, but any UNSUBSCRIBE is. It saves after it has answered, and before it reads on.
+   */
+  async save(unusedTopic: string): Promise<void> {
+    await this.#answer(this.client.unsubscribeAsync(unusedTopic));
+    await this.publish(unusedTopic, '');
+  }
+
+  async subscribe(filters: string[]): Promise<void> {
+    await this.#answer(this.client.subscribeAsync(filters, { qos: 1 }));
+  }
+
+  /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged. */
+  readonly acknowledgement = ({ messageId: id = 0 }: MqttMessage): (() => Promise<void>) => {
+    const message = { id, isDone: false };
+    this.#received.push(message);
+    return () => {
+      message.isDone = true;
+      return this.#acknowledgeDone(undefined);
+    };
+  };
+
+  /** Acknowledgements of one turn of the event loop share a write. */
+  readonly #acknowledgeDone = coalesce<undefined, undefined>(() => {
+    const open = this.#received.findIndex(({ isDone }) => !isDone);
+    const done = this.#received.splice(0, open === -1 ? this.#received.length : open);
+    // PUBACK with two bytes that follow, and no reason code: success.
+    if (done.length > 0 && this.#closed === undefined)
+      this.client.stream.write(Buffer.from(done.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
+    return Promise.resolve([]);
+  });
+
+  close(): Promise<void> {
+    // The client may never report its own end when the connection is lost meanwhile.
+    this.#closed ??= this.#answer(this.client.endAsync(this.lost.aborted)).catch(() => undefined);
+    return this.#closed;
+  }
+}

@@ -1,0 +1,128 @@
+import { abortable, DeadlineError, type Deadlines, onAbort } from '@quorate/runtime';
+import { BrokerError } from '@quorate/outbox-and-event-sync';
+import { unavailable } from './unavailable.js';
+
+/** A message of `amqplib`. */
+export interface AmqpMessage {
+  readonly content: Buffer;
+  readonly fields: { readonly routingKey: string };
+  readonly properties: {
+    readonly messageId?: unknown;
+    readonly timestamp?: unknown;
+    readonly headers?: Readonly<Record<string, unknown>> | undefined;
+  };
+}
+
+/** The methods of a channel of `amqplib` that the broker calls. */
+export interface AmqpBrokerChannel {
+  assertExchange(name: string, type: string, options: object): Promise<unknown>;
+  assertQueue(name: string, options: object): Promise<unknown>;
+  bindQueue(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
+  bindExchange(destination: string, source: string, key: string): Promise<unknown>;
+  prefetch(count: number): Promise<unknown>;
+  consume(
+    queue: string,
+    receive: (message: AmqpMessage | null) => void,
+  ): Promise<{ readonly consumerTag: string }>;
+  cancel(consumerTag: string): Promise<unknown>;
+  ack(message: AmqpMessage): void;
+  close(): Promise<void>;
+  on(event: string, listener: (message: AmqpMessage) => void): unknown;
+}
+
+/** A confirm channel of `amqplib`. */
+export interface AmqpConfirmChannel extends AmqpBrokerChannel {
+  publish(
+    exchange: string,
+    key: string,
+    content: Buffer,
+    options: object,
+    confirmed: (error: unknown) => void,
+  ): boolean;
+}
+
+/** The methods of a connection of `amqplib` (0.10, 1 or 2) that the broker calls. */
+export interface AmqpBrokerConnection {
+  createConfirmChannel(): Promise<AmqpConfirmChannel>;
+  close(): Promise<void>;
+  on(event: string, listener: () => void): unknown;
+}
+
+/** An open channel with a connection of its own. */
+export interface Line {
+  readonly channel: AmqpConfirmChannel;
+  /** Aborts when the connection or the channel has ended. */
+  readonly lost: AbortSignal;
+  /** Waits for an answer of the server, and drops the connection if none comes in time. */
+  readonly answer: <T>(answer: Promise<T>) => Promise<T>;
+  readonly close: () => Promise<void>;
+}
+
+/** Opens a connection with a channel. */
+export async function openLine(
+  connect: () => Promise<AmqpBrokerConnection>,
+  deadlines: Deadlines,
+  timeoutMs: number,
+): Promise<Line> {
+  const ended = new AbortController();
+  /** Aborts when a deadline has passed. */
+  const silent = new AbortController();
+  const end = (cause?: unknown): void => {
+    const message = 'the connection to RabbitMQ was lost';
+    ended.abort(
+      cause === undefined ? new BrokerError('BROKER_UNAVAILABLE', message) : unavailable(message, cause),
+    );
+  };
+  /** A server that is short of memory or disk says so, and then reads nothing. Another connection would fare no better. */
+  let isBlocked = false;
+  const answer = async <T>(waiting: Promise<T>): Promise<T> => {
+    const timer = deadlines.setTimer(timeoutMs, () => {
+      if (isBlocked) return;
+      const error = new DeadlineError(timeoutMs, 'a request');
+      end(error);
+      silent.abort(unavailable('RabbitMQ does not answer', error));
+    });
+    return await abortable(waiting, silent.signal).finally(() => {
+      timer.cancel();
+    });
+  };
+  let disconnected: Promise<void> | undefined;
+  const open = async (): Promise<AmqpConfirmChannel> => {
+    const connection = await connect();
+    connection.on('error', () => undefined); // `close` follows
+    connection.on('close', end);
+    connection.on('blocked', () => (isBlocked = true));
+    connection.on('unblocked', () => (isBlocked = false));
+    // RabbitMQ can end a channel and leave its connection open.
+    onAbort(ended.signal, () => {
+      disconnected = answer(Promise.resolve().then(() => connection.close())).catch(() => undefined);
+    });
+    onAbort(silent.signal, () => {
+      destroySocket(connection);
+    });
+    const channel = await connection.createConfirmChannel();
+    channel.on('error', end);
+    channel.on('close', end);
+    return channel;
+  };
+  try {
+    const channel = await answer(open());
+    const close = async (): Promise<void> => {
+      // The channel first: RabbitMQ forgets what was sent on a connection that closes without it.
+      await answer(Promise.resolve().then(() => channel.close())).catch(() => undefined);
+      end();
+      await disconnected;
+    };
+    return { channel, lost: ended.signal, answer, close };
+  } catch (error) {
+    end(error);
+    throw unavailable('RabbitMQ cannot be used', error);
+  }
+}
+
+/** amqplib has no public way to drop a connection. An error of its socket fails its calls and stops its heartbeats. */
+function destroySocket(model: object): void {
+  const { stream } =
+    (model as { connection?: { stream?: { destroy(error: Error): void } } }).connection ?? {};
+  stream?.destroy(new Error('RabbitMQ does not answer'));
+}

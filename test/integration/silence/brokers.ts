@@ -1,0 +1,97 @@
+import { connect as connectSocket } from 'node:net';
+import { jetstream } from '@nats-io/jetstream';
+import { connect as connectNats } from '@nats-io/transport-node';
+import type { Broker, BrokerOptions, Message } from '@quorate/outbox-and-event-sync';
+import { kafkaBroker, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
+import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
+import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
+import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
+import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
+import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import { retry, systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
+import { connect as connectAmqp } from 'amqplib';
+import { Redis } from 'ioredis';
+import { Kafka } from 'kafkajs';
+import { connect as connectMqtt } from 'mqtt';
+import type { Row, Site } from '../../silence/row.js';
+
+type Open = (site: Site, url: string, options: BrokerOptions) => Broker | Promise<Broker>;
+
+/** The clients have the settings of the manual. */
+const BROKERS = {
+  async postgres({ db, directDb, directUrl, leaseMs }, url, options) {
+    await migrate(directDb(), queueSchema);
+    return postgresBroker(url === directUrl ? directDb() : db(), { ...options, leaseMs });
+  },
+  redis: ({ name, leaseMs }, url, options) =>
+    redisBroker(new Redis(url, { lazyConnect: true }), { ...options, prefix: name, leaseMs }),
+  async nats({ name, leaseMs, defer }, url, options) {
+    const connection = await connectNats({ servers: url, pingInterval: 2_000, maxReconnectAttempts: -1 });
+    defer(() => connection.close());
+    return natsBroker(jetstream(connection), { ...options, stream: name, leaseMs });
+  },
+  mqtt: ({ name, leaseMs }, url, options) =>
+    mqttBroker((settings) => connectMqtt(url, settings), { ...options, prefix: name, leaseMs }),
+  rabbitmq: ({ name }, url, options) =>
+    rabbitmqBroker(() => connectAmqp(`${url}?heartbeat=2`), {
+      ...options,
+      exchange: name,
+      queueType: 'classic',
+    }),
+  kafka({ directUrl, leaseMs }, url, options) {
+    // Clients go to the address that the server names, so each socket is led to the relay.
+    const socketFactory = ({ onConnect }: { onConnect: () => void }) =>
+      connectSocket(Number(url.split(':')[1]), '127.0.0.1', onConnect);
+    const kafka = new Kafka({ brokers: [directUrl], requestTimeout: 5_000, logLevel: 0, socketFactory });
+    return kafkaBroker(kafkajsClient(kafka), { ...options, sessionTimeoutMs: leaseMs });
+  },
+} satisfies Record<string, Open>;
+
+/** One side is behind the relay, and the other on the server itself. */
+function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber'): Row {
+  return {
+    parts:
+      side === 'publisher' ? ['Broker', 'BrokerDriver'] : ['Subscription', 'DriverConsumer', 'GroupMember'],
+    backend: server,
+    server,
+    ...(side === 'subscriber' && { takeover: {} }),
+    // Each rebalance takes a session, and the client has its own time-outs.
+    ...(server === 'kafka' && { slow: true, toldWithinMs: 10_000, backWithinMs: 40_000 }),
+    async start(site) {
+      const { name, copy, timeoutMs, tell, defer } = site;
+      const near = await BROKERS[server](site, site.url, { timeoutMs, onError: tell });
+      const far = await BROKERS[server](site, site.directUrl, { onError() {} });
+      const ended = new AbortController();
+      defer(() => (ended.abort(), far.close({ drainMs: 0 })));
+      const [publisher, subscriber] = side === 'publisher' ? [near, far] : [far, near];
+      const seen = new Set<unknown>();
+      const subscribe = () => subscriber.subscribe([name], name, ({ payload }) => seen.add(payload));
+      // On a busy machine the short deadline can pass before any fault.
+      await retry(systemRuntime, subscribe, { attempts: 20, maxMs: 1_000 });
+      let count = 0;
+      return {
+        health: () => near.health(),
+        close: (options) => (ended.abort(), near.close(options)),
+        work() {
+          const id = `${copy}-${++count}`;
+          const message = { id, topic: name, key: id, payload: id, headers: {}, createdAt: 0 } as Message;
+          const publish = async () => {
+            const [outcome] = await publisher.publish([message], ended.signal);
+            if (outcome !== 'published') throw new Error('not published', { cause: outcome });
+          };
+          const again = { attempts: Infinity, maxMs: 500, signal: ended.signal };
+          retry(systemRuntime, publish, { ...again, ...(side === 'publisher' && { onRetry: tell }) }).catch(
+            () => {},
+          );
+          return Promise.resolve(() => seen.has(id));
+        },
+      };
+    },
+  };
+}
+
+export const rows: Row[] = (Object.keys(BROKERS) as (keyof typeof BROKERS)[]).flatMap((server) => [
+  row(server, 'publisher'),
+  row(server, 'subscriber'),
+]);
