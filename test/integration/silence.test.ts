@@ -1,7 +1,8 @@
 // Takes every long-running part, with every backend, through the silent days. `SILENCE=tcc-saga` runs one file of rows.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, it, vi } from 'vitest';
+import { afterAll, expect, it, vi } from 'vitest';
+import { missingRows } from '../silence/coverage.js';
 import { throughSilence, throughTakeover, type Timings } from '../silence/days.js';
 import type { Row } from '../silence/row.js';
 import { tableOf } from '../silence/table.js';
@@ -9,12 +10,14 @@ import { tableOf } from '../silence/table.js';
 const { SILENCE: chosen = '', npm_lifecycle_event: script } = process.env;
 const isWhole = script === 'silence';
 const results = new Map<string, Timings>();
+const all: Row[] = [];
 vi.setConfig({ maxConcurrency: 16 });
 
 for (const file of readdirSync(join(import.meta.dirname, 'silence')).filter((name) =>
   name.includes(chosen),
 )) {
   const { rows } = (await import(join(import.meta.dirname, 'silence', file))) as { rows: readonly Row[] };
+  all.push(...rows);
   for (const row of rows.filter(({ slow }) => isWhole || slow !== true)) {
     const name = `${row.parts[0] ?? ''} on ${row.backend}`;
     const record = (timings: Timings) => void results.set(name, { ...results.get(name), ...timings });
@@ -26,6 +29,17 @@ for (const file of readdirSync(join(import.meta.dirname, 'silence')).filter((nam
       record(await throughTakeover(row));
     });
   }
+}
+
+if (chosen === '') {
+  it('every long-running part and every backend has a row', () => {
+    expect(missingRows(all)).toEqual([]);
+    const without = all.filter(({ parts, backend }) => !parts.includes('Relay') && backend !== 'zeromq');
+    expect(missingRows(without)).toEqual([
+      'outbox-and-event-sync.api.txt: the type Relay',
+      'transport.api.txt: the backend zeromq',
+    ]);
+  });
 }
 
 afterAll(() => {

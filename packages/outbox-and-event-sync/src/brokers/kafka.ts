@@ -7,6 +7,7 @@ import {
   describeError,
   integerOption,
   InvalidOptionError,
+  onAbort,
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
@@ -87,12 +88,12 @@ export function kafkaBroker<T extends object = Topics>(
       'the result of kafkajsClient, confluentClient or platformaticClient',
     );
 
-  const limit = {
-    timeoutMs: timeoutOption(options, 25_000),
-    what: 'the request (the client replaces a silent connection after its request time-out, such as requestTimeout of KafkaJS)',
-  };
+  const limit = { timeoutMs: timeoutOption(options, 25_000), what: 'the request' };
   const sendInTime: KafkaClient['send'] = (topic, batch) =>
-    withDeadline(runtime, limit, () => client.send(topic, batch));
+    withDeadline(runtime, limit, (overdue) => {
+      onAbort(overdue, () => client.reconnect?.());
+      return client.send(topic, batch);
+    });
 
   const underWay = new Set<Promise<unknown>>();
   const driver: BrokerDriver = {

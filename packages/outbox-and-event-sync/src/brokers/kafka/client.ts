@@ -52,6 +52,8 @@ export interface KafkaMember {
 export interface KafkaClient {
   /** Resolves when all in-sync replicas have the records, each in the partition of its key, in their order. */
   readonly send: (topic: string, records: readonly KafkaRecord[]) => Promise<unknown>;
+  /** Gives up the connections of `send`, which have fallen silent. The next call opens new ones. */
+  readonly reconnect?: () => void;
   readonly member: (request: KafkaJoin) => KafkaMember;
   readonly close: () => Promise<void>;
 }

@@ -103,6 +103,10 @@ function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient
     await producer.connect();
     return producer;
   };
+  const close = async (): Promise<void> => {
+    const producer = await connected?.catch(() => undefined);
+    await producer?.disconnect();
+  };
   return {
     async send(topic, messages) {
       connected ??= connect().catch((error: unknown) => {
@@ -111,10 +115,12 @@ function sender(create: () => Producer, sendSettings?: object): Omit<KafkaClient
       });
       return (await connected).send({ topic, messages, ...sendSettings });
     },
-    async close() {
-      const producer = await connected?.catch(() => undefined);
-      await producer?.disconnect();
+    // KafkaJS keeps a connection on which its requests time out.
+    reconnect() {
+      close().catch(() => undefined);
+      connected = undefined;
     },
+    close,
   };
 }
 
