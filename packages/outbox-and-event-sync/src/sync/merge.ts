@@ -1,6 +1,7 @@
 /** The merge step: decides what a target stores when changes meet its records. Pure. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Change, Conflict } from './contract.js';
+import { hiddenDigits } from './exact-values.js';
 
 /**
  * Chooses between a stored record and a change of it. `version`: the higher counter or hybrid time wins, and the stored record
@@ -22,12 +23,23 @@ export function mergeChanges<Row>(
   changes: readonly Change<Row>[],
   merge: Merge<Row> = 'version',
 ): Merged<Row> {
+  return mergeInto(records, changes, merge, 'replace');
+}
+
+/** Like {@link mergeChanges}. With `keep`, a field that a change lacks keeps its stored value. */
+export function mergeInto<Row>(
+  records: readonly Change<Row>[],
+  changes: readonly Change<Row>[],
+  merge: Merge<Row>,
+  missingFields: 'replace' | 'keep',
+): Merged<Row> {
   const present = new Map(records.map((record) => [record.key, record]));
   const writes = new Map<string, Change<Row>>();
   const conflicts: Conflict<Row>[] = [];
   for (const change of changes) {
     const stored = present.get(change.key);
-    const incoming = completed(change, present);
+    const keeps = missingFields === 'keep' && stored !== undefined && change.row !== undefined;
+    const incoming = completed(keeps ? { base: change.key, ...change } : change, present);
     if (incoming === undefined) {
       conflicts.push({ stored, incoming: change, kept: stored });
       continue;
@@ -55,7 +67,10 @@ function completed<Row>(
 ): Change<Row> | undefined {
   if (base === undefined) return change;
   const rest = present.get(base)?.row;
-  return rest === undefined ? undefined : { ...change, row: { ...rest, ...change.row } };
+  const given = Object.entries(change.row ?? {}).filter(([, value]) => value !== undefined);
+  return rest === undefined
+    ? undefined
+    : { ...change, row: { ...rest, ...Object.fromEntries(given) } as Row };
 }
 
 /** Positive when `incoming` is newer. A deletion may carry the version of the record that it deletes. */
@@ -76,5 +91,6 @@ function sameRow(stored: unknown, incoming: unknown): boolean {
 
 function comparable(value: unknown): unknown {
   if (typeof value === 'boolean') return value ? '1' : '0';
-  return typeof value === 'number' || typeof value === 'bigint' ? String(value) : (value ?? null);
+  if (typeof value === 'number' || typeof value === 'bigint') return String(value);
+  return typeof value === 'object' && value !== null ? [value, hiddenDigits(value)] : (value ?? null);
 }

@@ -19,8 +19,9 @@ export function validator<Row>({
   schema,
   validate,
   quarantine,
-}: ValidationOptions<Row>): (changes: readonly Change<Row>[]) => Promise<Change<Row>[]> {
-  if ((schema ?? validate) !== undefined && typeof quarantine !== 'function')
+}: ValidationOptions<Row>): (changes: readonly Change<Row>[]) => Promise<readonly Change<Row>[]> {
+  if ((schema ?? validate) === undefined) return (changes) => Promise.resolve(changes);
+  if (typeof quarantine !== 'function')
     throw new InvalidOptionError(
       'quarantine',
       quarantine,
