@@ -34,6 +34,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
+import { type ParsedPayload, parsePayload } from '../payload-json.js';
 import type { PayloadSchema } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, Delivery, DriverConsumer } from './contract.js';
@@ -389,9 +390,9 @@ export class GroupSubscription implements Subscription {
   /** The message as the handler gets it. Throws {@link UnusableMessageError}. */
   async #read(record: BrokerRecord, attempt: number): Promise<object> {
     const { id, topic, key, headers, createdAt } = record;
-    let payload: unknown;
+    let parsed: ParsedPayload;
     try {
-      payload = JSON.parse(record.payload);
+      parsed = parsePayload(record.payload);
     } catch (cause) {
       throw new UnusableMessageError(
         'MALFORMED_MESSAGE',
@@ -403,7 +404,7 @@ export class GroupSubscription implements Subscription {
     }
     if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
     const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
-    const checked = schema && (await validate(schema, payload));
+    const checked = schema && (await validate(schema, parsed.payload));
     if (checked?.problem !== undefined)
       throw new UnusableMessageError(
         'SCHEMA_VIOLATION',
@@ -415,7 +416,8 @@ export class GroupSubscription implements Subscription {
       key,
       headers,
       createdAt,
-      payload: checked === undefined ? payload : checked.value,
+      ...parsed,
+      ...(checked && { payload: checked.value }),
       attempts: attempt - 1,
     };
   }

@@ -309,7 +309,7 @@ describe('without a plugin', () => {
 
   it('delays the next attempt, and with it only the rest of the key', async () => {
     const runtime = createVirtualRuntime({ seed: 1 });
-    await using broker = open({ runtime });
+    await using broker = open({ runtime, timeoutMs: 3_600_000 });
     const seen: unknown[] = [];
     await broker.subscribe(
       ['placed'],

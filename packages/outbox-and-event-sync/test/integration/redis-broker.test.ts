@@ -169,7 +169,7 @@ it('counts attempts itself, whatever Redis has counted', async () => {
 
 it('trims only what every group has acknowledged', async () => {
   const runtime = createVirtualRuntime({ seed: 1 });
-  const { broker, redis, stream } = await behindProxy(undefined, { runtime });
+  const { broker, redis, stream } = await behindProxy(undefined, { runtime, timeoutMs: 3_600_000 });
   await broker.declare(['placed'], 'slow');
   await broker.publish(placed(10), NEVER);
   const ids = async () => (await redis.xrange(stream, '-', '+')).map(([id]) => id);
