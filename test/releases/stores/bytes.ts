@@ -148,8 +148,11 @@ const sessions = (version: 1 | 2): Store<{ commands: string[]; snapshot: string 
     since: version,
     write,
     async read(_, saved) {
+      const present = await write();
+      assert.deepEqual(present.commands, saved.commands);
       // The second release wrote version 2 for both.
-      if (saved.snapshot.startsWith(`0${version}`, 8)) assert.deepEqual(await write(), saved);
+      const isOfVersion = ({ snapshot }: typeof saved) => snapshot.startsWith(`0${version}`, 8);
+      if ([present, saved].every(isOfVersion)) assert.equal(present.snapshot, saved.snapshot);
       const machine = new SessionMachine(new KvMachine());
       await machine.restore(Readable.from([Buffer.from(saved.snapshot, 'hex')]));
       assert.equal(machine.clockMs, version === 1 ? 100_002 : 70_002);
