@@ -142,6 +142,8 @@ export interface LockBackend {
   /** Shown in errors and events. */
   readonly name: string;
   readonly capabilities: LockCapabilities;
+  /** Added to the error of a call that was not answered in time, such as the client's setting against silent connections. */
+  readonly silenceAdvice?: string;
   /**
    * Makes a claim, or renews an existing one and returns its state. An owner that has the lock is granted it again,
    * with the same fence, for `leaseMs` from now; an owner that waits keeps its place for as long. It never shortens
@@ -163,9 +165,11 @@ export interface LockBackend {
   release(claim: ClaimId, call: BackendCall): Promise<ReleaseResult>;
   /** Tells who holds the key. Leave it out where the server cannot tell; `observe` then throws. */
   inspect?(key: string, call: BackendCall): Promise<LockStatus>;
+  /** Resolves when the server has answered. For `health()`, which uses `inspect` without it. */
+  ping?(call: BackendCall): Promise<unknown>;
   /**
    * Closes everything that the backend itself opened, but never the client that it was given. Called once, after every
-   * release.
+   * release, or when the time for them is over. When the signal aborts, drop whatever is still open.
    */
-  close(): Promise<void>;
+  close(call?: BackendCall): Promise<void>;
 }

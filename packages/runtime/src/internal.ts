@@ -11,6 +11,7 @@ export {
   type LeaseOptions,
   renewalSchedule,
 } from './held-lease.js';
+export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
 export {
   describeIssues,
@@ -19,3 +20,4 @@ export {
   type Validated,
   type Validator,
 } from './standard-schema.js';
+export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
