@@ -55,6 +55,7 @@ export async function openNode<R, Q, A>(
   };
   site.atEnd(close);
   await until('a leader', () => {
+    log.stopped.throwIfAborted();
     const { leader, applied, last } = log.status();
     return leader === 'a' && applied === last;
   });
