@@ -58,7 +58,9 @@ test('a branch that writes through a function takes part in the commit', async (
     { name: 'flight' },
     { name: 'hotel' },
   ]);
-  expect((await db.query('select outcome from tx_decision')).rows).toEqual([{ outcome: 'commit' }]);
+  // The table also has a row for the manager's epoch.
+  const ofBoth = `select outcome from tx_decision where id like 'quorate/trip/%' and receipts::jsonb ?& array['flights', 'hotels']`;
+  expect((await db.query(ofBoth)).rows).toEqual([{ outcome: 'commit' }]);
 });
 
 test('a watcher learns that an entry expired', async () => {
