@@ -1,0 +1,135 @@
+/**
+ * Repeats the changes of a log in tables that nothing else writes to.
+ *
+ * The fast way writes only the last state of each row, with a few statements a table. Where a constraint objects, or the copy
+ * is not as the log expects, the changes are made one by one in the order that the source accepted.
+ */
+import { isForeignKeyViolation, isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
+import type { Change, Conflict } from './contract.js';
+import { uniqueConflict } from './merge-rows.js';
+import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from './table-rows.js';
+import type { Table } from './table.js';
+
+type Changes = readonly Change<SqlRow>[];
+
+/** The tables of a copy, parents first, and the way from a change to its table. */
+export interface Copy {
+  readonly tables: readonly Table[];
+  readonly tableOf: (change: Change<SqlRow>) => Table;
+}
+
+/** The last state of a row, and whether the copy has an earlier one. */
+interface Net {
+  readonly existed: boolean;
+  readonly change: Change<SqlRow>;
+}
+
+class RowMissing extends Error {}
+
+/** Stores the rows of a full load. */
+export async function loadRows(
+  tx: SqlTransaction,
+  { tables, tableOf }: Copy,
+  changes: Changes,
+): Promise<void> {
+  // In a cycle of foreign keys no order of rows is right. The source has checked them.
+  const hasCycle = tables.some(({ layout }, index) =>
+    tables.slice(index).some((later) => layout.parents.includes(later.layout.id)),
+  );
+  if (hasCycle && tx.dialect === 'postgres')
+    await tx.query(`select set_config(name, 'replica', true) from pg_settings
+      where name = 'session_replication_role' and current_setting('is_superuser')::bool`);
+  for (const table of tables) {
+    const rows = tables.length === 1 ? changes : changes.filter((change) => tableOf(change) === table);
+    await insertRows(tx, table, rows, hasCycle ? ['foreign_key_checks = 0'] : []).catch((error: unknown) => {
+      throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
+    });
+  }
+}
+
+/** Stores changes. A change of a row that the copy lacks is a conflict. */
+export async function replayChanges(
+  tx: SqlTransaction,
+  copy: Copy,
+  changes: Changes,
+): Promise<readonly Conflict<SqlRow>[]> {
+  const needsOrder = (change: Change<SqlRow>): boolean =>
+    change.formerKey !== undefined || (change.row === undefined && copy.tableOf(change).key.length === 0);
+  if (changes.length === 0) return [];
+  if (!changes.some(needsOrder)) {
+    try {
+      await tx.savepoint((inner) => together(inner, copy, changes));
+      return [];
+    } catch (error) {
+      if (!(error instanceof RowMissing) && !isUniqueViolation(error) && !isForeignKeyViolation(error))
+        throw error;
+    }
+  }
+  const conflicts: Conflict<SqlRow>[] = [];
+  let moved: string | undefined;
+  for (const change of changes) {
+    const table = copy.tableOf(change);
+    const isDone = change.row === undefined && change.key === moved;
+    moved = change.formerKey;
+    if (isDone) continue;
+    const conflict = await alone(tx, table, change).catch((error: unknown) => {
+      throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
+    });
+    if (conflict !== undefined) conflicts.push(conflict);
+  }
+  return conflicts;
+}
+
+/** Deletions come last, so that none cascades to a row that got another parent. */
+async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: Changes): Promise<void> {
+  const nets = new Map(tables.map((table) => [table, new Map<unknown, Net>()]));
+  for (const change of changes) {
+    const table = tableOf(change);
+    const rows = nets.get(table);
+    const key = table.key.length === 0 ? change : change.key;
+    const before = rows?.get(key);
+    const rest = change.base === undefined ? undefined : before?.change.row;
+    rows?.set(key, {
+      existed: before?.existed ?? change.inserted !== true,
+      change: rest === undefined ? change : { ...change, row: { ...rest, ...change.row } },
+    });
+  }
+  const pick = (table: Table, existed: boolean, exists: boolean): Change<SqlRow>[] =>
+    [...(nets.get(table)?.values() ?? [])]
+      .filter((net) => net.existed === existed && (net.change.row !== undefined) === exists)
+      .map(({ change }) => change);
+  for (const table of tables) {
+    await insertRows(tx, table, pick(table, false, true));
+    if (!(await updateRows(tx, table, pick(table, true, true)))) throw new RowMissing();
+  }
+  for (const table of tables.toReversed())
+    await deleteRows(
+      tx,
+      table,
+      pick(table, true, false).map(({ key }) => key),
+    );
+}
+
+async function alone(
+  tx: SqlTransaction,
+  table: Table,
+  incoming: Change<SqlRow>,
+): Promise<Conflict<SqlRow> | undefined> {
+  const { key, row, formerKey, base, inserted } = incoming;
+  const missing = { stored: undefined, incoming, kept: undefined };
+  if (table.key.length === 0 && row === undefined)
+    return (await deleteOne(tx, table, JSON.parse(key) as SqlRow)) ? undefined : missing;
+  if (table.key.length === 0) await insertRows(tx, table, [incoming]);
+  else if (row === undefined) await deleteRows(tx, table, [key]);
+  else {
+    if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
+    // A collation may find the row of another key.
+    const exists = (await readRows(tx, table, [key], 'for update')).some(
+      (stored) => stored.key === table.normalKey(key),
+    );
+    if (!exists && base !== undefined) return missing;
+    await (exists ? updateRows : insertRows)(tx, table, [incoming]);
+    if (!exists && inserted !== true) return { ...missing, kept: incoming };
+  }
+  return undefined;
+}
