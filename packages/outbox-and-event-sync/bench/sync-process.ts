@@ -9,6 +9,8 @@ process.send?.('ready');
 const [args] = (await once(process, 'message')) as [string[]];
 const code = await main(args, {
   out() {},
-  error: (line) => void (/^(loading|following)/.test(line) || console.error(line)),
+  error: (line) => {
+    if (!/^(loading|following)/.test(line)) console.error(line);
+  },
 });
 process.send?.(process.resourceUsage().maxRSS / 1_024, () => process.exit(code));

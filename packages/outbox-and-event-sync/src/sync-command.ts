@@ -32,7 +32,9 @@ const REFUSALS =
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
-  const redraw: Show = (line) => void (process.stderr.isTTY && process.stderr.write(`\r\u001b[K${line}`));
+  const redraw: Show = (line) => {
+    if (process.stderr.isTTY) process.stderr.write(`\r\u001b[K${line}`);
+  };
   const show = output?.error ?? redraw;
   return {
     summary:

@@ -93,7 +93,9 @@ export function exactParsers(types: Types): Types {
         const value = parse(text);
         if (value instanceof Date) return dateText(value, text);
         if (typeof value === 'number')
-          return Number.isFinite(value) && (String(value) === text || /e/.test(text)) ? String(value) : text;
+          return Number.isFinite(value) && (String(value) === text || text.includes('e'))
+            ? String(value)
+            : text;
         if (typeof value === 'bigint' || value === null) return text;
         const mayRound =
           typeof value === 'object' && !(value instanceof Uint8Array) && /[\d.]{16}|:\d\d\.\d{4}/.test(text);

@@ -25,7 +25,7 @@ export async function* copyTables(
   server: Server,
   settings: ReaderSettings,
 ): AsyncGenerator<PgChangeBatch, Checkpoint, undefined> {
-  const { slot, signal, runtime } = settings;
+  const { signal, runtime } = settings;
   const id = Buffer.from(runtime.randomBytes(12)).toString('hex');
   const temporary = `quorate_${id}`;
   settings.limit?.slots.add(temporary);

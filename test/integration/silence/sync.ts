@@ -14,7 +14,7 @@ import { pgChanges } from '@quorate/sql/pg-changes';
 import { isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import pg from 'pg';
-import type { Row, Site } from '../../silence/row.js';
+import type { Row, Running, Site } from '../../silence/row.js';
 
 /** Slots belong to a whole server, and making one waits for the open transactions of all its databases. */
 async function ownServer(defer: Site['defer']): Promise<string> {
@@ -41,7 +41,7 @@ async function published(site: Site, url = site.url, directUrl = site.directUrl)
   return {
     db,
     options: { connect, slot: 'items', publication: 'items', timeoutMs: site.timeoutMs, onError: site.tell },
-    async insert() {
+    insert: async () => {
       const id = `${site.copy}-${++count}`;
       await db.query('insert into item values ($1, $2)', [id, count]);
       return id;
@@ -53,6 +53,11 @@ async function publishedElsewhere(site: Site) {
   const url = await ownServer(site.defer);
   return published(site, url, url);
 }
+
+const controls = (part: Omit<Running, 'work'>): Omit<Running, 'work'> => ({
+  health: () => part.health(),
+  close: (how) => part.close(how),
+});
 
 const has = async (db: SqlDatabase, id: string) =>
   (await db.query(`select 1 from item where id = '${id}'`)).rowCount === 1;
@@ -74,8 +79,7 @@ export const rows: Row[] = [
         }
       })().catch(site.tell);
       return {
-        health: stream.health,
-        close: stream.close,
+        ...controls(stream),
         work: () => insert().then((id) => () => seen.has(id)),
       };
     },
@@ -122,7 +126,7 @@ export const rows: Row[] = [
       const { options, insert } = await published(site);
       const seen = new Set<unknown>();
       let hasCopy = false;
-      const { health, close } = followPostgres({
+      const part = followPostgres({
         ...options,
         target: {
           hasCopy: () => Promise.resolve(hasCopy),
@@ -133,7 +137,7 @@ export const rows: Row[] = [
           },
         },
       });
-      return { health, close, work: () => insert().then((id) => () => seen.has(id)) };
+      return { ...controls(part), work: () => insert().then((id) => () => seen.has(id)) };
     },
   },
   {
@@ -149,10 +153,9 @@ export const rows: Row[] = [
       client.on('error', () => {});
       site.defer(() => [client, direct].forEach((one) => one.disconnect()));
       const target = redisTarget(client, { prefix: `${site.name}:`, timeoutMs: site.timeoutMs * 0.9 });
-      const { health, close } = followPostgres({ ...options, target });
+      const part = followPostgres({ ...options, target });
       return {
-        health,
-        close,
+        ...controls(part),
         work: () => insert().then((id) => () => direct.exists(`${site.name}:item:${id}`)),
       };
     },
@@ -168,14 +171,14 @@ export const rows: Row[] = [
         await migrate(direct, syncSchema);
         await direct.query(TABLE);
         const { timeoutMs, onError } = options;
-        const { health, close } = startSync({
+        const part = startSync({
           name: 'items',
           from: pgTablesSource(options),
           to: sqlTables({ db: site.db() }),
           timeoutMs,
           onError,
         });
-        return { health, close, work: () => insert().then((id) => () => has(direct, id)) };
+        return { ...controls(part), work: () => insert().then((id) => () => has(direct, id)) };
       },
     },
     {
@@ -190,7 +193,7 @@ export const rows: Row[] = [
         for (const name of ['item', 'original']) await direct.query(TABLE.replace('item', name));
         const from = sqlTable({ db: db(), table: 'original', watermark: 'at', timeoutMs });
         const to = sqlTable({ db: db(), table: 'item' });
-        const { health, close } = startSync({
+        const part = startSync({
           name: 'items',
           from,
           to,
@@ -200,8 +203,7 @@ export const rows: Row[] = [
         });
         let at = 100 * copy;
         return {
-          health,
-          close,
+          ...controls(part),
           async work() {
             const id = String(++at);
             await direct.query(`insert into original values ('${id}', ${id})`);
@@ -221,7 +223,7 @@ export const rows: Row[] = [
       await migrate(db, syncSchema);
       await db.query(TABLE.replace('item', 'copy'));
       const { timeoutMs, onError } = options;
-      const { health, close } = startSync({
+      const part = startSync({
         name: 'items',
         from: pgTablesSource(options),
         to: sqlTable({ db, table: 'copy' }),
@@ -230,7 +232,7 @@ export const rows: Row[] = [
       });
       const isCopied = async (id: string) =>
         (await db.query('select from copy where id = $1', [id])).rowCount === 1;
-      return { health, close, work: () => insert().then((id) => () => isCopied(id)) };
+      return { ...controls(part), work: () => insert().then((id) => () => isCopied(id)) };
     },
   },
 ];

@@ -18,7 +18,8 @@ export function remember(value: unknown, text: string): void {
 export function exactText(value: unknown): string | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
   const original = originals.get(value);
-  return original !== undefined && original.state === stateOf(value) ? original.text : undefined;
+  if (original === undefined) return undefined;
+  return original.state === stateOf(value) ? original.text : undefined;
 }
 
 /** The value for a row, given the server's text and what a parser made of it. Floats may be spelled in several ways. */

@@ -68,9 +68,7 @@ function completed<Row>(
   if (base === undefined) return change;
   const rest = present.get(base)?.row;
   const given = Object.entries(change.row ?? {}).filter(([, value]) => value !== undefined);
-  return rest === undefined
-    ? undefined
-    : { ...change, row: { ...rest, ...Object.fromEntries(given) } as Row };
+  return rest === undefined ? undefined : { ...change, row: { ...rest, ...Object.fromEntries(given) } };
 }
 
 /** Positive when `incoming` is newer. A deletion may carry the version of the record that it deletes. */

@@ -34,7 +34,7 @@ export function validator<Row>({
       const reason =
         checked?.issues === undefined ? await validate?.(change) : describeIssues(checked.issues);
       if (reason === undefined) passed.push(change);
-      else await quarantine?.(change, reason);
+      else await quarantine(change, reason);
     }
     return passed;
   };

@@ -47,8 +47,10 @@ describe.each([
       insert into line select id, 'a,"b', 0 from shop; insert into history values (1, 'twice'), (1, 'twice'), (2, null)`);
     const sums = new Set<unknown>();
     let isLoaded = false;
-    const validate = async () =>
-      void (isLoaded && sums.add(String(await copy.sql('select sum(n) from line'))));
+    const validate = async () => {
+      if (isLoaded) sums.add(String(await copy.sql('select sum(n) from line')));
+      return undefined;
+    };
     const run = follow(
       source,
       sqlTables({ db: copy.db }),

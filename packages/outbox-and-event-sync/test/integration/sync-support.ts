@@ -27,7 +27,7 @@ export function postgresAt(url: string): Place {
   const pool = new pg.Pool({ connectionString: url, max: 3 }).on('error', () => {});
   onTestFinished(() => pool.end());
   const sql = async (text: string) =>
-    [await pool.query({ text, rowMode: 'array' })].flat().at(-1)!.rows as unknown[][];
+    [await pool.query({ text, rowMode: 'array' })].flat().at(-1)?.rows as unknown[][];
   return { url, db: pgDatabase(pool), sql };
 }
 
@@ -83,7 +83,7 @@ export function follow(
     ...more,
   }).then(
     () => undefined,
-    (error: Error) => (stopping.signal.aborted ? undefined : (failure = error)),
+    (error: unknown) => (stopping.signal.aborted ? undefined : (failure = error as Error)),
   );
   const stop = async () => {
     stopping.abort();

@@ -127,7 +127,7 @@ const CASES: Case[] = [
 const MAPPED = CASES.flatMap(([, type], index) => (type === undefined ? [] : [index]));
 const ALL = [...CASES.keys()];
 const create = (name: string, columns: number[], side: 0 | 1 = 0) =>
-  `create table ${name} (id int primary key, version int, ${columns.map((index) => `c${index} ${CASES[index]![side]}`).join()})`;
+  `create table ${name} (id int primary key, version int, ${columns.map((index) => `c${index} ${CASES[index]?.[side]}`).join()})`;
 
 /** A database with the table `original`, whose first row is all NULL. */
 async function filled(): Promise<Place> {
@@ -150,7 +150,7 @@ async function filled(): Promise<Place> {
 
 /** The values of a copy that differ from the original, as text. */
 async function differences({ sql }: Place, copy: string, columns = ALL): Promise<unknown[][]> {
-  const pairs = columns.map((index) => `('${CASES[index]![0]}', o.c${index}::text, c.c${index}::text)`);
+  const pairs = columns.map((index) => `('${CASES[index]?.[0]}', o.c${index}::text, c.c${index}::text)`);
   return sql(`set local extra_float_digits = 3; select id, v.* from original o full join ${copy} c using (id),
     lateral (values ('row', o.version::text, c.version::text), ${pairs.join()}) v (type, was, now) where was is distinct from now`);
 }
@@ -162,7 +162,7 @@ it('from PostgreSQL to PostgreSQL, by a table, whatever the driver parses', asyn
   const porsager = connectPostgres(place.url);
   const lossy = new pg.Pool({
     connectionString: place.url,
-    types: { getTypeParser: (oid: number) => ([20, 1700].includes(oid) ? Number : String) } as never,
+    types: { getTypeParser: (oid: number) => ([20, 1700].includes(oid) ? Number : String) },
   });
   onTestFinished(() => Promise.all([porsager.end(), lossy.end()]).then(() => {}));
   for (const [name, db] of Object.entries({
@@ -299,7 +299,7 @@ it('refuses a value that the copy would round or cut, and writes a value that wa
   await place.sql(`create table doc (id int primary key, doc jsonb); insert into doc values (1, '{"a": 1}')`);
   const table = sqlTable({ db: place.db, table: 'doc' });
   const changes = await table.read(['1']);
-  Object.assign(changes[0]!.row!['doc'] as object, { a: 2 });
+  Object.assign(changes[0]?.row?.['doc'] as object, { a: 2 });
   const zone = await place.db.transaction(
     async (tx) => (await table.apply(changes, tx), tx.query('show timezone')),
   );

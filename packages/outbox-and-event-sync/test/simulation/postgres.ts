@@ -90,7 +90,7 @@ class Connection {
   #isDropped = false;
   #heardAtMs = 0;
   #onError: (error: Error) => void = () => {};
-  #snapshot: { position: number; rows: [string, string][] } | undefined;
+  #snapshot: { position: number; rows: [string, string][] } = { position: 0, rows: [] };
   #stream: Stream | undefined;
   #sent = 0;
   readonly #toClient: (() => void)[] = [];
@@ -127,9 +127,15 @@ class Connection {
 
   query(query: Stream | { text: string }): Promise<{ rows: unknown[] }> {
     return new Promise((resolve, reject) => {
-      if ('submit' in query) return this.#start(query);
+      if ('submit' in query) {
+        this.#start(query);
+        return;
+      }
       if (this.isSilent) return;
-      if (this.#isDropped) return this.#deliver(() => reject(new Error('Connection terminated')));
+      if (this.#isDropped) {
+        this.#deliver(() => reject(new Error('Connection terminated')));
+        return;
+      }
       this.#heardAtMs = this.server.simulation.nowMs;
       const rows = this.#answer(query.text);
       this.#deliver(() => resolve({ rows }));
@@ -183,9 +189,9 @@ class Connection {
       return [{ consistent_point: lsn(disk.end) }];
     }
     if (sql.startsWith('fetch'))
-      return this.#snapshot!.rows.splice(0, Number(sql.split(' ')[1])).map(([id, value]) => ({ id, value }));
+      return this.#snapshot.rows.splice(0, Number(sql.split(' ')[1])).map(([id, value]) => ({ id, value }));
     if (sql.includes('pg_copy_logical'))
-      disk.slot = { confirmed: this.#snapshot!.position, flushed: this.#snapshot!.position };
+      disk.slot = { confirmed: this.#snapshot.position, flushed: this.#snapshot.position };
     else if (sql.includes('pg_drop_replication_slot'))
       disk.slot = sql.includes(`'quorate_`) ? disk.slot : undefined;
     else if (!/^(?:begin|commit|declare|close|select 1|select from pg_stat_activity)|limit 0$/.test(sql))
@@ -198,8 +204,11 @@ class Connection {
     stream.submit({
       stream: { pause() {}, resume() {} },
       query: () => {
-        if (this.#isDropped) return this.drop();
-        this.#sent = this.server.disk.slot!.confirmed;
+        if (this.#isDropped) {
+          this.drop();
+          return;
+        }
+        this.#sent = this.server.disk.slot?.confirmed ?? 0;
         const columns = TABLE.columns.flatMap(({ name, key }) => [
           int(1, Number(key)),
           Buffer.from(`${name}\0`),
@@ -212,8 +221,8 @@ class Connection {
       sendCopyFromChunk: (status: Buffer) => {
         if (this.isSilent || this.#isDropped) return;
         this.#heardAtMs = this.server.simulation.nowMs;
-        const slot = this.server.disk.slot!;
-        slot.confirmed = Math.max(slot.confirmed, Number(status.readBigInt64BE(9)));
+        const { slot } = this.server.disk;
+        if (slot !== undefined) slot.confirmed = Math.max(slot.confirmed, Number(status.readBigInt64BE(9)));
         if (status[33] === 1) this.send();
       },
       endCopyFrom: () => this.#deliver(() => stream.handleReadyForQuery()),
@@ -234,7 +243,7 @@ class Connection {
     const next = () =>
       this.runtime.setTimer(this.server.simulation.random() * 4, () => {
         for (let count = 0; count < 4 && this.#toClient.length > 0 && !this.isSilent; count++) {
-          this.#toClient[0]!();
+          this.#toClient[0]?.();
           this.#toClient.shift();
         }
         if (this.#toClient.length > 0 && !this.isSilent) next();

@@ -198,4 +198,4 @@ async function run(simulation: Simulation): Promise<void> {
   if (isForeign()) counts.refusals++;
 }
 
-export const scenarios = [{ name: 'sync-histories', run }] satisfies Scenario[];
+export const scenarios = [{ name: 'sync-histories', run }] satisfies [Scenario];

@@ -5,7 +5,7 @@ import { counts, scenarios } from './sync.scenario.js';
 const { from, count } = testSeeds(60);
 
 it('a copy holds only states that its source had, and ends equal or with a refusal, whatever happens to the histories', async () => {
-  const last = (await runSeeds(scenarios[0]!, { from, count })).at(-1);
+  const last = (await runSeeds(scenarios[0], { from, count })).at(-1);
   if (last?.failure !== undefined) throw new Error(`seed ${last.seed} failed`, { cause: last.failure });
   // Every hard case occurred, or the run proves less than it says.
   if (count > 1) for (const times of Object.values(counts)) expect(times).toBeGreaterThan(5);

@@ -1,4 +1,3 @@
-import type { Socket } from 'node:net';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { type PgChangeBatch, pgChanges, type PgChangesOptions, UNCHANGED } from '@quorate/sql/pg-changes';
 import { isolated, startPostgres } from '@quorate/testing';
@@ -191,9 +190,9 @@ test('reads no more from the server than its buffer holds', async () => {
   const client = connectTo(server.url)();
   const changes = changesOf('bounded', { connect: () => client, maxBufferedBytes: 1_000_000 });
   expect((await next(changes)).changes).toHaveLength(3);
-  const socket = client.connection.stream as Socket;
+  const socket = client.connection.stream;
   await expect.poll(() => socket.isPaused()).toBe(true);
-  expect(socket.bytesRead).toBeLessThan(2_000_000);
+  expect(Reflect.get(socket, 'bytesRead')).toBeLessThan(2_000_000);
   await changes.return(undefined);
 });
 
