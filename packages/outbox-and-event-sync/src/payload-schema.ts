@@ -1,9 +1,21 @@
-import { type StandardSchemaV1, validate } from '@quorate/runtime/internal';
+import { validate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from './errors.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
 export interface PayloadSchema<Output = unknown> {
-  readonly '~standard': Pick<StandardSchemaV1.Props<unknown, Output>, 'version' | 'vendor' | 'validate'>;
+  readonly '~standard': {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+  };
+}
+
+type SchemaResult<Output> =
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
+
+interface SchemaIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
 /**
