@@ -46,6 +46,11 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     return this.#body.query<Row>(text, values);
   }
 
+  /** Shows the server that this process lives. It changes nothing, so it may run beside an open savepoint. */
+  async ping(): Promise<void> {
+    await this.#body.query('select 1');
+  }
+
   async savepoint<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
     functionOption('work', work);
     this.#checkTurn();

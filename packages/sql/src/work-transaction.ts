@@ -38,7 +38,7 @@ export function workTransaction<T, D extends Dialect>(
         keepAlive: false,
         // The next statement of the work, or the commit, fails for the same reason.
         report: () => undefined,
-        turn: () => tx.query('select 1').then(() => everyMs),
+        turn: () => ping(tx).then(() => everyMs),
       });
     });
     try {
@@ -48,4 +48,9 @@ export function workTransaction<T, D extends Dialect>(
       await heartbeats?.stop(Infinity);
     }
   }, limits);
+}
+
+/** Our own transactions refuse other statements beside a savepoint, and have a way around that. */
+function ping(tx: SqlTransaction<Dialect> & { ping?(): Promise<void> }): Promise<unknown> {
+  return tx.ping?.() ?? tx.query('select 1');
 }

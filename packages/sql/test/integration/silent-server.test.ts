@@ -1,6 +1,6 @@
-import { deferred } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { boundedDatabase, workLimits, workTransaction } from '@quorate/sql/internal';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { postgresDatabase } from '@quorate/sql/postgres';
@@ -90,6 +90,17 @@ describe.concurrent.each(['pg', 'postgres', 'mysql2'] as const)('a silent server
     context.expect(await balance(direct)).toBe(1);
     stop.abort();
     await doomed.catch(() => {});
+  });
+
+  it('keeps a transaction whose work is slow, also inside a savepoint', async (context) => {
+    const { db } = await setUp(context);
+    await workTransaction(db, workLimits(6_000), (tx) =>
+      tx.savepoint(async (inner) => {
+        await sleep(systemRuntime, 7_000);
+        await inner.query('update account set balance = 7');
+      }),
+    );
+    context.expect(await balance(db)).toBe(7);
   });
 
   it('leaves no limit on a connection that goes back to the pool', async (context) => {
