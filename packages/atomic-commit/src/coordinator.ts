@@ -45,7 +45,7 @@ export class Coordinator {
   /** The beginning of the names of this process's transactions. */
   readonly own: string;
   readonly #hasEpochs: boolean;
-  readonly #halted = new AbortController();
+  #halted = new AbortController();
   readonly #running = new Map<string, Epoch>();
   /** Epochs whose record may be in the log, and was not handed out for completion. */
   readonly #recorded = new Set<Epoch>();
@@ -60,17 +60,19 @@ export class Coordinator {
     this.own = processPrefix(prefix, randomId(runtime), this.#hasEpochs);
   }
 
-  /** Aborts when the manager has closed. */
+  /** Aborts when the manager's time to close is up. */
   get halted(): AbortSignal {
     return this.#halted.signal;
   }
 
-  /** Ends every call in flight, and refuses further ones. */
-  halt(): void {
+  /** Ends every call until `ending` has settled. `outcome` and `recover` of a closed manager still work. */
+  async halt(ending: Promise<unknown>): Promise<void> {
     this.#halted.abort(new ManagerClosedError());
+    await ending;
+    this.#halted = new AbortController();
   }
 
-  /** Calls a participant or the log, and gives up after `storeTimeoutMs`, with `signal`, or when the manager has closed. */
+  /** Calls a participant or the log, and gives up after `storeTimeoutMs`, with `signal`, or when it is halted. */
   async call<T>(
     what: string,
     work: (options: { readonly signal: AbortSignal }) => Promise<T>,

@@ -11,14 +11,13 @@ import {
   type HealthSource,
   identifierOption,
   linkSignals,
-  numberOption,
   optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import { databaseOption, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { workLimits, type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import type { LogMachine } from './log-machine.js';
 import { lockPosition, type LogPosition, savePosition } from './log-position.js';
 
@@ -48,7 +47,7 @@ export interface FollowOptions extends ErrorReportOptions {
     context: { readonly reset: boolean },
   ) => Promise<void>;
   /**
-   * How long one statement, also of `apply`, and each pause between two may take, in milliseconds. The server ends the
+   * How long one statement may take, also of `apply`, in milliseconds. The server ends the
    * transaction of a silent process after as long. An idle follower checks its database twice in this time.
    * @defaultValue 10_000
    */
@@ -100,7 +99,7 @@ class Follower implements LogFollower {
   readonly #options: FollowOptions;
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
-  readonly #db: SqlDatabase;
+  readonly #limits: WorkLimits;
   readonly #loop: Loop;
   readonly #closed = new AbortController();
   /** The database holds this log up to here. */
@@ -111,14 +110,11 @@ class Follower implements LogFollower {
 
   constructor(options: FollowOptions) {
     const { runtime = systemRuntime, prefix } = options;
-    const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
+    const { timeoutMs = 10_000 } = options;
     this.#options = options;
     this.#runtime = runtime;
     this.#timeoutMs = timeoutMs;
-    this.#db = boundedDatabase(options.db, {
-      statementTimeoutMs: timeoutMs,
-      idleTimeoutMs: timeoutMs,
-    });
+    this.#limits = { ...workLimits(timeoutMs), runtime };
     this.#loop = startLoop({
       runtime,
       what: `following the log for ${prefix}`,
@@ -126,7 +122,9 @@ class Follower implements LogFollower {
       turnTimeoutMs: Math.max(STEP_TIMEOUT_MS, timeoutMs),
       keepAlive: false,
       turn: async ({ signal }) => {
-        const position = await this.#db.transaction((tx) => this.#step(tx), { signal });
+        const position = await workTransaction(options.db, { ...this.#limits, signal }, (tx) =>
+          this.#step(tx),
+        );
         if (position !== undefined) this.#reach(position);
         return timeoutMs / 2;
       },

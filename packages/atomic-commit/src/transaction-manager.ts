@@ -256,8 +256,7 @@ class TwoPhaseManager implements TransactionManager {
     const ending = Promise.all([transactions, this.#recovery.stop(drain.remainingMs())]);
     const completing = ending.then(() => this.#recovery.records.close());
     await settleWithin(runtime, drain.remainingMs() + CLOSE_GRACE_MS, completing);
-    this.#coordinator.halt();
-    await transactions;
+    await this.#coordinator.halt(completing);
   }
 
   #checkParticipants(participants: readonly Participant[]): void {

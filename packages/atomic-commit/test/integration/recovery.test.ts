@@ -113,8 +113,11 @@ it('keeps a decision that names a participant which this process does not know',
 
 it('writes one epoch for the transactions of a second, and completes it at its close', async () => {
   const manager = managerOf([bank.orders, bank.stock], { runtime: createVirtualRuntime() });
-  for (const _ of [1, 2, 3]) await manager.atomic([bank.orders, bank.stock], (both) => transfer(both, 1));
+  const move = () =>
+    manager.atomic([bank.orders, bank.stock], (both, { id }) => transfer(both, 1).then(() => id));
+  const ids = [await move(), await move(), await move()];
   await manager.close();
+  expect(await manager.outcome(ids[0]!)).toBe('commit');
   const { rows } = await bank.ledger.query(
     `select split_part(id, '/', 1) as kind, count(*)::int, count(completed_at)::int as completed from tx_decision ` +
       `where id like '%/${name}/%' group by 1 order by 2`,

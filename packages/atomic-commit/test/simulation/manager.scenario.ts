@@ -21,7 +21,7 @@ interface Process {
 
 /**
  * The real transaction manager and its recovery, several processes of them, in virtual time. Participants and the decision log
- * are maps behind a network that delays calls, and loses them or their answers. Processes die at any moment.
+ * are maps behind a network that delays calls, loses them or their answers, or falls silent. Processes die at any moment.
  */
 class World {
   readonly runtime: VirtualRuntime;
@@ -101,6 +101,8 @@ class World {
     const result = act();
     await travel();
     if (fail(0.02)) throw new Error('the answer was lost');
+    // The connection fell silent.
+    if (fail(0.005)) await new Promise(() => undefined);
     return result;
   }
 
