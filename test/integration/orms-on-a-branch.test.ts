@@ -8,6 +8,7 @@ import {
 } from '@quorate/atomic-commit';
 import { fenceGuard, lockSchema } from '@quorate/distributed-lock/postgres';
 import { createOutbox, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { errorCode } from '@quorate/runtime';
 import { migrate, type SqlTransaction } from '@quorate/sql';
 import { drizzleTransaction } from '@quorate/sql/drizzle';
 import { knexOn, knexTransaction } from '@quorate/sql/knex';
@@ -19,11 +20,11 @@ import { barrier, barrierSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import { sql } from 'drizzle-orm';
 import * as my from 'drizzle-orm/mysql-core';
-import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2';
-import { drizzle } from 'drizzle-orm/node-postgres';
+import { drizzle as drizzleOnMysql, type MySql2Database } from 'drizzle-orm/mysql2';
+import { drizzle, type NodePgDatabase } from 'drizzle-orm/node-postgres';
 import * as pgCore from 'drizzle-orm/pg-core';
 import knex from 'knex';
-import { Kysely, MysqlDialect, PostgresDialect } from 'kysely';
+import { type Generated, Kysely, MysqlDialect, PostgresDialect } from 'kysely';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
@@ -78,7 +79,10 @@ interface Orm {
   ): PromiseLike<unknown>;
 }
 
-const kysely = (db: Kysely<any>, dialect: 'postgres' | 'mysql'): Orm => ({
+const kysely = (
+  db: Kysely<{ invoice: { id: Generated<number>; cents: number } }>,
+  dialect: 'postgres' | 'mysql',
+): Orm => ({
   async insert(cents) {
     const insert = db.insertInto('invoice').values({ cents });
     return dialect === 'mysql'
@@ -90,16 +94,18 @@ const kysely = (db: Kysely<any>, dialect: 'postgres' | 'mysql'): Orm => ({
       work(kysely(trx, dialect), kyselyTransaction(trx, dialect)),
     ),
 });
-const drizzled = (db: any, dialect: 'postgres' | 'mysql'): Orm => ({
+/** The methods that Drizzle has in one dialect or the other. */
+type AnyDrizzle = NodePgDatabase & MySql2Database;
+const drizzled = (db: AnyDrizzle, dialect: 'postgres' | 'mysql'): Orm => ({
   insert: async (cents) =>
     (
       await (dialect === 'mysql'
         ? db.insert(myInvoice).values({ cents }).$returningId()
         : db.insert(pgInvoice).values({ cents }).returning())
-    )[0].id,
+    )[0]?.id,
   transaction: (work, isolationLevel) =>
     db.transaction(
-      (trx: any) => work(drizzled(trx, dialect), drizzleTransaction(trx, dialect)),
+      (trx) => work(drizzled(trx as never, dialect), drizzleTransaction(trx, dialect)),
       isolationLevel && { isolationLevel },
     ),
 });
@@ -110,9 +116,9 @@ const knexed = (db: knex.Knex): Orm => ({
       : (await db('invoice').insert({ cents }, 'id'))[0].id,
   transaction: (work) => db.transaction((trx) => work(knexed(trx), knexTransaction(trx))),
 });
-const prismed = (db: any): Orm => ({
+const prismed = (db: Pick<typeof prisma, 'invoice' | '$transaction'>): Orm => ({
   insert: async (cents) => (await db.invoice.create({ data: { customer: 'a', cents } })).id,
-  transaction: (work) => db.$transaction((trx: any) => work(prismed(trx), prismaTransaction(trx))),
+  transaction: (work) => db.$transaction((trx) => work(prismed(trx), prismaTransaction(trx))),
 });
 
 type Use = (tx: SqlTransaction, work: (orm: Orm) => Promise<unknown>) => Promise<unknown>;
@@ -128,11 +134,11 @@ const orms: readonly (readonly [string, 'postgres' | 'mysql', Use])[] = [
     'mysql',
     (tx, work) => work(kysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPoolOn(tx) }) }), 'mysql')),
   ],
-  ['Drizzle', 'postgres', (tx, work) => work(drizzled(drizzle(pgPoolOn<pg.Pool>(tx)), 'postgres'))],
+  ['Drizzle', 'postgres', (tx, work) => work(drizzled(drizzle(pgPoolOn<pg.Pool>(tx)) as never, 'postgres'))],
   [
     'Drizzle',
     'mysql',
-    (tx, work) => work(drizzled(drizzleOnMysql(mysqlPoolOn<typeof pools.mysql>(tx)), 'mysql')),
+    (tx, work) => work(drizzled(drizzleOnMysql(mysqlPoolOn<typeof pools.mysql>(tx)) as never, 'mysql')),
   ],
   ['Knex', 'postgres', (tx, work) => knexOn(tx, knexes.postgres, (trx) => work(knexed(trx)))],
   ['Knex', 'mysql', (tx, work) => knexOn(tx, knexes.mysql, (trx) => work(knexed(trx)))],
@@ -221,7 +227,7 @@ describe.each(orms)('%s on a branch in %s', (title, dialect, use) => {
   if (title !== 'Kysely' && title !== 'Drizzle') return;
 
   it('refuses an isolation level that a savepoint cannot have, and a statement beside its transaction', async () => {
-    const codeOf = (error: any) => error.code ?? error.cause.code;
+    const codeOf = (error: Error) => errorCode(error) ?? errorCode(error.cause);
     await atomic(async (orm) => {
       expect(
         await orm.transaction(async (inner) => inner.insert(1), 'serializable').then(undefined, codeOf),

@@ -8,8 +8,8 @@ import {
 } from '@quorate/sql';
 import { type TransactionControl, transactionControl } from '@quorate/sql/internal';
 
-/** The savepoints of `tx.savepoint`, which an ORM's transaction on a branch is too. */
-const SCOPED_SAVEPOINT = /^quorate_/;
+/** The beginning of the names of the savepoints of `tx.savepoint`, which an ORM's transaction on a branch is too. */
+const SCOPED_SAVEPOINT = 'quorate_';
 
 /**
  * The caller's statements in one branch. It refuses those that would end the transaction, and all after the end of the work.
@@ -41,7 +41,7 @@ export class BranchWork {
 
   /** Whether {@link BranchWork.seal} will throw. */
   get isMisused(): boolean {
-    const isHalfDone = this.#savepoints.some(({ name }) => SCOPED_SAVEPOINT.test(name));
+    const isHalfDone = this.#savepoints.some(({ name }) => name.startsWith(SCOPED_SAVEPOINT));
     return this.#misuse !== undefined || (isHalfDone && this.failure === undefined);
   }
 

@@ -32,7 +32,7 @@ decisionConformance({
       await transport.start();
       return threePhaseDecisions({ transport, members, storage: createMemoryLog(), timeoutMs: 60_000 });
     });
-    return (await Promise.all(logs))[0]!;
+    return (await Promise.all(logs))[0] ?? expect.unreachable();
   },
 });
 

@@ -9,7 +9,7 @@ import { createMemoryNetwork, createTransport } from '@quorate/transport';
 export interface LogMember {
   readonly log: ReplicatedLog<LogCommit, LogQuery, LogAnswer>;
   readonly machine: LogMachine;
-  close(): Promise<void>;
+  readonly close: () => Promise<void>;
 }
 
 /** Starts a replicated log in this process. */
@@ -38,4 +38,11 @@ export async function logCluster(voters: readonly string[]): Promise<readonly Lo
       };
     }),
   );
+}
+
+/** Starts a log of one member. */
+export async function logOfOne(): Promise<LogMember> {
+  const [member] = await logCluster(['a']);
+  if (member === undefined) throw new Error('no member');
+  return member;
 }

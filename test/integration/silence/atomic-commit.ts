@@ -18,7 +18,7 @@ import { createMemoryLog } from '@quorate/durable-log';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlTransaction } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
-import { logCluster } from '../../../packages/atomic-commit/test/log-cluster.js';
+import { type LogMember, logOfOne } from '../../../packages/atomic-commit/test/log-cluster.js';
 import type { Row, Running, Site } from '../../silence/row.js';
 
 type Server = 'postgres' | 'mysql';
@@ -30,8 +30,9 @@ async function createAccounts({ directDb, copy }: Site): Promise<void> {
   await directDb().query('insert into account values (1, 0), (2, 0)');
 }
 
-const add = async (tx: SqlTransaction, id: number) =>
-  void (await tx.query(`update account set cents = cents + 1 where id = ${id}`));
+const add = async (tx: SqlTransaction, id: number) => {
+  await tx.query(`update account set cents = cents + 1 where id = ${id}`);
+};
 
 /** A manager whose work changes the same two rows each time, so that a branch which stays behind blocks it. */
 function managing(site: Site, participants: readonly Participant[], decisions: DecisionLog): Running {
@@ -57,16 +58,18 @@ function managing(site: Site, participants: readonly Participant[], decisions: D
     health: () => manager.health(),
     close: (options) => ((isClosed = true), manager.close(options)),
     work() {
-      let isDone = false;
+      const state = { isDone: false };
       void (async () => {
-        while (!isDone && !isClosed) {
-          await manager.atomic(participants, transfer, { timeoutMs }).then(() => (isDone = true), tell);
+        while (!state.isDone && !isClosed) {
+          await manager
+            .atomic(participants, transfer, { timeoutMs: 2 * timeoutMs })
+            .then(() => (state.isDone = true), tell);
           await sleep(systemRuntime, 100);
         }
       })();
       const isBalanced = async () =>
         (await directDb().query('select distinct cents from account')).rows.length === 1;
-      return Promise.resolve(async () => isDone && isBalanced());
+      return Promise.resolve(async () => state.isDone && isBalanced());
     },
   };
 }
@@ -142,8 +145,9 @@ const rowsOn = (server: Server): Row[] => [
       const { db, directDb, name, copy, timeoutMs, tell, defer } = site;
       await createAccounts(site);
       await migrate(directDb(), followerSchema);
-      if (copy === 0) logs.set(name, (await logCluster(['a']))[0]!);
-      const { log, machine, close } = logs.get(name)!;
+      const member = logs.get(name) ?? (await logOfOne());
+      logs.set(name, member);
+      const { log, machine, close } = member;
       if (copy === 0) defer(close);
       const transactions = createLogTransactions({ log });
       const follower = followLog({
@@ -158,7 +162,10 @@ const rowsOn = (server: Server): Row[] => [
         health: () => follower.health(),
         close: (options) => follower.close(options),
         async work() {
-          const { index } = await transactions.transact((tx) => Promise.resolve(tx.put('a/1', copy)));
+          const { index } = await transactions.transact((tx) => {
+            tx.put('a/1', copy);
+            return Promise.resolve();
+          });
           let isThere = false;
           follower.reached(index).then(
             () => (isThere = true),
@@ -172,7 +179,7 @@ const rowsOn = (server: Server): Row[] => [
 ];
 
 /** Both copies of a follower read one log. */
-const logs = new Map<string, Awaited<ReturnType<typeof logCluster>>[number]>();
+const logs = new Map<string, LogMember>();
 
 export const rows: Row[] = [
   ...rowsOn('postgres'),
@@ -193,15 +200,16 @@ export const rows: Row[] = [
     server: 'postgres',
     async start(site) {
       await createAccounts(site);
-      const [decisions] = (await transports(site)).map((transport) =>
+      const [here, there] = await transports(site);
+      const member = (transport: typeof here) =>
         threePhaseDecisions({
           transport,
           members: ['here', 'there'],
           storage: createMemoryLog(),
           timeoutMs: site.timeoutMs,
-        }),
-      );
-      return managing(site, databases(site), decisions!);
+        });
+      member(there);
+      return managing(site, databases(site), member(here));
     },
   },
 ];

@@ -91,7 +91,7 @@ describe('roles of PostgreSQL', () => {
     branch.leave();
     const refusal = (await after.orders.finish(id, 'commit').catch((error: unknown) => error)) as Error;
     expect(refusal).toMatchObject({ code: 'RECOVERY_DENIED' });
-    await bank.postgres.query(refusal.message.split('run: ')[1]!);
+    await bank.postgres.query(refusal.message.split('run: ')[1] ?? '');
     expect(await after.orders.finish(id, 'commit')).toBe('done');
     expect(await bank.balances()).toEqual([1, 500]);
     expect(await after.roles()).toEqual([`${name}_b`, `${name}_b`]);
@@ -112,11 +112,11 @@ it('prepares nothing as a user of MySQL who could not recover it, and names the 
   const move = () => manager.atomic([bank.orders, stock], (both) => transfer(both, 10));
   const { rows } = await bank.mysql.query<{ version: string }>('select version() as version');
   // MariaDB asks for no privilege.
-  if (!rows[0]!.version.includes('MariaDB')) {
+  if (rows[0]?.version.includes('MariaDB') === false) {
     const refusal = (await move().catch((error: unknown) => error)) as Error & { cause: Error };
     expect(refusal).toMatchObject({ code: 'VOTED_NO', cause: { code: 'RECOVERY_DENIED' } });
     await manager.atomic([stock], ([alone]) => alone.query('update account set balance = 1 where id = 2'));
-    await bank.mysql.query(refusal.cause.message.split('run: ')[1]!);
+    await bank.mysql.query(refusal.cause.message.split('run: ')[1] ?? '');
   }
   await move();
   expect(await bank.balances()).toEqual([490, 510]);
@@ -189,8 +189,8 @@ describe('a branch without a transaction id', () => {
           for (const tx of others) await tx.query('update account set balance = 1 where id = 2');
           if (fails)
             await others
-              .at(-1)!
-              .query('insert into account values (1, 0)')
+              .at(-1)
+              ?.query('insert into account values (1, 0)')
               .catch(() => undefined);
         });
         expect(
@@ -235,7 +235,7 @@ describe('a participant in another service', () => {
   const add = (tx: SqlTransaction, amount: number) =>
     tx.query(`update account set balance = balance + ${amount} where id = 1`);
   const operations = {
-    add: async (tx: SqlTransaction, amount: number) => void (await add(tx, amount)),
+    add: (tx: SqlTransaction, amount: number) => add(tx, amount).then(() => undefined),
     half: (tx: SqlTransaction) => add(tx, 100).then(() => Promise.reject(new Error('sold out'))),
     bigint: (tx: SqlTransaction) => add(tx, 100).then(() => 1n),
   };

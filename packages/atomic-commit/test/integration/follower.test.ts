@@ -9,7 +9,7 @@ import { errorCode } from '@quorate/runtime';
 import { migrate, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { encodeIntention } from '../../src/core/log-format.js';
-import { logCluster, type LogMember } from '../log-cluster.js';
+import { logCluster, type LogMember, logOfOne } from '../log-cluster.js';
 import { type Bank, newBank } from './bank.fixture.js';
 
 let bank: Bank;
@@ -74,11 +74,16 @@ it('ends the wait for a position when it closes', async () => {
 
 /** A log of its own, and a way to write `account`'s balance into it. */
 async function ownLog(prefix: string) {
-  const { log, machine, close } = (await logCluster(['a']))[0]!;
+  const { log, machine, close } = await logOfOne();
   onTestFinished(close);
   const transactions = createLogTransactions({ log });
   const put = async (balance: number) =>
-    (await transactions.transact((tx) => Promise.resolve(tx.put(`${prefix}2`, balance)))).index;
+    (
+      await transactions.transact((tx) => {
+        tx.put(`${prefix}2`, balance);
+        return Promise.resolve();
+      })
+    ).index;
   const backup = async () => {
     const copy = new LogMachine();
     await copy.restore(machine.snapshot());
@@ -132,7 +137,7 @@ describe.each(['postgres', 'mysql'] as const)('the position of a follower on %s'
       if (moment === 'down') ({ follower, told, resets } = follow(machine, prefix));
       await expect.poll(() => told).toContain(fault === 'emptied' ? 'LOG_BEHIND' : 'LOG_HISTORY_CHANGED');
       expect(follower.health().status).not.toBe('working');
-      await expect(follower.reached(1, { signal: AbortSignal.timeout(20) })).rejects.toThrow();
+      await expect(follower.reached(1, { signal: AbortSignal.abort() })).rejects.toThrow();
       expect(await balance()).toBe(2);
 
       await bank[kind].query(`update tx_log_position set log_index = -1 where prefix = '${prefix}'`);

@@ -75,7 +75,7 @@ it('leaves the branch of another deployment on the same server alone, and says s
   const other = await newBank();
   onTestFinished(() => other.close());
   const neighbour = managerOf([other.orders, other.stock], { decisions: sqlDecisions(other.ledger) });
-  for (const _ of [1, 2])
+  for (let round = 0; round < 2; round++)
     expect(await neighbour.recover()).toMatchObject({ aborted: [], foreign: [{ participant: 'stock' }] });
   expect(neighbour.told).toEqual(['FOREIGN_BRANCH']);
   const lines: string[] = [];
@@ -101,7 +101,7 @@ it('finishes its own commit although the log has lost it', async () => {
 it('keeps a decision that names a participant which this process does not know', async () => {
   await (await halfCommitted()).coordinator.close();
   const older = managerOf([bank.orders]);
-  for (const _ of [1, 2]) await older.recover();
+  for (let round = 0; round < 2; round++) await older.recover();
   await older.close();
   const decisions = sqlDecisions(bank.ledger);
   await decisions.prune({ olderThanMs: 0 });
@@ -117,7 +117,7 @@ it('writes one epoch for the transactions of a second, and completes it at its c
     manager.atomic([bank.orders, bank.stock], (both, { id }) => transfer(both, 1).then(() => id));
   const ids = [await move(), await move(), await move()];
   await manager.close();
-  expect(await manager.outcome(ids[0]!)).toBe('commit');
+  expect(await manager.outcome(ids[0] ?? '')).toBe('commit');
   const { rows } = await bank.ledger.query(
     `select split_part(id, '/', 1) as kind, count(*)::int, count(completed_at)::int as completed from tx_decision ` +
       `where id like '%/${name}/%' group by 1 order by 2`,
@@ -184,10 +184,10 @@ it('needs no connection of the branches where it has a pool of its own', async (
 
 it('frees the rows of a coordinator that froze with the decision in its last resource', async () => {
   const decisions = sqlDecisions(bank.ledger, { lastResource: bank.orders });
-  const { decide } = decisions.lastResource!;
+  const last = decisions.lastResource ?? expect.unreachable();
+  const decide = last.decide.bind(last);
   const [frozen, thaw] = [deferred(), deferred()];
-  decisions.lastResource!.decide = (...given) =>
-    decide(...given).finally(() => (frozen.resolve(), thaw.promise));
+  last.decide = (...given) => decide(...given).finally(() => (frozen.resolve(), thaw.promise));
   // None of its timers fires, and its connections stay open.
   const coordinator = managerOf([bank.orders, bank.stock], { decisions, runtime: createVirtualRuntime() });
   const end = coordinator
@@ -206,14 +206,16 @@ it('gives a connection back with the time limits that it had', async () => {
     new Pool({ connectionString: bank.urls.postgres, max: 1 }),
     createPool({ uri: bank.urls.mysql, connectionLimit: 1 }),
   ] as const;
-  onTestFinished(async () => void (await Promise.all(pools.map((pool) => pool.end()))));
+  onTestFinished(async () => {
+    await Promise.all(pools.map((pool) => pool.end()));
+  });
   const [postgres, mysql] = [pgDatabase(pools[0]), mysqlDatabase(pools[1])];
   await postgres.query(`set idle_in_transaction_session_timeout = '1h'`);
   await mysql.query('set session wait_timeout = 4321');
   const both = [sqlParticipant('orders', postgres), sqlParticipant('stock', mysql)] as const;
   await managerOf(both, { abandonedAfterMs: 5000 }).atomic(both, (transactions) => transfer(transactions, 1));
-  expect(Object.values((await postgres.query('show idle_in_transaction_session_timeout')).rows[0]!)).toEqual([
-    '1h',
-  ]);
+  expect(
+    Object.values((await postgres.query('show idle_in_transaction_session_timeout')).rows[0] ?? {}),
+  ).toEqual(['1h']);
   expect(Number((await mysql.query('select @@wait_timeout as seconds')).rows[0]?.['seconds'])).toBe(4321);
 });

@@ -134,7 +134,7 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
   await using there = createTransport(network.link('there'), { runtime });
   await Promise.all([here.start(), there.start()]);
   const act = (index: number) => async (tx: SqlTransaction) => {
-    await DEEDS[branches[index]!.deed as keyof typeof DEEDS](
+    await DEEDS[branches[index]?.deed as keyof typeof DEEDS](
       tx,
       `update account set balance = balance + 1 where id = ${accounts[index]}`,
     );
@@ -145,10 +145,10 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
     serveParticipant(there, { participant, operations: { act: act(index) }, idleMs: 86_400_000 });
     return remoteParticipant(here, { name: participant.name, node: 'there', timeoutMs: 60_000 });
   });
-  const [first] = branches;
-  const ledger = bank[first!.kind];
+  const first = branches[0] ?? expect.unreachable();
+  const ledger = bank[first.kind];
   const last =
-    lastResource && !first!.remote ? { lastResource: participants[0] as Participant<SqlTransaction> } : {};
+    lastResource && !first.remote ? { lastResource: participants[0] as Participant<SqlTransaction> } : {};
   const shared = { name: uniqueName(), onError: () => undefined };
   const manager = createTransactionManager({
     ...shared,
@@ -169,7 +169,7 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
   let end: string | undefined;
   const work = async (transactions: readonly unknown[]) => {
     for (const [index, tx] of transactions.entries())
-      await (branches[index]!.remote
+      await (branches[index]?.remote === true
         ? (tx as RemoteTransaction<never>).call('act', undefined as never)
         : act(index)(tx as SqlTransaction));
   };
@@ -194,7 +194,7 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
       abandonedAfterMs: 0,
       recoverEveryMs: 50,
     });
-    for (const [index, { kind }] of branches.entries()) await balanceOnceFree(kind, accounts[index]!);
+    for (const [index, { kind }] of branches.entries()) await balanceOnceFree(kind, accounts[index]);
     await other.recover();
   } else {
     const isHarmless = branches.every(({ deed }) => HARMLESS.includes(deed));
@@ -202,7 +202,7 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
     expect(await inDoubt()).toEqual([]);
   }
   const balances = await Promise.all(
-    branches.map(({ kind }, index) => balanceOnceFree(kind, accounts[index]!)),
+    branches.map(({ kind }, index) => balanceOnceFree(kind, accounts[index])),
   );
   const [none, all] = [0, 1].map((sum) =>
     branches.map(({ deed }) => (deed === 'reads' || deed === 'undoes' ? 0 : sum)),
@@ -214,7 +214,7 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
   return count;
 }
 
-async function balanceOnceFree(kind: 'postgres' | 'mysql', account: number): Promise<unknown> {
+async function balanceOnceFree(kind: 'postgres' | 'mysql', account: number | undefined): Promise<unknown> {
   const select = `select balance from account where id = ${account} for update`;
   return (await bank[kind].query(select, [], { timeoutMs: 60_000 })).rows[0]?.['balance'];
 }
