@@ -1,47 +1,49 @@
 /** A table as the source or the target of a synchronisation. */
-import { OutboxError } from '@quorate/outbox-and-event-sync';
-import {
-  choiceOption,
-  describeValue,
-  integerOption,
-  InvalidOptionError,
-  optionNames,
-} from '@quorate/runtime';
+import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import {
   databaseOption,
-  isUniqueViolation,
-  type MigrationSet,
+  quoteIdentifier,
   type SqlConnection,
   type SqlDatabase,
   type SqlRow,
   type SqlTransaction,
   transactionOption,
-  withSchema,
 } from '@quorate/sql';
-import type { Change, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
-import { type Merge, mergeChanges } from './merge.js';
-import { type TableNames, TableRows } from './table-rows.js';
-
-/** The table that keeps how far each run is, in the database of a target: `migrate(db, syncSchema)`. */
-export const syncSchema: MigrationSet = {
-  name: 'quorate_sync',
-  migrations: [
-    {
-      id: 1,
-      name: 'sync position',
-      sql: {
-        postgres: 'create table sync_position (name text primary key, position text not null)',
-        mysql:
-          'create table if not exists sync_position (name varbinary(255) primary key, position longtext not null) engine = InnoDB',
-      },
-    },
-  ],
-};
+import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
+import { mergeRows, type Rule } from './merge-rows.js';
+import type { Merge } from './merge.js';
+import { loadRows, replayChanges } from './replay-log.js';
+import { clearTables, sqlTarget, TIMEOUT_MS } from './sql-target.js';
+import { borrowingSettings, useExactText } from './statements.js';
+import { ALL_KEYS, readDigests, readHashes } from './table-hashes.js';
+import { checkHistory } from './table-history.js';
+import type { TableNames } from './table-layout.js';
+import { readPage, readRows } from './table-rows.js';
+import { Table } from './table.js';
+import { versionOf } from './version.js';
 
 /** Options of {@link sqlTable}. */
-export interface SqlTableOptions extends TableNames {
+export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'> {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
+  /** @defaultValue the connection's */
+  readonly schema?: string;
+  /**
+   * The column or columns that identify a row.
+   * @defaultValue those of the primary key, in the order of their names
+   */
+  readonly key?: string | readonly string[];
+  /**
+   * A column with an integer that rises with every change of the row: a counter, or a hybrid time.
+   * @defaultValue none: the last change to arrive wins
+   */
+  readonly version?: string;
+  /**
+   * The other columns to synchronise. In a JSON column a string is JSON text: `'"a"'` is the JSON string, `'null'` is JSON's
+   * null, and `null` is SQL's.
+   * @defaultValue all
+   */
+  readonly columns?: readonly string[];
   /**
    * Decides between a stored row and a change of it, while the row is locked.
    * @defaultValue 'version'
@@ -52,11 +54,22 @@ export interface SqlTableOptions extends TableNames {
    * @defaultValue 500
    */
   readonly batchSize?: number;
+  /**
+   * The deadline of a statement, in milliseconds. Those of a target follow `timeoutMs` of `synchronize` instead.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
 }
+
+/** Options of {@link sqlTable} for a table with one key column and a version. */
+export interface SqlTableOptions extends TableNames, Omit<TableOptions, keyof TableNames> {}
 
 /** A table as the source or the target of {@link synchronize} and {@link reconcile}. */
 export interface SqlTable extends SyncSource<SqlRow>, SyncTarget<SqlRow> {
-  /** Merges changes into the table; in `tx` if there is one, such as that of `inbox.once`. */
+  /**
+   * Merges changes into the table; in `tx` if there is one, such as that of `inbox.once`. A column that a change lacks keeps its
+   * value, or gets its default in a new row.
+   */
   readonly apply: (
     changes: readonly Change<SqlRow>[],
     tx?: SqlTransaction,
@@ -71,115 +84,160 @@ export interface SqlTable extends SyncSource<SqlRow>, SyncTarget<SqlRow> {
   readonly read: (keys: readonly string[]) => Promise<readonly Change<SqlRow>[]>;
 }
 
-const POSITION = {
-  postgres: {
-    read: 'select position from sync_position where name = $1',
-    insert: 'insert into sync_position (position, name) values ($1, $2)',
-    update: 'update sync_position set position = $1 where name = $2',
-  },
-  mysql: {
-    read: 'select position from sync_position where name = ?',
-    insert: 'insert into sync_position (position, name) values (?, ?)',
-    update: 'update sync_position set position = ? where name = ?',
-  },
+/** The access that `reconcile` has to a table of {@link sqlTable}. */
+export interface Contents {
+  /** Reads the catalog again. */
+  readonly describe: () => Promise<Table>;
+  readonly scan: <T>(
+    work: (tx: SqlConnection) => Promise<T>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ) => Promise<T>;
+  /** Writes changes, unless the stored version is higher. */
+  readonly overwrite: (changes: readonly Change<SqlRow>[]) => Promise<readonly Conflict<SqlRow>[]>;
+  /** Whether a function merges its rows, so that they differ from the source's on purpose. */
+  readonly isMerged: boolean;
+}
+
+/** The property that holds the {@link Contents}. It survives a spread. */
+export const CONTENTS: unique symbol = Symbol.for('quorate.sync.contents');
+
+/** The deadline of a scan of a whole table, in milliseconds. */
+export const SCAN_TIMEOUT_MS = 600_000;
+const OPTIONS = {
+  db: true,
+  table: true,
+  schema: true,
+  key: true,
+  version: true,
+  columns: true,
+  watermark: true,
+  merge: true,
+  batchSize: true,
+  timeoutMs: true,
 } as const;
-const INSERT_ATTEMPTS = 5;
 
 /**
  * The rows of a table. A deleted row leaves no trace, so an older change that arrives after the deletion brings it back until
  * the next `reconcile`. As a target it rejects with `SYNC_OVERTAKEN` when another run of the same name has moved the position.
  */
-export function sqlTable(options: SqlTableOptions): SqlTable {
-  optionNames('options', options, {
-    db: true,
-    table: true,
-    key: true,
-    version: true,
-    columns: true,
-    watermark: true,
-    merge: true,
-    batchSize: true,
-  });
+export function sqlTable(options: TableOptions): SqlTable {
+  optionNames('options', options, OPTIONS);
   const db = databaseOption('db', options.db);
-  const { columns, merge = 'version' } = options;
+  const { columns = [], key = [], version = [], watermark, merge = 'version' } = options;
   if (typeof merge !== 'function') choiceOption('merge', merge, ['version', 'key']);
-  const batchSize = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: 10_000 });
-  if (!Array.isArray(columns) || columns.length > 100)
-    throw new InvalidOptionError('columns', columns, 'an array of at most 100 names');
-  const rows = new TableRows(db.dialect, options);
-  const statements = POSITION[db.dialect];
+  const limit = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: 10_000 });
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? TIMEOUT_MS, { min: 1 });
+  if (!Array.isArray(columns)) throw new InvalidOptionError('columns', columns, 'an array of names');
+  for (const name of [options.table, key, version, options.columns ?? []].flat())
+    quoteIdentifier(db.dialect, name);
 
-  async function store(
-    tx: SqlConnection,
-    changes: readonly Change<SqlRow>[],
-    by = merge,
-  ): Promise<readonly Conflict<SqlRow>[]> {
-    const keys = new Set(changes.flatMap(({ key, base = key }) => [key, base]));
-    const records = await rows.read(tx, [...keys].sort(), 'for update');
-    const locked = new Set(records.map(({ key }) => key));
-    const { writes, conflicts } = mergeChanges(records, changes, by);
-    const present = writes.filter(({ key }) => locked.has(key));
-    await rows.delete(
-      tx,
-      present.filter(({ row }) => row === undefined),
-    );
-    await rows.write(
-      tx,
-      'upsert',
-      present.filter(({ row }) => row !== undefined),
-    );
-    await rows.write(
-      tx,
-      'insert',
-      writes.filter(({ key, row }) => !locked.has(key) && row !== undefined),
-    );
-    return conflicts;
-  }
-
-  /** A missing row cannot be locked. When somebody else inserts it first, the work runs again and merges with that row. */
-  async function atomically<R>(work: (tx: SqlConnection) => Promise<R>, tx?: SqlTransaction): Promise<R> {
-    if (tx !== undefined) transactionOption('tx', tx, db.dialect);
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await (tx?.savepoint(work) ?? db.transaction(work, { isolation: 'read committed' }));
-      } catch (error) {
-        if (attempt === INSERT_ATTEMPTS || !isUniqueViolation(error)) throw error;
-      }
+  let known: Table | undefined;
+  /** After a failure the catalog is read again, because somebody may have changed the table. */
+  async function withTable<T>(tx: SqlConnection, work: (table: Table) => Promise<T>): Promise<T> {
+    try {
+      return await work((known ??= await Table.read(tx, options)));
+    } catch (error) {
+      known = undefined;
+      throw error;
     }
   }
+  function exactly<T>(
+    work: (tx: SqlTransaction) => Promise<T>,
+    limitMs = timeoutMs,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const limits = { statementTimeoutMs: limitMs, idleTimeoutMs: limitMs, ...(signal && { signal }) };
+    return db.transaction((tx) => useExactText(tx).then(() => work(tx)), {
+      isolation: 'read committed',
+      ...limits,
+    });
+  }
+  const inTable = <T>(
+    work: (tx: SqlTransaction, table: Table) => Promise<T>,
+    limitMs?: number,
+    signal?: AbortSignal,
+  ): Promise<T> => exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
+  const write = (changes: readonly Change<SqlRow>[], rule: Rule): Promise<readonly Conflict<SqlRow>[]> =>
+    inTable((tx, table) => mergeRows(tx, table, changes, rule));
 
-  async function positionOf(connection: SqlConnection, name: string, lock = ''): Promise<string | undefined> {
-    const found = await withSchema('syncSchema', () =>
-      connection.query<{ position: string }>(`${statements.read} ${lock}`, [name]),
-    );
-    return found.rows[0]?.position;
+  async function store(
+    tx: SqlTransaction,
+    table: Table,
+    batch: ChangeBatch<SqlRow>,
+  ): Promise<readonly Conflict<SqlRow>[]> {
+    const { tables = [], log, changes, truncated = [] } = batch;
+    if (tables.length > 1)
+      throw new InvalidOptionError('to', options.table, 'sqlTables, for a source of several tables');
+    // A log sends whole rows, to which a step on the way may add fields. Other sources may leave listed columns out.
+    const row = log === undefined ? undefined : changes.find((change) => change.row !== undefined)?.row;
+    const excused = options.columns?.filter((name) => row === undefined || name in row) ?? [];
+    for (const source of tables) table.checkSource({ ...source, columns: [...source.columns, ...excused] });
+    await clearTables(tx, [table], batch, () => truncated.length > 0);
+    if (log === undefined || table.version !== undefined || typeof merge === 'function')
+      return mergeRows(tx, table, changes, merge);
+    const copy = { tables: [table], tableOf: () => table };
+    return log === 'rows' ? loadRows(tx, copy, changes).then(() => []) : replayChanges(tx, copy, changes);
   }
 
-  return {
-    async *collect(after) {
-      let batch = await rows.page(db, after, batchSize);
-      while (batch !== undefined) {
-        yield batch;
-        batch = await rows.page(db, batch.position, batchSize);
+  let sourceColumns: string | undefined;
+  const contents: Contents = {
+    describe: async () => (known = await exactly((tx) => Table.read(tx, options))),
+    scan: exactly,
+    overwrite: (changes) => write(changes, 'repair'),
+    isMerged: typeof merge === 'function',
+  };
+  const table: SqlTable = {
+    ...sqlTarget(db, timeoutMs, (tx, batch) => {
+      // A column that the source gains may be new in the copy, too.
+      const described = JSON.stringify(batch.tables);
+      if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
+      return withTable(tx, (target) => store(tx, target, batch));
+    }),
+    async *collect(start, signal, run) {
+      let history = start === undefined ? undefined : await run?.history();
+      known = undefined;
+      for (let after = start; ;) {
+        const page = await inTable(
+          async (tx, source) => {
+            history = await checkHistory(tx, history);
+            const found = await readPage(tx, source.checkReadable(), { after, limit, watermark });
+            return found && { ...found, history, tables: [source.describe()] };
+          },
+          timeoutMs,
+          signal,
+        );
+        if (page === undefined) return;
+        yield page;
+        after = page.position;
       }
     },
-    position: (name) => positionOf(db, name),
-    receive: (name, { changes, position, reset }, after) =>
-      atomically(async (tx) => {
-        const saved = await positionOf(tx, name, 'for update');
-        if (saved !== after)
-          throw new OutboxError(
-            'SYNC_OVERTAKEN',
-            `another run of ${describeValue(name)} has moved on to ${describeValue(saved)}; synchronize again to go on there`,
-          );
-        await tx.query(saved === undefined ? statements.insert : statements.update, [position, name]);
-        if (reset === true) await rows.clear(tx);
-        return store(tx, changes);
-      }),
-    apply: (changes, outer) => atomically((tx) => store(tx, changes), outer),
-    repair: (changes) => atomically((tx) => store(tx, changes, 'version')),
-    digests: () => rows.digests(db),
-    versions: (ranges) => rows.versions(db, ranges),
-    read: (keys) => rows.read(db, keys),
+    apply(changes, outer) {
+      if (outer === undefined) return write(changes, merge);
+      transactionOption('tx', outer, db.dialect);
+      return outer.savepoint((tx) =>
+        borrowingSettings(tx, () => withTable(tx, (target) => mergeRows(tx, target, changes, merge))),
+      );
+    },
+    repair: (changes) => write(changes, 'version'),
+    digests: () =>
+      inTable(async (tx, source) => {
+        const digests = await readDigests(
+          tx,
+          source.checkReadable(),
+          source.version ? [source.version] : [],
+          ALL_KEYS,
+          8,
+        );
+        return new Map([...digests].map(([range, { count, sum }]) => [range, `${count}:${sum}`]));
+      }, SCAN_TIMEOUT_MS),
+    versions: (ranges) =>
+      inTable(async (tx, source) => {
+        const column = source.version;
+        const found = await readHashes(tx, source.checkReadable(), [], { bits: 8, ranges }, column);
+        return new Map([...found].map(([one, text]) => [one, column ? versionOf(column.name, text) : 0]));
+      }, SCAN_TIMEOUT_MS),
+    read: (keys) => inTable((tx, source) => readRows(tx, source, keys)),
   };
+  return Object.assign(table, { [CONTENTS]: contents });
 }

@@ -1,221 +1,282 @@
-/** The statements on a synchronised table, for PostgreSQL, MySQL and MariaDB. */
-import { quoteIdentifier, type ServerDialect, type SqlConnection, type SqlRow } from '@quorate/sql';
-import type { Change, ChangeBatch, Version } from './contract.js';
-import { fromJsonText, jsonColumns, toJsonText } from './json-columns.js';
+/** Reads and writes the rows of a table as changes. The connection must have the settings of `useExactText`. */
+import type { SqlConnection, SqlRow } from '@quorate/sql';
+import { type Column, comparableSql, textSql, toParameter } from './columns.js';
+import type { Change } from './contract.js';
+import { carried, carriedJson } from './exact-values.js';
+import { bind, listOf, overRows, verb } from './statements.js';
+import { joinKey, type Table, unsuitableKey } from './table.js';
 import { versionOf } from './version.js';
 
-/** The names of a table and its columns. */
-export interface TableNames {
-  readonly table: string;
-  /** The column with the primary key: an integer, a text or a UUID. */
-  readonly key: string;
-  /** A column with an integer that rises with every change of the row: a counter, or a hybrid time. */
-  readonly version: string;
-  /**
-   * The other columns to synchronise, at most 100. Values are written as the source's driver returned them. In a JSON column
-   * a string is JSON text: `'"a"'` is the JSON string, `'null'` is JSON's null, and `null` is SQL's.
-   */
-  readonly columns: readonly string[];
-  /**
-   * A column without nulls that rises over the whole table, such as `updated_at`; index it together with the key. Each run then
-   * collects the rows that changed since the last. It misses deletions, and transactions that commit after a higher value was
-   * read; `reconcile` repairs both.
-   * @defaultValue rows are collected once, in the order of their keys
-   */
-  readonly watermark?: string;
+type Changes = readonly Change<SqlRow>[];
+
+/** These are read as text alone. The others are also read as the driver parses them. */
+const FROM_TEXT = ['text', 'json', 'bytes'];
+
+/** SQL for the texts of the key, which {@link keyOf} reads. */
+export function keySql({ key }: Table): string {
+  return key.map((column, index) => `${comparableSql(column)} as sync_k${index}`).join(', ');
 }
 
-/** With 102 columns a statement stays below 65,535 parameters. */
-const ROWS_PER_STATEMENT = 512;
+/** The key of a row that was selected with {@link keySql}. */
+export function keyOf({ key }: Table, found: SqlRow): string {
+  return joinKey(key.map((_, index) => found[`sync_k${index}`]));
+}
 
-/** Reads and writes rows as changes. */
-export class TableRows {
-  readonly #dialect: ServerDialect;
-  readonly #names: TableNames;
-  readonly #table: string;
-  readonly #key: string;
-  readonly #columns: readonly string[];
-  /** Key and version as text, which no driver rounds and both databases write alike. */
-  readonly #identity: string;
-  #json: readonly string[] | undefined;
+function selectSql(table: Table, more = ''): string {
+  const values = table.columns.flatMap((column, index) => [
+    `${textSql(column)} as sync_t${index}`,
+    ...(FROM_TEXT.includes(column.kind) ? [] : [`${column.quoted} as sync_v${index}`]),
+  ]);
+  return `${verb(table.dialect, 'select')} ${keySql(table)}, ${values.join(', ')}${more} from ${table.path}`;
+}
 
-  constructor(dialect: ServerDialect, names: TableNames) {
-    this.#dialect = dialect;
-    this.#names = names;
-    this.#table = this.#quote(names.table);
-    this.#key = this.#quote(names.key);
-    this.#columns = [names.key, names.version, ...names.columns].map((name) => this.#quote(name));
-    this.#identity = `${this.#text(names.key)} as sync_key, ${this.#text(names.version)} as sync_version`;
+function toChange(table: Table, found: SqlRow): Change<SqlRow> {
+  const row: SqlRow = {};
+  let version: Change<SqlRow>['version'];
+  for (const [index, column] of table.columns.entries()) {
+    const text = found[`sync_t${index}`] as string | null;
+    if (column.name === table.version?.name) row[column.name] = version = versionOf(column.name, text);
+    else row[column.name] = text === null ? null : valueOf(column, text, found[`sync_v${index}`]);
   }
+  return { key: keyOf(table, found), version, row };
+}
 
-  /** The rows after a position; undefined at the end. */
-  async page(
-    db: SqlConnection,
-    after: string | undefined,
-    limit: number,
-  ): Promise<ChangeBatch<SqlRow> | undefined> {
-    const { watermark } = this.#names;
+function valueOf({ kind, dialect }: Column, text: string, parsed: unknown): unknown {
+  if (kind === 'text') return text;
+  if (kind === 'json') return carriedJson(text);
+  if (kind === 'bytes') return Buffer.from(text.slice(2), 'hex');
+  // The driver took the UTC of this statement for the zone of the process.
+  if (kind === 'instant' && dialect === 'mysql' && parsed instanceof Date)
+    return carried(new Date(text.replace(' ', 'T').replace('+00', 'Z')), text);
+  return carried(parsed, text, kind === 'float4' || kind === 'float8');
+}
+
+/** The rows after a position, and the position after them; undefined at the end. */
+export async function readPage(
+  db: SqlConnection,
+  table: Table,
+  { after, limit, watermark }: { after: string | undefined; limit: number; watermark: string | undefined },
+): Promise<{ changes: Changes; position: string } | undefined> {
+  const { primaryKey } = table.layout;
+  const mark = watermark === undefined ? undefined : table.column(watermark);
+  const byIndex = table.key.toSorted((a, b) => primaryKey.indexOf(a.name) - primaryKey.indexOf(b.name));
+  const order = mark === undefined ? byIndex : [mark, ...byIndex];
+  const values: unknown[] = [];
+  let where = 'true';
+  if (after !== undefined) {
+    const [last, key = ''] = mark === undefined ? [undefined, after] : (JSON.parse(after) as string[]);
+    const parts = table.splitKey(key);
+    const from = (column: Column): string =>
+      bind(table, column, column === mark ? last : parts[table.key.indexOf(column)], values);
+    // MySQL uses no index for the second condition.
+    const start = order.slice(0, 1).map((column) => `${column.quoted} >= ${from(column)}`);
+    where = `${start.join()} and (${listOf(order)}) > (${order.map(from).join(', ')})`;
+  }
+  const select = selectSql(table, mark === undefined ? '' : `, ${textSql(mark)} as sync_mark`);
+  // One more row shows a key that occurs twice at the end of the page.
+  const { rows } = await db.query(
+    `${select} where ${where} order by ${listOf(order)} limit ${limit + 1}`,
+    values,
+  );
+  const changes = rows.map((row) => toChange(table, row));
+  const hasNull = rows.some((row) => table.key.some((_, index) => row[`sync_k${index}`] === null));
+  if (hasNull || new Set(changes.map(({ key }) => key)).size < changes.length)
+    throw unsuitableKey(
+      table.naming.table,
+      table.key.map(({ name }) => name),
+      primaryKey,
+    );
+  const last = rows.slice(0, limit).at(-1);
+  if (last === undefined) return undefined;
+  const key = keyOf(table, last);
+  return {
+    changes: changes.slice(0, limit),
+    position: mark === undefined ? key : JSON.stringify([last['sync_mark'], key]),
+  };
+}
+
+const keysOf = (table: Table, keys: readonly string[]): Parameters<typeof overRows>[2] => ({
+  columns: table.key,
+  rows: keys.map((key) => table.splitKey(key)),
+  compared: true,
+});
+
+/** The present rows of some keys. */
+export async function readRows(
+  db: SqlConnection,
+  table: Table,
+  keys: readonly string[],
+  lock: '' | 'for update' = '',
+): Promise<Change<SqlRow>[]> {
+  const key = listOf(table.key);
+  const { rows } = await overRows(
+    db,
+    table,
+    keysOf(table, keys),
+    (wanted) => `${selectSql(table)} where (${key}) in (${wanted}) order by ${key} ${lock}`,
+  );
+  return rows.map((row) => toChange(table, row));
+}
+
+/** Deletes the rows of some keys. */
+export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<void> {
+  const start = `${verb(table.dialect, 'delete')} from ${table.path} where (${listOf(table.key)})`;
+  await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`);
+}
+
+/** Deletes one row of a table without a key, by all of its values. Resolves with whether there was one. */
+export async function deleteOne(tx: SqlConnection, table: Table, row: SqlRow): Promise<boolean> {
+  const values: unknown[] = [];
+  const conditions = table.writable
+    .filter(({ name }) => row[name] !== undefined)
+    .map((column) => {
+      const { kind, quoted } = column;
+      const value = bind(table, column, row[column.name], values);
+      if (table.dialect === 'postgres')
+        return kind === 'decimal'
+          ? `${quoted} is not distinct from ${value}`
+          : `${quoted}::text is not distinct from ${value}::text`;
+      if (kind === 'text') return `${textSql(column)} collate utf8mb4_bin <=> ${value}`;
+      return kind === 'float4' ? `${quoted} <=> cast(${value} as float)` : `${quoted} <=> ${value}`;
+    });
+  const one = `from ${table.path} where ${conditions.join(' and ')} limit 1`;
+  const statement =
+    table.dialect === 'postgres'
+      ? `delete from ${table.path} where (tableoid, ctid) = (select tableoid, ctid ${one})`
+      : `${verb('mysql', 'delete')} ${one}`;
+  return (await tx.query(statement, values)).rowCount === 1;
+}
+
+/** Rows with the same columns. A column that a change lacks is not written. */
+interface Group {
+  readonly columns: readonly Column[];
+  readonly rows: unknown[][];
+  readonly keys: string[];
+}
+
+function groupsOf(table: Table, changes: Changes): Group[] {
+  const { writable } = table;
+  const inKey = writable.map(({ name }) => table.key.findIndex((column) => column.name === name));
+  const groups = new Map<string, Group>();
+  for (const { key, version, row = {} } of changes) {
+    const parts = table.key.length === 0 ? [] : table.splitKey(key);
     const values: unknown[] = [];
-    const bind = this.#binder(values);
-    let [where, order, mark] = ['true', this.#key, 'null'];
-    if (watermark !== undefined) {
-      const column = this.#quote(watermark);
-      [order, mark] = [`${column}, ${this.#key}`, this.#text(watermark)];
-      if (after !== undefined) {
-        const [last, key] = JSON.parse(after) as string[];
-        where = `${column} >= ${bind(last)} and (${order}) > (${bind(last)}, ${bind(key)})`;
-      }
-    } else if (after !== undefined) where = `${this.#key} > ${bind(after)}`;
-    const { rows } = await db.query(
-      `select ${this.#identity}, ${mark} as sync_mark, ${await this.#selection(db)} from ${this.#table}
-       where ${where} order by ${order} limit ${limit}`,
+    let lacking = '';
+    for (const [index, { name }] of writable.entries()) {
+      const value =
+        parts[inKey[index] ?? -1] ?? (name === table.version?.name ? (version ?? row[name]) : row[name]);
+      if (value === undefined) lacking += `,${index},`;
+      else values.push(value);
+    }
+    let group = groups.get(lacking);
+    if (group === undefined) {
+      group = { columns: writable.filter((_, index) => !lacking.includes(`,${index},`)), rows: [], keys: [] };
+      groups.set(lacking, group);
+    }
+    group.rows.push(values);
+    group.keys.push(key);
+  }
+  return [...groups.values()];
+}
+
+function insertSql(
+  table: Table,
+  columns: readonly Column[],
+  rows: string,
+  settings?: readonly string[],
+): string {
+  const source = table.dialect === 'postgres' ? 'overriding system value' : 'values';
+  return `${verb(table.dialect, 'insert', settings)} into ${table.path} (${listOf(columns)}) ${source} ${rows}`;
+}
+
+/** Inserts rows, and fails with a unique violation if one of them exists. `settings` are for MySQL. */
+export async function insertRows(
+  tx: SqlConnection,
+  table: Table,
+  changes: Changes,
+  settings?: readonly string[],
+): Promise<void> {
+  for (const group of groupsOf(table, changes))
+    await overRows(tx, table, group, (rows) => insertSql(table, group.columns, rows, settings));
+}
+
+/** Updates rows that are known to exist. Resolves with false if one did not. */
+export async function updateRows(tx: SqlConnection, table: Table, changes: Changes): Promise<boolean> {
+  let count = 0;
+  for (const group of groupsOf(table, changes)) {
+    const { columns } = group;
+    const isKey = ({ name }: Column): boolean => table.key.some((column) => column.name === name);
+    const others = columns.filter((column) => !isKey(column));
+    if (others.length === 0) count += group.rows.length;
+    else if (table.dialect === 'postgres') {
+      const equal = (column: Column): string => `${column.quoted} = v.c${columns.indexOf(column)}`;
+      const where = columns.filter(isKey).map((column) => `t.${equal(column)}`);
+      const start = `update ${table.path} as t set ${others.map(equal).join(', ')}`;
+      count += (
+        await overRows(
+          tx,
+          table,
+          group,
+          (rows) => `${start} from (${rows}) as v where ${where.join(' and ')}`,
+        )
+      ).rowCount;
+    } else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
+      // For a missing row, `on duplicate key` could change another one that has one of its unique values.
+      const found = await overRows(
+        tx,
+        table,
+        keysOf(table, group.keys),
+        (wanted) =>
+          `${verb('mysql', 'select')} 1 from ${table.path} where (${listOf(table.key)}) in (${wanted}) for update`,
+      );
+      if (found.rowCount < group.rows.length) return false;
+      const overwrite = others.map(({ quoted }) => `${quoted} = values(${quoted})`).join(', ');
+      await overRows(
+        tx,
+        table,
+        group,
+        (rows) => `${insertSql(table, columns, rows)} on duplicate key update ${overwrite}`,
+      );
+      count += group.rows.length;
+    } else count += await updateInMysql(tx, table, group, others);
+  }
+  return count === changes.length;
+}
+
+/** Updates some of the columns. An insert would need values for the others. */
+async function updateInMysql(
+  tx: SqlConnection,
+  table: Table,
+  { columns, rows, keys }: Group,
+  others: readonly Column[],
+): Promise<number> {
+  for (const [index, row] of rows.entries()) {
+    const values = others.map((column) => toParameter(column, row[columns.indexOf(column)], table.path));
+    const set = others.map(({ quoted }) => `${quoted} = ?`).join(', ');
+    await tx.query(
+      `${verb('mysql', 'update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`,
       values,
     );
-    const last = rows.at(-1);
-    if (last === undefined) return undefined;
-    const key = String(last['sync_key']);
-    return {
-      changes: rows.map((row) => this.#toChange(row)),
-      position: watermark === undefined ? key : JSON.stringify([last['sync_mark'], key]),
-    };
   }
+  return (await readRows(tx, table, keys)).length;
+}
 
-  async read(
-    db: SqlConnection,
-    keys: readonly string[],
-    lock: '' | 'for update' = '',
-  ): Promise<Change<SqlRow>[]> {
-    const selection = await this.#selection(db);
-    const rows = await this.#inParts(
-      db,
-      keys,
-      (part, bind) =>
-        `select ${this.#identity}, ${selection} from ${this.#table}
-       where ${this.#key} in (${part.map(bind).join(', ')}) order by ${this.#key} ${lock}`,
-    );
-    return rows.map((row) => this.#toChange(row));
-  }
+/** Gives a row another key, so that the target's foreign keys can follow it as the source's did. */
+export async function moveRow(tx: SqlConnection, table: Table, from: string, to: string): Promise<void> {
+  const values: unknown[] = [];
+  const parts = table.splitKey(to);
+  const set = table.key.map(
+    (column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`,
+  );
+  await tx.query(
+    `${verb(table.dialect, 'update')} ${table.path} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
+    values,
+  );
+}
 
-  /** Writes rows. `insert` fails with a unique violation if one of them exists. */
-  async write(
-    tx: SqlConnection,
-    how: 'insert' | 'upsert',
-    changes: readonly Change<SqlRow>[],
-  ): Promise<void> {
-    const others = this.#columns.slice(1);
-    const overwrite =
-      this.#dialect === 'postgres'
-        ? `on conflict (${this.#key}) do update set ${others.map((name) => `${name} = excluded.${name}`).join(', ')}`
-        : `on duplicate key update ${others.map((name) => `${name} = values(${name})`).join(', ')}`;
-    const json = await this.#jsonColumns(tx);
-    const asJson = this.#dialect === 'postgres' ? '::text::json' : '';
-    await this.#inParts(tx, changes, (part, bind) => {
-      const valuesOf = ({ key, version, row }: Change<SqlRow>): string[] => [
-        bind(key),
-        bind(version?.toString() ?? row?.[this.#names.version] ?? null),
-        ...this.#names.columns.map((name) => {
-          const value = row?.[name] ?? null;
-          return json.includes(name) ? bind(toJsonText(value)) + asJson : bind(value);
-        }),
-      ];
-      const tuples = part.map((change) => `(${valuesOf(change).join(', ')})`);
-      return `insert into ${this.#table} (${this.#columns.join(', ')}) values ${tuples.join(', ')} ${how === 'upsert' ? overwrite : ''}`;
-    });
-  }
-
-  async delete(tx: SqlConnection, changes: readonly Change<SqlRow>[]): Promise<void> {
-    await this.#inParts(
-      tx,
-      changes,
-      (part, bind) =>
-        `delete from ${this.#table} where ${this.#key} in (${part.map(({ key }) => bind(key)).join(', ')})`,
-    );
-  }
-
-  async clear(tx: SqlConnection): Promise<void> {
-    await tx.query(`delete from ${this.#table}`);
-  }
-
-  async digests(db: SqlConnection): Promise<Map<number, string>> {
-    const [key, version] = [this.#text(this.#names.key), this.#text(this.#names.version)];
-    const hash = this.#hash(`concat(${key}, ':', ${version})`, 4);
-    const { rows } = await db.query(
-      `select ${this.#hash(key, 1)} as part, concat(count(*), ':', sum(${hash})) as digest from ${this.#table} group by 1`,
-    );
-    return new Map(rows.map(({ part, digest }) => [Number(part), String(digest)]));
-  }
-
-  async versions(db: SqlConnection, ranges: readonly number[]): Promise<Map<string, Version>> {
-    const range = this.#hash(this.#text(this.#names.key), 1);
-    const rows = await this.#inParts(
-      db,
-      ranges,
-      (part, bind) =>
-        `select ${this.#identity} from ${this.#table} where ${range} in (${part.map(bind).join(', ')})`,
-    );
-    return new Map(
-      rows.map((row) => [String(row['sync_key']), versionOf(this.#names.version, row['sync_version'])]),
-    );
-  }
-
-  async #jsonColumns(db: SqlConnection): Promise<readonly string[]> {
-    return (this.#json ??= await jsonColumns(db, this.#dialect, this.#names));
-  }
-
-  /** The key and the other columns, JSON as text. */
-  async #selection(db: SqlConnection): Promise<string> {
-    const json = await this.#jsonColumns(db);
-    return [this.#names.key, ...this.#names.columns]
-      .map((name) =>
-        json.includes(name) ? `${this.#text(name)} as ${this.#quote(name)}` : this.#quote(name),
-      )
-      .join(', ');
-  }
-
-  /** Runs a statement for each part of the items. Parts are powers of two, so that the client prepares few statements. */
-  async #inParts<Item>(
-    db: SqlConnection,
-    items: readonly Item[],
-    statement: (part: readonly Item[], bind: (value: unknown) => string) => string,
-  ): Promise<SqlRow[]> {
-    const results: (readonly SqlRow[])[] = [];
-    for (let from = 0; from < items.length;) {
-      const count = Math.min(ROWS_PER_STATEMENT, 2 ** Math.floor(Math.log2(items.length - from)));
-      const values: unknown[] = [];
-      const text = statement(items.slice(from, (from += count)), this.#binder(values));
-      results.push((await db.query(text, values)).rows);
-    }
-    return results.flat();
-  }
-
-  /** Makes a function that appends a value and returns its placeholder. */
-  #binder(values: unknown[]): (value: unknown) => string {
-    return (value) => {
-      values.push(value);
-      return this.#dialect === 'postgres' ? `$${values.length}` : '?';
-    };
-  }
-
-  #toChange(found: SqlRow): Change<SqlRow> {
-    const names = this.#names;
-    const version = versionOf(names.version, found['sync_version']);
-    const row = Object.fromEntries([names.key, ...names.columns].map((name) => [name, found[name]]));
-    for (const name of this.#json ?? []) row[name] = fromJsonText(row[name]);
-    return { key: String(found['sync_key']), version, row: { ...row, [names.version]: version } };
-  }
-
-  /** The first bytes of SHA-256 of a text, as an integer. */
-  #hash(text: string, bytes: number): string {
-    return this.#dialect === 'postgres'
-      ? `('x' || left(encode(sha256(convert_to(${text}, 'UTF8')), 'hex'), ${2 * bytes}))::bit(${8 * bytes})::bigint`
-      : `cast(conv(left(sha2(${text}, 256), ${2 * bytes}), 16, 10) as unsigned)`;
-  }
-
-  #text(column: string): string {
-    return `cast(${this.#quote(column)} as ${this.#dialect === 'postgres' ? 'text' : 'char'})`;
-  }
-
-  #quote(name: string): string {
-    return quoteIdentifier(this.#dialect, name);
-  }
+function keyIs(table: Table, key: string, values: unknown[]): string {
+  const parts = table.splitKey(key);
+  return table.key
+    .map((column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`)
+    .join(' and ');
 }

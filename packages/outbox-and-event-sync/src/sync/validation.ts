@@ -1,7 +1,7 @@
 /** The validate step: keeps changes from a target that break a schema or a business rule. */
 import type { PayloadSchema } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import { describeIssues } from '../schema-issues.js';
+import { describeIssues } from '@quorate/runtime/internal';
 import type { Change } from './contract.js';
 
 /** The checks that a change has to pass. */
@@ -19,8 +19,9 @@ export function validator<Row>({
   schema,
   validate,
   quarantine,
-}: ValidationOptions<Row>): (changes: readonly Change<Row>[]) => Promise<Change<Row>[]> {
-  if ((schema ?? validate) !== undefined && typeof quarantine !== 'function')
+}: ValidationOptions<Row>): (changes: readonly Change<Row>[]) => Promise<readonly Change<Row>[]> {
+  if ((schema ?? validate) === undefined) return (changes) => Promise.resolve(changes);
+  if (typeof quarantine !== 'function')
     throw new InvalidOptionError(
       'quarantine',
       quarantine,
@@ -33,7 +34,7 @@ export function validator<Row>({
       const reason =
         checked?.issues === undefined ? await validate?.(change) : describeIssues(checked.issues);
       if (reason === undefined) passed.push(change);
-      else await quarantine?.(change, reason);
+      else await quarantine(change, reason);
     }
     return passed;
   };
