@@ -1,12 +1,13 @@
-import { deadline, type Deadline, linkSignals, type Runtime } from '@quorate/runtime';
+import { abortable, deadline, type Deadline, DeadlineError, linkSignals, type Runtime } from '@quorate/runtime';
 import type { CallOptions, Codec } from './contract.js';
 import { ReplicationError } from './errors.js';
+import type { Membership } from './history/membership.js';
 
 const DEFAULT_TIMEOUT_MS = 5_000;
 
-/** Runs a user's call with its deadline, which also ends when the node stops. */
+/** Runs a user's call once the store is trusted. Its deadline also ends when the node stops. */
 export async function limited<R>(
-  runtime: Runtime,
+  { runtime, membership }: { readonly runtime: Runtime; readonly membership: Membership },
   stopped: AbortSignal,
   { timeoutMs = DEFAULT_TIMEOUT_MS, signal }: CallOptions,
   work: (limit: Deadline) => Promise<R>,
@@ -15,7 +16,18 @@ export async function limited<R>(
   // Signals are the largest single cost of a write, so a second one is made only for a caller who has one.
   using linked = signal === undefined ? undefined : linkSignals(signal, stopped);
   using limit = deadline(runtime, timeoutMs, { signal: linked?.signal ?? stopped });
+  if (!membership.isOpen) await membership.admit(limit.signal);
   return await work(limit);
+}
+
+/** Waits for a read of this node's store, but not beyond the deadline of a call. */
+export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promise<R> {
+  try {
+    return await abortable(read, signal);
+  } catch (error) {
+    if (!(error instanceof DeadlineError)) throw error;
+    throw new ReplicationError('NOT_CAUGHT_UP', 'the store of this node did not answer in time', { cause: error });
+  }
 }
 
 /** The bytes of a value. Throws `TOO_LARGE`. */

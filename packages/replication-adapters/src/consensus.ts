@@ -1,6 +1,7 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient, type KvItem } from '@quorate/replicated-log/kv';
-import { identifierOption } from '@quorate/runtime';
+import { type Health, identifierOption, systemRuntime } from '@quorate/runtime';
+import { HealthTracker } from '@quorate/runtime/internal';
 import type {
   CallOptions,
   Codec,
@@ -25,10 +26,11 @@ const TOMBSTONE_MS = 3_600_000;
 /** Keys and values over a replicated log: every write is one entry, in the same order on all nodes. */
 export class ConsensusReplica<T> implements Replicated<T> {
   readonly #kv: KvClient;
+  readonly #health = new HealthTracker(systemRuntime);
   #closed = false;
 
   constructor(
-    log: ConsensusOptions<T>['log'],
+    private readonly log: ConsensusOptions<T>['log'],
     private readonly codec: Codec<T>,
   ) {
     this.#kv = createKvClient(log);
@@ -51,12 +53,22 @@ export class ConsensusReplica<T> implements Replicated<T> {
       this.#kv.get(key, { ...call, level: levelOf(level) }),
     );
     const value = valueOf(item);
-    const token = String(item?.version ?? 0);
+    const version = item?.version ?? 0;
+    // The key may be older than the token, which must go on covering the other keys.
+    const token = String(Math.max(version, typeof level === 'object' ? indexOf(level.atLeast) : 0));
     return {
       value: value === undefined ? undefined : this.codec.decode(value),
-      version: value === undefined ? null : token,
+      version: value === undefined ? null : String(version),
       token,
     };
+  }
+
+  health(): Health {
+    const { stopped, id } = this.log;
+    if (this.#closed || stopped.aborted) this.#health.stopped(stopped.reason);
+    else if (this.log.status().leader !== undefined) this.#health.succeeded();
+    else this.#health.failed(new ReplicationError('NO_PRIMARY', `${id} knows no leader`));
+    return this.#health.health();
   }
 
   /** Ends the calls through this object. The log stays open: close it yourself. */

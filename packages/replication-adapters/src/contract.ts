@@ -1,4 +1,4 @@
-import type { ErrorReportOptions } from '@quorate/runtime';
+import type { ErrorReportOptions, Health } from '@quorate/runtime';
 import type { ReplicatedLog } from '@quorate/replicated-log';
 import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
@@ -74,8 +74,26 @@ export interface Replicated<T> extends AsyncDisposable {
   /** Deletes a key, even if it has no value. */
   delete(key: string, options?: WriteOptions): Promise<WriteResult>;
   read(key: string, options?: CallOptions & { readonly level?: ReadLevel }): Promise<ReadResult<T>>;
-  /** Leaves the group in an orderly way. The store and the transport stay open: close them yourself. Idempotent. */
-  close(): Promise<void>;
+  /**
+   * `degraded` while its store fails or, with a primary, while there is none; `stalled` after 30 seconds of that, and
+   * while its store is refused.
+   */
+  health(): Health;
+  /**
+   * Leaves the group in an orderly way, within `drainMs` and a second. The store and the transport stay open: close them
+   * yourself. Idempotent.
+   */
+  close(options?: CloseOptions): Promise<void>;
+}
+
+/** Options of {@link Replicated.close}. */
+export interface CloseOptions {
+  /**
+   * The longest time for which a primary waits for replicas to copy its writes, in milliseconds. It gives up earlier if
+   * they make no progress for `suspectMs`, and then reports `HANDOVER_INCOMPLETE`.
+   * @defaultValue 25_000
+   */
+  readonly drainMs?: number;
 }
 
 /** A write that a fail-over took back. */
@@ -116,6 +134,11 @@ export interface GroupOptions<T> extends ErrorReportOptions {
    * @defaultValue half of the transport's message limit
    */
   readonly maxValueBytes?: number;
+  /**
+   * The deadline of each call to the store, in milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly storeTimeoutMs?: number;
 }
 
 /** Options of a group with one primary, which takes the writes, and replicas that follow it. */
@@ -191,7 +214,8 @@ export interface PrimaryReplicated<T> extends Replicated<T> {
   status(): PrimaryStatus;
   /**
    * Hands over the role of the primary: takes no more writes, waits until no fail-over can lose the existing ones, and
-   * lets another node take over. Nothing is lost. Does nothing on a replica.
+   * lets another node take over. Nothing is lost: if the time runs out first, it rejects and the node goes on leading. Does
+   * nothing on a replica.
    */
   stepDown(options?: CallOptions): Promise<void>;
 }

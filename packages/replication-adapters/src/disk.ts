@@ -1,14 +1,29 @@
+import type { Runtime } from '@quorate/runtime';
 import type { ReplicaLog } from './replica-log.js';
 
 /** Without a primary there is only one epoch. */
 export const EPOCH = 1;
+const NAME_BYTES = 9;
+
+/** Twelve characters that no other call returns. */
+export function randomName(runtime: Pick<Runtime, 'randomBytes'>): string {
+  return Buffer.from(runtime.randomBytes(NAME_BYTES)).toString('base64url');
+}
 
 /**
- * Names the disk of a node that numbers its own writes. A replacement for a lost disk gets another name, because it has
+ * The name under which a node numbers its own writes. A replacement for a lost disk gets another name, because it has
  * forgotten them.
  */
-export async function nameDisk(log: ReplicaLog, self: string, newDisk: () => Uint8Array): Promise<string> {
-  if (log.last.seq === 0) await log.extend(EPOCH, [{ atMs: 0, key: '', value: newDisk() }]);
-  const disk = Buffer.from((await log.get(''))?.value ?? []).toString('base64url');
-  return `${self.slice(0, 100)}/${disk}`;
+export async function nameDisk(log: ReplicaLog, self: string, runtime: Runtime): Promise<string> {
+  return log.last.seq === 0 ? renameDisk(log, self, runtime) : nameOf(self, (await log.get(''))?.value);
 }
+
+/** Gives a node a new name for its writes. */
+export async function renameDisk(log: ReplicaLog, self: string, runtime: Runtime): Promise<string> {
+  const value = runtime.randomBytes(NAME_BYTES);
+  await log.extend(EPOCH, [{ atMs: 0, key: '', value }]);
+  return nameOf(self, value);
+}
+
+const nameOf = (self: string, disk: Uint8Array | undefined): string =>
+  `${self.slice(0, 100)}/${Buffer.from(disk ?? []).toString('base64url')}`;

@@ -13,7 +13,9 @@ import { QuorateError } from '@quorate/runtime';
  * - `TOO_LARGE`: the value is above `maxValueBytes`
  * - `OVERLOADED`: more bytes wait to be acknowledged than `maxQueueBytes`; slow down
  * - `UNSUPPORTED`: the mode cannot promise this
- * - `STORE_DIVERGED`: the store's entries contradict what the group has confirmed; see the message
+ * - `STORE_DIVERGED`: the store's history is not that of the group; the message says what to do
+ * - `STORE_CHANGED`: the store was emptied, set back or replaced; the node copies from the others, so ask again
+ * - `HANDOVER_INCOMPLETE`: a primary stopped leading while too few replicas had its asynchronous writes
  * - `STORE_CORRUPT`: the store's content is not what was written; empty it, and the node copies from the others
  * - `STORE_TOO_NEW`: a later version of this package wrote the store
  * - `RESTORE_UNFINISHED`: restoring a backup into the store was interrupted; call `restore` again
@@ -31,6 +33,8 @@ export type ReplicationErrorCode =
   | 'OVERLOADED'
   | 'UNSUPPORTED'
   | 'STORE_DIVERGED'
+  | 'STORE_CHANGED'
+  | 'HANDOVER_INCOMPLETE'
   | 'STORE_CORRUPT'
   | 'STORE_TOO_NEW'
   | 'RESTORE_UNFINISHED'

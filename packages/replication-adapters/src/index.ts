@@ -2,6 +2,7 @@ export type {
   Ack,
   CallOptions,
   CausalOptions,
+  CloseOptions,
   Codec,
   Conflict,
   ConsensusOptions,

@@ -67,8 +67,9 @@ class MemoryStore implements ReplicaStore {
 
   #write(head: StoredHead, after: number, change: () => void): Promise<void> {
     const last = this.#entries.at(-1)?.seq ?? 0;
-    if (this.#head.epoch > head.epoch || last !== after) {
-      return Promise.reject(new StaleWriterError(head.epoch, after, { epoch: this.#head.epoch, last }));
+    const { epoch, notes } = this.#head;
+    if (epoch > head.epoch || last !== after || notes !== (head.replaces ?? notes)) {
+      return Promise.reject(new StaleWriterError(head.epoch, after, { epoch, last }));
     }
     this.#head = { epoch: head.epoch, notes: head.notes };
     change();

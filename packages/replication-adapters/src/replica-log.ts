@@ -1,70 +1,30 @@
+import { coalesce, type Runtime, systemRuntime } from '@quorate/runtime';
+import { boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
+import { type Lineage, mergeSweeps } from './core/lineage.js';
 import { chain, follows, START, type Position } from './core/position.js';
+import { randomName } from './disk.js';
 import { ReplicationError, StaleWriterError } from './errors.js';
-import type { Entry, ReplicaStore, StoredHead } from './store.js';
+import { storeChanged, storeReplaced } from './history/complaints.js';
+import { corrupt, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
+import type { Entry, ReplicaStore, StoredHead, StoredLog } from './store.js';
 
-/** Notes about a log that a node stores besides the entries. */
-export interface LogNotes {
-  /** The version of the stored data. A new or restored store has none. */
-  readonly format?: number;
-  /** The mode and the name of the group. A new or restored store belongs to none. */
-  readonly group?: string;
-  /** No primary takes back entries up to here. */
-  readonly commit: number;
-  /** Up to here, entries may be missing if their keys were written again by then. */
-  readonly compacted: number;
-  /** Up to here tombstones may be missing. */
-  readonly reaped: number;
-  /**
-   * The log is complete once it reaches this entry. Entries copied earlier, when the log was new or far behind, may
-   * have had gaps.
-   */
-  readonly completeAt: number;
-  /** Only in the modes quorum and multi-primary: this node's later writes have numbers above this one. */
-  readonly writesBefore?: number;
-  /** Only in a causal group. */
-  readonly causal?: CausalNotes;
-  /** The backup that is being restored into the store, until that is done. */
-  readonly restoring?: string;
-}
-
-/** The state of a node in a causal group, besides its entries. */
-export interface CausalNotes {
-  /** Whether this node has a complete copy. A new disk has none. */
-  readonly ready: boolean;
-  /** All changes that the entries cover, as an encoded version vector. */
-  readonly applied: string;
-  /** The place that was reached in the log of each other member, and the disk that the log is on. */
-  readonly pulled: Readonly<Record<string, { readonly disk: string; readonly after: number }>>;
-}
-
-const FORMAT = 1;
 /** How many of the last entries are checked when a node starts. */
 const CHECKED_ENTRIES = 10_000;
 const PAGE_BYTES = 1024 * 1024;
-const NEW: LogNotes = { commit: 0, compacted: 0, reaped: 0, completeAt: 0 };
 
-/** Throws `STORE_CORRUPT` or `STORE_TOO_NEW`. */
-export function notesOf({ notes }: StoredHead): LogNotes {
-  if (notes === '') return NEW;
-  let parsed: LogNotes;
-  try {
-    parsed = { ...(JSON.parse(notes) as LogNotes) };
-  } catch {
-    throw corrupt('its notes are not JSON');
-  }
-  const { format = FORMAT, commit, compacted, reaped, completeAt } = parsed;
-  if (format !== FORMAT) {
-    throw new ReplicationError(
-      'STORE_TOO_NEW',
-      `the store has format ${String(format)}, and this version reads ${String(FORMAT)}: update @quorate/replication-adapters`,
-    );
-  }
-  if (![commit, compacted, reaped, completeAt].every(Number.isSafeInteger))
-    throw corrupt('its notes are incomplete');
-  return parsed;
+/** The head of the store after the last write that is known to be there. */
+interface Confirmed {
+  readonly notes: string;
+  readonly count: number;
+  readonly hash: string;
 }
 
-/** The log of one node: its store, a cached copy of the store's head, and one write at a time. */
+/**
+ * The log of one node: its store, a cached copy of the store's head, and one write at a time.
+ *
+ * Each write puts a new stamp into the head, and expects the one before. After each read the head is loaded again. So no
+ * answer comes from a store that was emptied, set back or replaced: the log fails for good instead, and `changed` aborts.
+ */
 export class ReplicaLog {
   #epoch = 0;
   #notes = NEW;
@@ -74,16 +34,44 @@ export class ReplicaLog {
   /** How many cuts have begun, and how many of them the fields above reflect. */
   readonly #cuts = { begun: 0, loaded: 0 };
   #lastTurn: Promise<unknown> = Promise.resolve();
+  #lineage: Lineage;
+  #root: string | undefined;
+  #confirmed: Confirmed;
+  /** The count in the stamp of the last write, which may have failed. */
+  #attempted: number;
+  #lastWriteFailed = false;
+  #wentBack = false;
+  #ended: ReplicationError | undefined;
+  readonly #changed = new AbortController();
+  /** Reads that end together share one check of the head. */
+  readonly #verify = coalesce(async (calls: readonly undefined[]) => {
+    await this.#loadOwn();
+    return calls;
+  });
 
   private constructor(
     private readonly store: ReplicaStore,
     private readonly group: string,
-  ) {}
+    /** Names the time since the store was opened. */
+    readonly life: string,
+    head: StoredLog,
+    first: Entry | undefined,
+  ) {
+    this.#confirmed = this.#take(head);
+    this.#attempted = this.#confirmed.count;
+    this.#lineage = lineageOf(head, first, () => life);
+    this.#root = first?.hash;
+  }
 
-  /** Refuses a store that is half restored, of another group or version, or corrupt. */
-  static async open(store: ReplicaStore, group: string): Promise<ReplicaLog> {
-    const log = new ReplicaLog(store, group);
-    await log.#load();
+  /** Refuses a store that is half restored, of another group or version, or corrupt. Writes nothing. */
+  static async open(
+    unbounded: ReplicaStore,
+    group: string,
+    { runtime = systemRuntime, timeoutMs = STORE_TIMEOUT_MS }: { runtime?: Runtime; timeoutMs?: number } = {},
+  ): Promise<ReplicaLog> {
+    const store = boundedStore(unbounded, runtime, timeoutMs);
+    const head = await store.load();
+    const log = new ReplicaLog(store, group, randomName(runtime), head, head.last && (await store.at(1)));
     if (log.#notes.restoring !== undefined) {
       throw new ReplicationError(
         'RESTORE_UNFINISHED',
@@ -114,9 +102,98 @@ export class ReplicaLog {
     return this.#last;
   }
 
+  get lineage(): Lineage {
+    return this.#lineage;
+  }
+
+  /** The hash of the first entry. */
+  get root(): string | undefined {
+    return this.#last.seq === 0 ? undefined : this.#root;
+  }
+
+  /** How many writes the store has had. */
+  get count(): number {
+    return this.#confirmed.count;
+  }
+
+  /** Aborts when the store is found to differ from what this log wrote. */
+  get changed(): AbortSignal {
+    return this.#changed.signal;
+  }
+
+  /** Whether this process had the store open before, and it has lost writes since. */
+  get wentBack(): boolean {
+    return this.#wentBack;
+  }
+
   /** Whether every entry up to the last one is here, or was replaced by a later write. */
-  get complete(): boolean {
+  get isWhole(): boolean {
     return this.#last.seq > 0 && this.#last.seq >= this.#notes.completeAt;
+  }
+
+  /** Whether the log is whole, and has all that its node acknowledged. */
+  get complete(): boolean {
+    return this.isWhole && this.#lineage.behind !== true;
+  }
+
+  /** Whether the store is no longer the one that `before` left. */
+  lacksWritesOf(before: ReplicaLog): boolean {
+    if (this.#lineage.disk !== before.lineage.disk || this.count < before.count) return true;
+    return this.count === before.count && this.#last.hash !== before.last.hash;
+  }
+
+  /**
+   * Takes over the origin and the promises of the log that had the store open when it changed. Refuses a store that is
+   * neither empty nor an earlier state of the same one, and leaves it as it is.
+   */
+  async succeed(before: ReplicaLog): Promise<void> {
+    if (!this.lacksWritesOf(before)) return;
+    const { disk, origin, announced, swept } = before.lineage;
+    const isEmpty = this.#last.seq === 0 && this.#lineage.origin === undefined;
+    const isSame = this.#lineage.disk === disk;
+    if (!isEmpty && !isSame) throw storeReplaced();
+    this.#wentBack = true;
+    this.#epoch = Math.max(this.#epoch, before.epoch);
+    const sweeps = isEmpty ? { announced, swept } : { swept: mergeSweeps(this.#lineage.swept, swept) };
+    try {
+      await this.amend({ origin, behind: true, ...sweeps }, before.count);
+    } catch (error) {
+      if (this.changed.aborted || !(error instanceof StaleWriterError)) throw error;
+      throw corrupt('its head counts entries that are gone');
+    }
+  }
+
+  /** Changes the lineage at once, and stores it. The count of writes goes on above `count`. */
+  amend(change: Partial<Lineage>, count = 0): Promise<void> {
+    this.amendLater(change);
+    this.#attempted = Math.max(this.#attempted, count);
+    return this.#inTurn(() => this.#append(this.#epoch, [], this.#notes));
+  }
+
+  /** Changes the lineage, and leaves it to the next write to store it. */
+  amendLater(change: Partial<Lineage>): void {
+    this.#lineage = { ...this.#lineage, ...change };
+  }
+
+  /** Notes that the store has been refilled. */
+  async caughtUp(): Promise<void> {
+    if (this.#lineage.behind === true) await this.amend({ behind: undefined });
+  }
+
+  /** Checks that the store answers and is unchanged and, if the last write failed, that it takes writes again. */
+  async check(): Promise<void> {
+    await this.#verify(undefined);
+    if (this.#lastWriteFailed) await this.amend({});
+  }
+
+  /** Resolves when the writes in flight have ended. */
+  async idle(): Promise<void> {
+    await this.#lastTurn;
+  }
+
+  /** Makes every later call fail. */
+  close(reason: ReplicationError): void {
+    this.#ended ??= reason;
   }
 
   /** Resolves when earlier writes are done and their outcome is known, even if they failed. */
@@ -197,16 +274,23 @@ export class ReplicaLog {
   }
 
   get(key: string): Promise<Entry | undefined> {
-    return this.store.get(key);
+    return this.#verified(() => this.store.get(key));
   }
 
   read(after: number, maxBytes: number): Promise<readonly Entry[]> {
-    return this.store.read(after, maxBytes);
+    return this.#verified(() => this.store.read(after, maxBytes));
   }
 
   /** The last entry at or below `seq`. */
   at(seq: number): Promise<Entry | undefined> {
-    return this.store.at(seq);
+    return this.#verified(() => this.store.at(seq));
+  }
+
+  async #verified<T>(read: () => Promise<T>): Promise<T> {
+    if (this.#ended !== undefined) throw this.#ended;
+    const result = await read();
+    await this.#verify(undefined);
+    return result;
   }
 
   /**
@@ -218,10 +302,14 @@ export class ReplicaLog {
   }
 
   async #append(epoch: number, entries: readonly Entry[], notes: LogNotes): Promise<void> {
-    await this.#attempt(() => this.store.append(this.#headOf(epoch, notes), this.#last.seq, entries));
+    const head = this.#headOf(epoch, notes);
+    const count = this.#attempted;
+    if (entries[0]?.seq === 1) this.#root = entries[0].hash;
+    await this.#attempt(() => this.store.append(head, this.#last.seq, entries));
     this.#epoch = epoch;
     this.#notes = notes;
     this.#last = entries.at(-1) ?? this.#last;
+    this.#confirmed = { notes: head.notes, count, hash: this.#last.hash };
   }
 
   async #attempt(write: () => Promise<void>): Promise<void> {
@@ -229,7 +317,9 @@ export class ReplicaLog {
     try {
       await write();
       this.#known = true;
+      this.#lastWriteFailed = false;
     } catch (error) {
+      this.#lastWriteFailed = true;
       // The outcome of the write is unknown. If the store cannot be read now, the next write reads it again.
       await this.#load().catch(() => undefined);
       throw error;
@@ -237,12 +327,37 @@ export class ReplicaLog {
   }
 
   async #load(): Promise<void> {
+    this.#confirmed = this.#take(await this.#loadOwn());
+  }
+
+  /** Loads the head. It must be the last one that was confirmed, or that of a write since. */
+  async #loadOwn(): Promise<StoredLog> {
+    if (this.#ended !== undefined) throw this.#ended;
+    const { notes, count, hash } = this.#confirmed;
     const head = await this.store.load();
-    this.#epoch = head.epoch;
+    if (head.notes === notes ? (head.last ?? START).hash === hash : this.#isLater(head, count)) return head;
+    const error = storeChanged();
+    this.close(error);
+    this.#changed.abort(error);
+    throw error;
+  }
+
+  #isLater(head: StoredHead, count: number): boolean {
+    try {
+      const { stamp } = notesOf(head);
+      return stamp?.life === this.life && stamp.count > count;
+    } catch {
+      return false;
+    }
+  }
+
+  #take(head: StoredLog): Confirmed {
+    this.#epoch = Math.max(this.#epoch, head.epoch);
     this.#notes = notesOf(head);
     this.#last = head.last ?? START;
     this.#cuts.loaded = this.#cuts.begun;
     this.#known = true;
+    return { notes: head.notes, count: this.#notes.stamp?.count ?? 0, hash: this.#last.hash };
   }
 
   /** Checks the hashes of the last entries, except those whose predecessor was compacted. */
@@ -260,11 +375,14 @@ export class ReplicaLog {
   }
 
   #headOf(epoch: number, notes: LogNotes): StoredHead {
-    return { epoch, notes: JSON.stringify({ ...notes, format: FORMAT, group: this.group }) };
+    const stamp = { life: this.life, count: ++this.#attempted };
+    const all: LogNotes = { ...notes, format: FORMAT, group: this.group, lineage: this.#lineage, stamp };
+    return { epoch, notes: JSON.stringify(all), replaces: this.#confirmed.notes };
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     const turn = this.#lastTurn.then(async () => {
+      if (this.#ended !== undefined) throw this.#ended;
       if (!this.#known) await this.#load();
       return work();
     });
@@ -273,9 +391,3 @@ export class ReplicaLog {
   }
 }
 
-function corrupt(why: string): ReplicationError {
-  return new ReplicationError(
-    'STORE_CORRUPT',
-    `the store is damaged: ${why}. Empty it and start the node again, which copies from the others, or restore a backup`,
-  );
-}

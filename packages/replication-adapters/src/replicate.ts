@@ -8,7 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { namespace, type Transport } from '@quorate/transport';
+import { STORE_TIMEOUT_MS } from './bounded-store.js';
 import { CausalNode } from './causal/node.js';
 import { ConsensusReplica } from './consensus.js';
 import type {
@@ -23,10 +23,11 @@ import type {
   QuorumReplicated,
   Replicated,
 } from './contract.js';
-import { type FailureReporter, failureReporter } from './failures.js';
+import { failureReporter } from './failures.js';
+import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
+import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
 import { PrimaryNode } from './primary/node.js';
 import { PrimaryReplica } from './primary/replica.js';
-import { ReplicaLog } from './replica-log.js';
 import type { QuorumParts } from './quorum/group.js';
 import { KeyStore, type Owners } from './quorum/key-store.js';
 import { MultiPrimaryNode } from './quorum/multi-primary.js';
@@ -46,6 +47,7 @@ const GROUP = {
   name: true,
   codec: true,
   maxValueBytes: true,
+  storeTimeoutMs: true,
   onError: true,
   logger: true,
 } as const;
@@ -89,9 +91,10 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     codec,
     maxValueBytes: integerOption('maxValueBytes', options.maxValueBytes ?? most, { min: 1, max: most }),
     report: failureReporter(options, name, transport),
-    transport: namespace(transport, `quorate/replication/${name}/`),
+    transport,
+    store: options.store,
+    storeTimeoutMs: numberOption('storeTimeoutMs', options.storeTimeoutMs ?? STORE_TIMEOUT_MS, { min: 1 }),
   };
-  await common.transport.start();
   if (options.mode === 'primary') return withPrimary(options, common);
   return options.mode === 'causal' ? causally(options, common) : withoutPrimary(options, common);
 }
@@ -128,13 +131,9 @@ function checkNames<T>(options: StoreOptions<T>): void {
   }
 }
 
-interface Common<T> {
-  readonly name: string;
-  readonly members: readonly string[];
+interface Common<T> extends Omit<SupervisorParts<unknown>, 'layout' | 'start'> {
   readonly codec: Codec<T>;
   readonly maxValueBytes: number;
-  readonly transport: Transport;
-  readonly report: FailureReporter;
 }
 
 async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Promise<PrimaryReplicated<T>> {
@@ -153,7 +152,6 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
       members,
       others: members.filter((id) => id !== self),
       quorums: { members: members.length, copies },
-      transport,
       runtime,
       report,
       heartbeatMs,
@@ -166,21 +164,17 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
     lease: lease === undefined ? undefined : functionOption('lease', lease),
     onLostWrites: onLostWrites === undefined ? undefined : functionOption('onLostWrites', onLostWrites),
   };
-  const log = await ReplicaLog.open(options.store, `primary/${name}`);
-  return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, log }), parts.group, {
-    codec,
-    ack,
-    maxValueBytes,
-  });
+  const start = ({ log, ...life }: Life): PrimaryReplica<T> => {
+    const group = { ...parts.group, ...life };
+    return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, group, log }), group, { codec, ack, maxValueBytes });
+  };
+  return new PrimaryMember<T>(await Supervisor.start({ ...common, layout: 'primary', start }));
 }
 
 async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promise<Replicated<T>> {
-  return CausalNode.open<T>({
-    ...common,
-    runtime: common.transport.runtime,
-    log: await ReplicaLog.open(options.store, `causal/${common.name}`),
-    keepEntries: keepEntriesOption(options),
-  });
+  const parts = { ...common, runtime: common.transport.runtime, keepEntries: keepEntriesOption(options) };
+  const start = (life: Life): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...life });
+  return new Replica<T, CausalNode<T>>(await Supervisor.start({ ...common, layout: 'causal', start }));
 }
 
 function keepEntriesOption({ keepEntries = 10_000 }: { readonly keepEntries?: number }): number {
@@ -216,15 +210,12 @@ async function withoutPrimary<T>(
   }
   const order = (key: string, count: number): readonly string[] => placement?.pick(key, count) ?? members;
   const owners: Owners = (key) => order(key, n).slice(0, n);
-  // Both modes keep the same data, so a group can change between them.
-  const log = await ReplicaLog.open(options.store, `quorum/${common.name}`);
-  const keys = await KeyStore.open(log, self, owners, runtime);
-  const parts: QuorumParts<T> = {
+  const settings = {
     ...common,
     runtime,
-    keys,
     owners,
-    substitutes: (key) => (sloppy ? order(key, 2 * n).slice(n) : []),
+    substitutes: (key) => (sloppy ? order(key, members.length).slice(n) : []),
+    n,
     r,
     w,
     merge: options.merge,
@@ -232,7 +223,15 @@ async function withoutPrimary<T>(
     movePauseMs: numberOption('movePauseMs', options.movePauseMs ?? 0),
     keepDeletionsMs: numberOption('keepDeletionsMs', options.keepDeletionsMs ?? 3_600_000),
   };
-  return options.mode === 'quorum' ? new QuorumNode(parts) : new MultiPrimaryNode(parts);
+  const supervise = <N extends QuorumNode<T>>(Node: new (parts: QuorumParts<T>) => N): Promise<Supervisor<N>> =>
+    Supervisor.start({
+      ...common,
+      layout: 'quorum',
+      start: async (life) => new Node({ ...settings, ...life, keys: await KeyStore.open(life.log, self, owners, runtime) }),
+    });
+  return options.mode === 'quorum'
+    ? new QuorumMember<T, QuorumNode<T>>(await supervise(QuorumNode<T>))
+    : new MultiPrimaryMember<T>(await supervise(MultiPrimaryNode<T>));
 }
 
 function membersOption(given: readonly string[], self: string): readonly string[] {

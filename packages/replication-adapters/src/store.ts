@@ -23,6 +23,12 @@ export interface StoredHead {
   readonly epoch: number;
   /** Notes of the node, opaque to the store; at most 64 KiB of text. */
   readonly notes: string;
+  /**
+   * Only in a write, and not stored: the notes that the writer expects to find. If the store has others, it should
+   * reject the write with `StaleWriterError`, because it was emptied, set back or replaced. A store that ignores this is
+   * still found out by the next read, unless a write to a log of the same length comes first.
+   */
+  readonly replaces?: string | undefined;
 }
 
 /**

@@ -306,7 +306,7 @@ describe('the keys that a node keeps for others', () => {
     );
     const write = (value: number) =>
       keys.update('x', (current) =>
-        current.write(current.context, { atMs: value, logical: 0, value: Uint8Array.of(value) }, keys.writer),
+        current.write(current.context, { atMs: value, logical: 0, value: Uint8Array.of(value) }, keys.name),
       );
     const handedOn = await write(1);
     const [newer] = await Promise.all([write(2), keys.drop('x', nameOf(handedOn))]);

@@ -2,7 +2,7 @@ import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorat
 import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
-import { notesOf } from '../replica-log.js';
+import { notesOf } from '../notes.js';
 import { isLog, isOfAnotherLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, listSeries, readChunk, readPoint, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';

@@ -5,7 +5,7 @@
 import { createKvClient, type KvAnswer } from '@quorate/replicated-log/kv';
 import { type ConsensusOptions, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import { chain } from '../core/position.js';
-import type { LogNotes } from '../replica-log.js';
+import type { LogNotes } from '../notes.js';
 import { BackupError, listSeries, readChunk } from './series.js';
 import type { BackupStorage } from './storage.js';
 

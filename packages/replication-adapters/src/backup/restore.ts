@@ -4,7 +4,7 @@ import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
 import { chain, formatToken, parseToken } from '../core/position.js';
-import { type LogNotes, notesOf } from '../replica-log.js';
+import { type LogNotes, notesOf } from '../notes.js';
 import type { BackupPoint } from './backup.js';
 import { fillLog, isLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';

@@ -6,12 +6,12 @@ import {
   deferred,
   identifierOption,
   type Runtime,
-  sleep,
 } from '@quorate/runtime';
-import { createHlc, type Dot, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
-import type { Transport, Unsubscribe } from '@quorate/transport';
+import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
+import { CLOSE_GRACE_MS, type Loop } from '@quorate/runtime/internal';
 import { setMaxListeners } from 'node:events';
-import { encodeValue, limited } from '../call.js';
+import { inBackground } from '../background.js';
+import { encodeValue, fromStore, limited } from '../call.js';
 import { Condition } from '../condition.js';
 import type {
   CallOptions,
@@ -32,18 +32,21 @@ import {
   encodeChange,
   replaces,
 } from '../core/causal.js';
-import { EPOCH, nameDisk } from '../disk.js';
+import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
-import type { CausalNotes, ReplicaLog } from '../replica-log.js';
+import type { Writer } from '../history/membership.js';
+import type { NodeOf } from '../history/replicas.js';
+import type { Life } from '../history/supervisor.js';
+import type { CausalNotes } from '../notes.js';
 import { stretchOf } from '../stretch.js';
+import { Compaction } from './compaction.js';
+import { formatApplied, parseApplied, parseToken } from './tokens.js';
 
 /** The parts of a node in a causal group. */
-export interface CausalParts<T> {
+export interface CausalParts<T> extends Life {
   readonly report: FailureReporter;
-  readonly transport: Transport;
   readonly runtime: Runtime;
-  readonly log: ReplicaLog;
   readonly members: readonly string[];
   readonly codec: Codec<T>;
   readonly maxValueBytes: number;
@@ -65,7 +68,7 @@ const PAGE_BYTES = 1024 * 1024;
  * A node of a causal group. It takes writes at once, and pulls the logs of all other members. core/causal.ts explains
  * why effects never come before their causes.
  */
-export class CausalNode<T> implements Replicated<T> {
+export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #closing = new AbortController();
   readonly #changed: Condition;
   readonly #others: readonly string[];
@@ -74,57 +77,76 @@ export class CausalNode<T> implements Replicated<T> {
   #lastTurn: Promise<unknown> = Promise.resolve();
   #notes: CausalNotes;
   #applied: VersionVector;
-  /** Deletions that some member may not know yet. */
-  readonly #deletions = new Map<string, Dot>();
-  /** How far each other member is in this log, and what it has applied. */
-  readonly #progress = new Map<string, { readonly after: number; readonly applied: VersionVector }>();
+  /** The highest number of a change that was seen of each disk. It may be above what is applied. */
+  readonly #highest = new Map<string, number>();
+  readonly #compaction: Compaction;
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
-  #compacting = false;
-  #handlers: readonly Unsubscribe[] = [];
-  #loops: Promise<unknown> = Promise.resolve();
+  #loops: readonly Loop[] = [];
+  #clock: HlcClock;
 
   private constructor(
     private readonly parts: CausalParts<T>,
-    private readonly disk: string,
-    private readonly clock: HlcClock,
-    private counter: number,
+    private disk: string,
   ) {
+    this.#clock = clockOf(disk, parts.runtime);
     setMaxListeners(0, this.#closing.signal);
     this.#changed = new Condition(parts.runtime);
     this.#others = parts.members.filter((id) => id !== parts.transport.self);
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
+    this.#compaction = new Compaction(parts, this.#others.length, {
+      applied: () => this.#applied,
+      notes: () => this.#notes,
+      inTurn: (work) => this.#inTurn(work),
+    });
   }
 
   static async open<T>(parts: CausalParts<T>): Promise<CausalNode<T>> {
     const { log, runtime, transport } = parts;
-    const disk = await nameDisk(log, transport.self, () => runtime.randomBytes(9));
-    // A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are.
-    const clock = createHlc({ node: disk, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
-    let counter = parseApplied(log.notes.causal?.applied ?? '').get(disk);
-    const deletions = new Map<string, Dot>();
+    const node = new CausalNode<T>(parts, await nameDisk(log, transport.self, runtime));
     for (let after = 0; after < log.last.seq;) {
       const page = await log.read(after, PAGE_BYTES);
       for (const { key, value } of page) {
         if (key === '') continue;
-        deletions.delete(key);
-        if (value === undefined) continue;
-        const change = decodeChange(value);
-        clock.observe(change.at);
-        if (change.at.node === disk) counter = Math.max(counter, change.counter);
-        if (change.value === undefined) deletions.set(key, dotOf(change));
+        const change = value && decodeChange(value);
+        if (change !== undefined) node.#observe(change);
+        node.#compaction.stored(key, change);
       }
       after = page.at(-1)?.seq ?? log.last.seq;
     }
-    const node = new CausalNode<T>(parts, disk, clock, counter);
-    for (const [key, dot] of deletions) node.#deletions.set(key, dot);
-    node.#handlers = [
-      transport.respond('pull', ({ from, body, signal }) => node.#answer(from, body, signal)),
-    ];
-    node.#loops = Promise.all(node.#others.map((member) => node.#follow(member)));
+    transport.respond('pull', ({ from, body, signal }) => node.#answer(from, body, signal));
+    node.#loops = node.#others.map((member) =>
+      inBackground(parts, { what: `following ${member}`, turn: () => node.#follow(member) }),
+    );
     return node;
+  }
+
+  get writer(): Writer {
+    return this;
+  }
+
+  get name(): string {
+    return this.disk;
+  }
+
+  traceOf(member: string, disk: string): { readonly writes: number; readonly seq: number } {
+    const pulled = this.#notes.pulled[member];
+    return { writes: this.#highestOf(disk), seq: pulled?.disk === disk ? pulled.after : 0 };
+  }
+
+  /** The members read the log of a new name from its beginning. */
+  async rename(): Promise<void> {
+    const { log, transport, runtime } = this.parts;
+    const latest = this.#clock.now();
+    this.disk = await renameDisk(log, transport.self, runtime);
+    this.#clock = clockOf(this.disk, runtime);
+    this.#clock.observe(latest);
+  }
+
+  trouble(): Error | undefined {
+    return this.#notes.ready ? undefined : this.#notCaughtUp();
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -145,8 +167,8 @@ export class CausalNode<T> implements Replicated<T> {
       throw unsupported('knows no newest value; pass the token of the write as `atLeast`');
     const wanted = level === 'eventual' ? VersionVector.empty : parseToken(level.atLeast);
     const change = await this.#within(options, async ({ signal }) => {
-      await this.#until(signal, () => this.#notes.ready && this.#applied.descends(wanted));
-      return this.#get(key);
+      await this.#until(signal, () => this.#isWhole() && this.#applied.descends(wanted));
+      return fromStore(this.#get(key), signal);
     });
     const { codec } = this.parts;
     return {
@@ -156,14 +178,10 @@ export class CausalNode<T> implements Replicated<T> {
     };
   }
 
-  close(): Promise<void> {
-    this.#closing.abort(new ReplicationError('CLOSED', 'this replica is closed'));
-    for (const end of this.#handlers) end();
-    return this.#loops.then(() => this.#lastTurn).then(() => this.parts.transport.close({ drainMs: 0 }));
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+  async stop(reason: ReplicationError): Promise<void> {
+    this.#closing.abort(reason);
+    await Promise.all(this.#loops.map((loop) => loop.stop(CLOSE_GRACE_MS)));
+    await this.#lastTurn;
   }
 
   // Writes.
@@ -196,12 +214,14 @@ export class CausalNode<T> implements Replicated<T> {
   async #store(): Promise<void> {
     const batch = this.#queue.splice(0);
     if (batch.length === 0) return;
+    let counter = this.#highestOf(this.disk);
     const changes = batch.map(({ key, value }) => ({
       key,
-      change: { at: this.clock.now(), counter: ++this.counter, value },
+      change: { at: this.#clock.now(), counter: ++counter, value },
     }));
+    this.#highest.set(this.disk, counter);
     try {
-      await this.#extend(changes, this.#applied.with(this.disk, this.counter));
+      await this.#extend(changes, this.#applied.with(this.disk, counter));
     } catch (error) {
       for (const { stored } of batch) stored.reject(error);
       return;
@@ -224,34 +244,25 @@ export class CausalNode<T> implements Replicated<T> {
       value: encodeChange(change),
     }));
     // Notes that a crash may lose need no write of their own: they are pulled again.
-    if (entries.length > 0 || causal.ready !== this.#notes.ready) {
+    if (entries.length > 0 || causal.ready !== this.#notes.ready || causal.gap !== this.#notes.gap) {
       await this.parts.log.extend(EPOCH, entries, { causal });
     }
     this.#notes = causal;
     this.#applied = applied;
-    for (const { key, change } of changes) {
-      if (change.value === undefined) this.#deletions.set(key, dotOf(change));
-      else this.#deletions.delete(key);
-    }
+    for (const { key, change } of changes) this.#compaction.stored(key, change);
     this.#changed.notifyAll();
   }
 
   // Following the other members.
 
-  async #follow(member: string): Promise<void> {
-    const { runtime } = this.parts;
-    const { signal } = this.#closing;
-    while (!signal.aborted) {
-      try {
-        if (await this.#pullFrom(member)) continue;
-      } catch (error) {
-        if (this.#source === member) this.#source = undefined;
-        this.#failed(error);
-      }
-      await sleep(runtime, (POLL_MS / 4) * (0.5 + runtime.random()), { signal, keepAlive: false }).catch(
-        () => undefined,
-      );
+  async #follow(member: string): Promise<number> {
+    try {
+      if (await this.#pullFrom(member)) return 0;
+    } catch (error) {
+      if (this.#source === member) this.#source = undefined;
+      if (!this.#closing.signal.aborted) this.parts.report(error);
     }
+    return (POLL_MS / 4) * (0.5 + this.parts.runtime.random());
   }
 
   /** Applies the next changes of a member. Returns false if it has to be asked again later. */
@@ -276,7 +287,7 @@ export class CausalNode<T> implements Replicated<T> {
     }
     this.#alsoNew.delete(member);
     await this.#inTurn(() => this.#apply(member, answer, copying));
-    await this.#compact();
+    await this.#compaction.run();
     return true;
   }
 
@@ -287,18 +298,22 @@ export class CausalNode<T> implements Replicated<T> {
     if (copying && this.#source === undefined) {
       // Keys left over from an earlier, incomplete copy may have been deleted since.
       this.#source = member;
-      if (log.last.seq > 1) await log.cut(EPOCH, log.last, 1);
-      this.#deletions.clear();
+      if (log.last.seq > 1) {
+ await log.cut(EPOCH, log.last, 1);
+ // The present name may have been cut off with them.
+ await this.rename();
+}
+      this.#compaction.clear();
       this.#notes = { ...this.#notes, pulled: {} };
       if (known !== undefined) return;
     }
     if (copying && this.#source !== member) return;
     // Most changes come from several members, and this node's own come back: only news is compared with the store.
-    const news = stretch.entries.flatMap(({ key, value }) => {
+    const news = stretch.entries.flatMap(({ key, value, seq }) => {
       if (key === '' || value === undefined) return [];
       const change = decodeChange(value);
-      this.clock.observe(change.at);
-      return this.#applied.covers(dotOf(change)) ? [] : [{ key, change }];
+      this.#observe(change);
+      return this.#applied.covers(dotOf(change)) ? [] : [{ key, change, seq }];
     });
     const keys = [...new Set(news.map(({ key }) => key))];
     const newest = new Map(await Promise.all(keys.map(async (key) => [key, await this.#get(key)] as const)));
@@ -309,10 +324,16 @@ export class CausalNode<T> implements Replicated<T> {
     });
     const after = stretch.entries.at(-1)?.seq ?? (known?.disk === disk ? known.after : 0);
     const complete = after >= stretch.last;
-    await this.#extend(changes, complete ? this.#applied.merge(applied) : this.#applied, {
+    const next = complete ? this.#applied.merge(applied) : this.#applied;
+    // Only a store that was set back finds news where the member has compacted. Their causes may be further on in its log.
+    const hasGap = !copying && news.some(({ seq }) => seq <= stretch.compacted);
+    const gap = parseApplied(this.#notes.gap ?? '').merge(hasGap ? applied : VersionVector.empty);
+    await this.#extend(changes, next, {
       ready: this.#notes.ready || complete,
       pulled: { ...this.#notes.pulled, [member]: { disk, after } },
+      gap: next.descends(gap) ? undefined : formatApplied(gap),
     });
+    if (complete) await log.caughtUp();
   }
 
   async #answer(from: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
@@ -322,7 +343,7 @@ export class CausalNode<T> implements Replicated<T> {
     if (!this.#notes.ready || !members.includes(from))
       return causalStretch.encode({ disk, applied: VersionVector.empty, stretch: undefined });
     const after = pull.disk === disk ? pull.after : 0;
-    this.#progress.set(from, { after, applied: pull.applied });
+    this.#compaction.reached(from, after, pull.applied);
     if (after >= log.last.seq) await this.#changed.wait(POLL_MS, signal);
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;
@@ -331,40 +352,31 @@ export class CausalNode<T> implements Replicated<T> {
     return causalStretch.encode({ disk, applied, stretch: { ...stretch, commit: 0 } });
   }
 
-  /**
-   * Forgets replaced changes that every member has, and deletions that are causally stable: every member has applied
-   * them, and this node has everything that the members did before. No older change of the key can arrive any more.
-   */
-  async #compact(): Promise<void> {
-    const { log, keepEntries } = this.parts;
-    const members = [...this.#progress.values()];
-    if (this.#compacting || log.last.seq - log.notes.compacted <= 2 * keepEntries) return;
-    if (members.length < this.#others.length) return;
-    this.#compacting = true;
-    try {
-      await this.#forgetDeletions(members);
-      const to = Math.min(log.last.seq - keepEntries, ...members.map(({ after }) => after));
-      if (to > log.notes.compacted) await log.compact(to, to);
-    } finally {
-      this.#compacting = false;
-    }
-  }
-
-  async #forgetDeletions(members: readonly { readonly applied: VersionVector }[]): Promise<void> {
-    const { log } = this.parts;
-    await this.#inTurn(async () => {
-      if (!members.every(({ applied }) => this.#applied.descends(applied))) return;
-      const stable = [...this.#deletions].filter(([, dot]) =>
-        members.every(({ applied }) => applied.covers(dot)),
-      );
-      if (stable.length === 0) return;
-      const forgotten = stable.map(([key]) => ({ atMs: 0, key, value: undefined }));
-      await log.extend(EPOCH, forgotten, { causal: this.#notes });
-      for (const [key] of stable) this.#deletions.delete(key);
-    });
-  }
-
   // Shared helpers.
+
+  #observe({ at, counter }: CausalChange): void {
+    this.#clock.observe(at);
+    this.#highest.set(at.node, Math.max(counter, this.#highestOf(at.node)));
+  }
+
+  #highestOf(disk: string): number {
+    return Math.max(this.#highest.get(disk) ?? 0, this.#applied.get(disk));
+  }
+
+  /** Whether the copy has the causes of all its changes. */
+  #isWhole(): boolean {
+    return this.#notes.ready && this.#notes.gap === undefined;
+  }
+
+  #notCaughtUp(): ReplicationError {
+    const { self } = this.parts.transport;
+    return new ReplicationError(
+      'NOT_CAUGHT_UP',
+      this.#notes.ready
+        ? `${self} did not receive in time everything that the token covers, or that its store has lost`
+        : `${self} has a new disk, and copied no member yet; a new group needs all members once`,
+    );
+  }
 
   async #get(key: string): Promise<CausalChange | undefined> {
     const value = (await this.parts.log.get(key))?.value;
@@ -384,12 +396,7 @@ export class CausalNode<T> implements Replicated<T> {
     while (!holds()) {
       if (signal.aborted) {
         if (!(signal.reason instanceof DeadlineError)) throw signal.reason;
-        throw new ReplicationError(
-          'NOT_CAUGHT_UP',
-          this.#notes.ready
-            ? `${this.parts.transport.self} did not receive everything that the token covers in time`
-            : `${this.parts.transport.self} has a new disk, and copied no member yet; a new group needs all members once`,
-        );
+        throw this.#notCaughtUp();
       }
       await this.#changed.wait(POLL_MS, signal);
     }
@@ -402,29 +409,13 @@ export class CausalNode<T> implements Replicated<T> {
   }
 
   #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
-    return limited(this.parts.runtime, this.#closing.signal, options, work);
-  }
-
-  #failed(error: unknown): void {
-    if (!this.#closing.signal.aborted) this.parts.report(error);
+    return limited(this.parts, this.#closing.signal, options, work);
   }
 }
 
-const formatApplied = (applied: VersionVector): string => Buffer.from(applied.encode()).toString('base64url');
-
-const parseApplied = (text: string): VersionVector =>
-  text === '' ? VersionVector.empty : VersionVector.decode(Buffer.from(text, 'base64url'));
-
-function parseToken(token: unknown): VersionVector {
-  try {
-    if (typeof token === 'string') return VersionVector.decode(Buffer.from(token, 'base64url'));
-  } catch {
-    // The error below says what is wrong.
-  }
-  throw new ReplicationError(
-    'INVALID_TOKEN',
-    `${JSON.stringify(token)} is not a token of a write or a read in this mode`,
-  );
+/** A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are. */
+function clockOf(disk: string, runtime: Runtime): HlcClock {
+  return createHlc({ node: disk, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
 }
 
 function unsupported(what: string): ReplicationError {

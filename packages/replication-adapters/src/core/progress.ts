@@ -52,6 +52,11 @@ export class Progress {
     );
   }
 
+  /** The sum of the places that the replicas have reached. It changes whenever one makes progress. */
+  get copied(): number {
+    return [...this.#members.values()].reduce((sum, { stored }) => sum + stored, 0);
+  }
+
   /** Notes that `member` has stored everything up to `seq`. Returns whether `commit` rose. */
   acknowledge(member: string, seq: number, complete: boolean, last: number, nowMs: number): boolean {
     const one = this.#members.get(member);

@@ -31,12 +31,13 @@ export async function campaign(
   const donor = bestLog(self, promised, quorums);
   if (donor === undefined) return undefined;
   if (donor !== self && !(await copyFrom(donor, epoch, group, log, handOver))) return undefined;
+  await log.caughtUp();
   return epoch;
 }
 
 /** Asks every member, this node included; those that do not answer are left out. */
 async function survey(
-  { self, others, transport, suspectMs }: Group,
+  { self, others, transport, suspectMs, membership }: Group,
   log: ReplicaLog,
   request: { readonly epoch: number; readonly leased: boolean },
 ): Promise<readonly Survey[]> {
@@ -55,7 +56,10 @@ async function survey(
   );
   const { epoch, last, complete } = log;
   const own: Survey = { node: self, epoch, last, complete, granted: true, hasPrimary: false };
-  return [own, ...answers.filter((one) => one !== undefined)];
+  const all = [own, ...answers.filter((one) => one !== undefined)];
+  if (all.length <= others.length || all.some((one) => one.complete)) return all;
+  // Every store has lost writes, as when all are in one database that failed over. The longest log is all that is left.
+  return all.map((one) => ({ ...one, complete: membership.cardOf(one.node)?.setBack === true }));
 }
 
 /**

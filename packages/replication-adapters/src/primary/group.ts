@@ -1,6 +1,7 @@
 import type { Runtime } from '@quorate/runtime';
-import type { Transport } from '@quorate/transport';
 import type { FailureReporter } from '../failures.js';
+import type { Membership } from '../history/membership.js';
+import type { Peers } from '../history/peers.js';
 import type { Quorums } from '../core/election.js';
 
 /** The settings and resources that all parts of a node share. */
@@ -10,7 +11,8 @@ export interface Group {
   readonly members: readonly string[];
   readonly others: readonly string[];
   readonly quorums: Quorums;
-  readonly transport: Transport;
+  readonly transport: Peers;
+  readonly membership: Membership;
   readonly runtime: Runtime;
   readonly report: FailureReporter;
   /** How often a primary shows that it is alive, in milliseconds. */

@@ -55,6 +55,8 @@ export class Leadership {
   /** Bytes of the writes that are not settled yet. */
   #waitingBytes = 0;
   #storing = false;
+  /** How many hand-overs are in progress. No write is taken meanwhile. */
+  #handOvers = 0;
   /** The batches that were stored last, which replicas ask for next. */
   readonly #recent: (readonly Entry[])[] = [];
   /** Writes that are stored but not yet on enough replicas, in the order of the log. */
@@ -149,7 +151,8 @@ export class Leadership {
     const bytes = ENTRY_OVERHEAD_BYTES + change.key.length + (change.value?.length ?? 0);
     return new Promise((resolve, reject) => {
       this.stopped.throwIfAborted();
-      const { maxQueueBytes } = this.group;
+      const { maxQueueBytes, self } = this.group;
+      if (this.#handOvers > 0) throw new ReplicationError('NO_PRIMARY', `${self} is handing over its role`);
       if (this.#waitingBytes > 0 && this.#waitingBytes + bytes > maxQueueBytes) {
         throw new ReplicationError(
           'OVERLOADED',
@@ -187,6 +190,7 @@ export class Leadership {
       }
     }
     this.#storing = false;
+    this.#moved.notifyAll();
   }
 
   #nextBatch(): QueuedWrite[] {
@@ -380,12 +384,30 @@ export class Leadership {
     });
   }
 
-  /** Waits until no fail-over can take back any earlier write. */
-  async settle(signal: AbortSignal): Promise<void> {
-    const { seq } = this.log.last;
-    while (this.#progress.commit < seq && !signal.aborted && !this.stopped.aborted) {
-      await this.#moved.wait(this.group.heartbeatMs, signal);
+  /**
+   * Takes no more writes, and stops once no fail-over can take back any earlier one. Returns false, and takes writes
+   * again, if the signal aborts first or the replicas make no progress for `patienceMs`.
+   */
+  async handOver(signal: AbortSignal, patienceMs = Infinity): Promise<boolean> {
+    const { runtime, heartbeatMs } = this.group;
+    let [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
+    this.#handOvers++;
+    try {
+      while (this.#storing || this.commit < this.log.last.seq) {
+        if (this.#progress.copied !== copied) [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
+        if (signal.aborted || this.stopped.aborted || runtime.monotonic() - movedMs >= patienceMs) return false;
+        await this.#moved.wait(heartbeatMs, signal);
+      }
+      this.stop('it stepped down');
+      return true;
+    } finally {
+      this.#handOvers--;
     }
+  }
+
+  /** Whether it has stored writes that too few replicas have. */
+  get hasUncopiedWrites(): boolean {
+    return this.#recent.length > 0 && this.commit < this.log.last.seq;
   }
 
   /** Every member has everything up to here. */

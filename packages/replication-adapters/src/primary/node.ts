@@ -1,6 +1,8 @@
 import { setMaxListeners } from 'node:events';
-import { deadline, describeError, linkSignals, sleep } from '@quorate/runtime';
+import { deadline, describeError, linkSignals, onAbort } from '@quorate/runtime';
+import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
 import type { Unsubscribe } from '@quorate/transport';
+import { inBackground } from '../background.js';
 import { Condition } from '../condition.js';
 import type { Codec, LostWrite, PrimaryLease, PrimaryOptions } from '../contract.js';
 import {
@@ -38,7 +40,7 @@ export interface NodeParts<T> {
 }
 
 /** How long `close` waits for replicas to copy writes that only this node has. */
-const DRAIN_MS = 1_000;
+const DRAIN_MS = 25_000;
 
 /**
  * A node of a group with one primary. Two loops run until it is closed: one follows the known primary, the other waits
@@ -51,13 +53,14 @@ export class PrimaryNode<T> {
   /** Something changed: a primary came or went, or this node has new entries. */
   readonly #news: Condition;
   readonly #closing = new AbortController();
-  readonly #handlers: readonly Unsubscribe[];
-  readonly #loops: Promise<unknown>;
+  readonly #following: Loop;
+  readonly #standing: Loop;
+  /** Tells the loop that waits for a chance to lead that a primary is alive, so the wait is no hang. */
+  #stillWaiting: (() => void) | undefined;
   #primary: { readonly id: string; readonly epoch: number } | undefined;
   #leadership: Leadership | undefined;
   /** When this node last heard from a primary, or from a node that is about to become one. */
   #heardMs = -Infinity;
-  #closed: Promise<void> | undefined;
 
   constructor(parts: NodeParts<T>) {
     this.#parts = parts;
@@ -66,8 +69,10 @@ export class PrimaryNode<T> {
     this.#news = new Condition(parts.group.runtime);
     // Every call under way adds a listener, and there may be any number of calls.
     setMaxListeners(0, this.#closing.signal);
-    this.#handlers = this.#listen();
-    this.#loops = Promise.all([this.#follow(), this.#stand()]);
+    this.#listen();
+    const { group } = parts;
+    this.#following = inBackground(group, { what: 'following the primary', turn: (turn) => this.#follow(turn) });
+    this.#standing = inBackground(group, { what: 'standing for election', turn: (turn) => this.#stand(turn) });
   }
 
   get log(): ReplicaLog {
@@ -77,6 +82,12 @@ export class PrimaryNode<T> {
   /** The current primary, as far as this node knows. */
   get primary(): string | undefined {
     return this.#primary?.id;
+  }
+
+  /** Whether it leads, or has lately heard from a node that leads or is about to. */
+  get hasPrimary(): boolean {
+    const { runtime, suspectMs } = this.#group;
+    return this.#leadership !== undefined || runtime.monotonic() - this.#heardMs < suspectMs;
   }
 
   /** Its own leadership, while it leads. */
@@ -105,34 +116,41 @@ export class PrimaryNode<T> {
   }
 
   /** Stops leading, and lets the others know. */
-  resign(): void {
-    const leadership = this.#leadership;
-    if (leadership === undefined) return;
+  resign(leadership: Leadership): void {
     const { transport, others } = this.#group;
     leadership.stop('it stepped down');
     transport.broadcast('resigned', announcement.encode(leadership.epoch), others);
   }
 
-  close(): Promise<void> {
-    return (this.#closed ??= this.#close());
+  /** The error for a leadership that ends with writes that only this node may have. */
+  incompleteHandOver({ commit }: Leadership): ReplicationError {
+    return new ReplicationError(
+      'HANDOVER_INCOMPLETE',
+      `too few replicas have the entries after ${String(commit)}, up to ${String(this.#log.last.seq)}. They stay in the store ` +
+        `of ${this.#group.self}; if a fail-over takes them back, they go to its onLostWrites`,
+    );
   }
 
-  async #close(): Promise<void> {
-    if (this.#leadership !== undefined) {
-      const { runtime } = this.#group;
-      using limit = deadline(runtime, DRAIN_MS);
-      await this.#leadership.settle(limit.signal);
-      this.resign();
-    }
-    this.#closing.abort(new ReplicationError('CLOSED', 'this replica is closed'));
-    await this.#loops;
-    for (const end of this.#handlers) end();
-    await this.#group.transport.close({ drainMs: 0 });
+  /** Hands over the role of the primary, if it has it. */
+  async drain(drainMs = DRAIN_MS): Promise<void> {
+    const leadership = this.#leadership;
+    if (leadership === undefined) return;
+    const { runtime, suspectMs, report } = this.#group;
+    using limit = deadline(runtime, drainMs);
+    if (!(await leadership.handOver(limit.signal, suspectMs)) && leadership.hasUncopiedWrites)
+      report(this.incompleteHandOver(leadership));
+    this.resign(leadership);
+  }
+
+  async stop(reason: ReplicationError): Promise<void> {
+    if (this.#leadership !== undefined) this.resign(this.#leadership);
+    this.#closing.abort(reason);
+    await Promise.all([this.#following.stop(CLOSE_GRACE_MS), this.#standing.stop(CLOSE_GRACE_MS)]);
   }
 
   // Requests of other nodes.
 
-  #listen(): readonly Unsubscribe[] {
+  #listen(): void {
     const { transport, members } = this.#group;
     const failure = (error: unknown): Uint8Array =>
       encodeFailure(
@@ -148,48 +166,46 @@ export class PrimaryNode<T> {
       transport.subscribe(channel, ({ from, body }) => {
         if (members.includes(from)) hear(from, announcement.decode(body));
       });
-    return [
       subscribe('primary', (from, epoch) => {
         this.#hearPrimary(from, epoch);
-      }),
+      });
       // A member that promised a later epoch, perhaps to a candidate that failed, cannot follow this one any more.
       subscribe('promised', (from, epoch) => {
         if (epoch > (this.#leadership?.epoch ?? epoch)) {
           this.#leadership?.stop(`${from} has promised epoch ${String(epoch)}`);
         }
-      }),
+      });
       subscribe('candidate', (_, epoch) => {
         if (epoch === this.#log.epoch) this.#heardMs = this.#group.runtime.monotonic();
-      }),
+      });
       subscribe('resigned', (from, epoch) => {
         if (this.#primary?.id !== from || this.#primary.epoch !== epoch) return;
         this.#primary = undefined;
         this.#heardMs = -Infinity;
         this.#news.notifyAll();
-      }),
+      });
       transport.respond('survey', async ({ body }) =>
         surveyAnswer.encode(await this.#answerSurvey(surveyRequest.decode(body))),
-      ),
+      );
       transport.respond('pull', async ({ from, body, signal }) =>
         pullAnswer.encode(await this.#leadership?.pull(from, pullRequest.decode(body), signal)),
-      ),
+      );
       transport.respond('copy', async ({ body }) => {
         const { epoch, after } = pullRequest.decode(body);
         if (epoch !== this.#log.epoch) return pullAnswer.encode(undefined);
         const stretch = await stretchOf(this.#log, after, transport.capabilities.maxPayload);
         return pullAnswer.encode({ ...stretch, commit: this.#log.notes.commit });
-      }),
+      });
       transport.respond('write', ({ body }) =>
         Promise.resolve(changeRequest.decode(body))
           .then((change) => leading().write(change))
           .then((result) => changeAnswer.encode(result), failure),
-      ),
+      );
       transport.respond('read', ({ body, signal }) =>
         Promise.resolve(keyRequest.decode(body))
           .then((key) => leading().readNewest(key, signal))
           .then((found) => foundAnswer.encode(found), failure),
-      ),
-    ];
+      );
   }
 
   async #answerSurvey({
@@ -199,8 +215,8 @@ export class PrimaryNode<T> {
     readonly epoch: number;
     readonly leased: boolean;
   }): Promise<Parameters<typeof surveyAnswer.encode>[0]> {
-    const { runtime, suspectMs } = this.#group;
-    const hasPrimary = this.#leadership !== undefined || runtime.monotonic() - this.#heardMs < suspectMs;
+    const { runtime } = this.#group;
+    const { hasPrimary } = this;
     const granted = epoch > 0 && (leased || !hasPrimary) && (await this.#log.promise(epoch));
     if (granted) {
       this.#leadership?.stop('another node was elected');
@@ -214,35 +230,29 @@ export class PrimaryNode<T> {
   #hearPrimary(id: string, epoch: number): void {
     const promised = Math.max(this.#log.epoch, this.#primary?.epoch ?? 0);
     if (epoch < promised) {
-      this.#group.transport.send(id, 'promised', announcement.encode(promised));
+      this.#group.transport.broadcast('promised', announcement.encode(promised), [id]);
       return;
     }
     this.#heardMs = this.#group.runtime.monotonic();
     if (this.#primary?.epoch === epoch) return;
     this.#leadership?.stop(`${id} leads epoch ${String(epoch)}`);
     this.#primary = { id, epoch };
+    this.#following.wake();
     this.#news.notifyAll();
   }
 
   // Following the primary.
 
-  async #follow(): Promise<void> {
+  async #follow(turn: Turn): Promise<number> {
     const { self, heartbeatMs, runtime } = this.#group;
-    const { signal } = this.#closing;
-    while (!signal.aborted) {
-      const primary = this.#primary;
-      if (primary === undefined || primary.id === self) {
-        await this.#news.wait(heartbeatMs, signal);
-        continue;
-      }
-      try {
-        await this.#pullFrom(primary);
-      } catch (error) {
-        this.#failed(error);
-        await sleep(runtime, heartbeatMs * runtime.random(), { signal, keepAlive: false }).catch(
-          () => undefined,
-        );
-      }
+    const primary = this.#primary;
+    if (primary === undefined || primary.id === self || this.stopped.aborted) return Infinity;
+    try {
+      await this.#pullFrom(primary, turn);
+      return 0;
+    } catch (error) {
+      this.#failed(error);
+      return Math.max(1, heartbeatMs * runtime.random());
     }
   }
 
@@ -250,13 +260,15 @@ export class PrimaryNode<T> {
    * Pulls the log of one primary for as long as it stays the primary, starting at a place where both logs certainly
    * agree.
    */
-  async #pullFrom(primary: { readonly id: string; readonly epoch: number }): Promise<void> {
+  async #pullFrom(primary: { readonly id: string; readonly epoch: number }, turn: Turn): Promise<void> {
     const { transport, runtime, heartbeatMs, suspectMs } = this.#group;
     const { epoch } = primary;
     const log = this.#log;
     const { signal } = this.#closing;
     let agreed = log.notes.commit;
-    while (this.#primary === primary && !signal.aborted) {
+    /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
+    let owed: number | undefined;
+    while (this.#primary === primary && !signal.aborted && !turn.signal.aborted) {
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
       const answer = pullAnswer.decode(
         await transport.request(primary.id, 'pull', question, { timeoutMs: heartbeatMs + suspectMs, signal }),
@@ -267,6 +279,9 @@ export class PrimaryNode<T> {
       }
       this.#heardMs = runtime.monotonic();
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => this.#handOver(entries));
+      if (agreed >= (owed ??= answer.last)) await log.caughtUp();
+      turn.progress();
+      this.#stillWaiting?.();
       this.#news.notifyAll();
       await this.#compact(answer.reaped);
     }
@@ -296,24 +311,26 @@ export class PrimaryNode<T> {
 
   // Becoming and being the primary.
 
-  async #stand(): Promise<void> {
+  async #stand(turn: Turn): Promise<number> {
+    if (this.stopped.aborted) return Infinity;
     const { runtime, heartbeatMs } = this.#group;
-    const { signal } = this.#closing;
     const { lease = (stop: AbortSignal) => this.#silence(stop) } = this.#parts;
-    while (!signal.aborted) {
-      let turn: PrimaryLease | undefined;
-      try {
-        turn = await lease(signal);
-        await this.#tryToLead(turn.signal);
-      } catch (error) {
-        this.#failed(error);
-      }
-      await turn?.release().catch((error: unknown) => {
-        this.#failed(error);
-      });
-      // A random delay, so that two candidates do not keep stopping each other.
-      await this.#news.wait(heartbeatMs * (1 + 3 * runtime.random()), signal);
+    using stop = linkSignals(this.stopped, turn.signal);
+    this.#stillWaiting = turn.progress;
+    let right: PrimaryLease | undefined;
+    try {
+      right = await lease(stop.signal);
+      using either = linkSignals(right.signal, stop.signal);
+      await this.#tryToLead(either.signal, turn);
+    } catch (error) {
+      this.#failed(error);
     }
+    await right?.release().catch((error: unknown) => {
+      this.#failed(error);
+    });
+    // A random delay, so that two candidates do not keep stopping each other.
+    await this.#news.wait(heartbeatMs * (1 + 3 * runtime.random()), stop.signal);
+    return 0;
   }
 
   /** Waits until no primary was heard for a while. Without a lease, that is when a node may campaign. */
@@ -331,7 +348,7 @@ export class PrimaryNode<T> {
     }
   }
 
-  async #tryToLead(lease: AbortSignal): Promise<void> {
+  async #tryToLead(lease: AbortSignal, turn: Turn): Promise<void> {
     const leased = this.#parts.lease !== undefined;
     const group = this.#group;
     const epoch = await campaign(group, this.#log, leased, (entries) => this.#handOver(entries));
@@ -340,16 +357,17 @@ export class PrimaryNode<T> {
     const end = (): void => {
       leadership.stop('its lease is lost');
     };
-    using linked = linkSignals(lease, this.#closing.signal);
-    linked.signal.addEventListener('abort', end);
-    if (linked.signal.aborted) end();
+    onAbort(lease, end);
     this.#leadership = leadership;
     this.#primary = { id: group.self, epoch };
     const { name, self: node } = group;
     replicationEvents.role.publish({ group: name, node, role: 'primary', epoch });
     this.#news.notifyAll();
     try {
-      await leadership.lead(leased, () => this.#compact(leadership.everywhere));
+      await leadership.lead(leased, () => {
+ turn.progress();
+ return this.#compact(leadership.everywhere);
+});
     } finally {
       leadership.stop('its store failed');
       this.#leadership = undefined;

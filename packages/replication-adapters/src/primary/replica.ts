@@ -1,6 +1,6 @@
 import { abortable, type Deadline, DeadlineError, identifierOption } from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
-import { encodeValue, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../call.js';
 import type {
   Ack,
   CallOptions,
@@ -15,12 +15,15 @@ import type {
 import { changeAnswer, changeRequest, type Found, foundAnswer, keyRequest } from '../core/messages.js';
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
+import type { NodeOf } from '../history/replicas.js';
 import type { Group } from './group.js';
 import type { Leadership } from './leadership.js';
 import type { PrimaryNode } from './node.js';
 
+const TRY_AGAIN: readonly string[] = ['NO_PRIMARY', 'NOT_CONFIRMED', 'STORE_CHANGED'];
+
 /** Handles the calls of users on a node of a group with one primary, either here or at the primary. */
-export class PrimaryReplica<T> implements PrimaryReplicated<T> {
+export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   constructor(
     private readonly node: PrimaryNode<T>,
     private readonly group: Group,
@@ -74,18 +77,29 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
 
   async stepDown(options: CallOptions = {}): Promise<void> {
     await this.#within(options, async ({ signal }) => {
-      await this.node.leadership?.settle(signal);
-      signal.throwIfAborted();
-      this.node.resign();
+      const { leadership } = this.node;
+      if (leadership === undefined) return;
+      if (await leadership.handOver(signal)) this.node.resign(leadership);
+      else {
+        signal.throwIfAborted();
+        if (leadership.hasUncopiedWrites) throw this.node.incompleteHandOver(leadership);
+      }
     });
   }
 
-  close(): Promise<void> {
-    return this.node.close();
+  trouble(): Error | undefined {
+    const { stopped, primary } = this.node;
+    if (stopped.aborted) return stopped.reason as Error;
+    if (primary !== undefined && this.node.hasPrimary) return undefined;
+    return new ReplicationError('NO_PRIMARY', `${this.group.self} hears no primary: ${this.node.describeReach()}`);
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+  drain(drainMs: number | undefined): Promise<void> {
+    return this.node.drain(drainMs);
+  }
+
+  stop(reason: ReplicationError): Promise<void> {
+    return this.node.stop(reason);
   }
 
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
@@ -117,7 +131,7 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
       if (token === undefined || token.epoch === found.position.epoch) return found;
     }
     if (token !== undefined) await this.#reach(token, limit.signal);
-    const entry = await log.get(key);
+    const entry = await fromStore(log.get(key), limit.signal);
     const { last } = log;
     // A write may already be in the store before its call has returned.
     return { entry, position: entry !== undefined && comparePositions(entry, last) > 0 ? entry : last };
@@ -159,8 +173,9 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
         if (leadership !== undefined) return await abortable(call.here(leadership), limit.signal);
         if (primary !== undefined && primary !== self) return await call.there(primary);
       } catch (error) {
-        const own = error instanceof ReplicationError;
-        if (own && error.code !== 'NO_PRIMARY' && error.code !== 'NOT_CONFIRMED') throw error;
+        // The reason why this node stopped says nothing about a write in flight.
+        const own = error instanceof ReplicationError && error !== limit.signal.reason;
+        if (own && !TRY_AGAIN.includes(error.code)) throw error;
         if (!own && !repeatable && !(error instanceof TransportError && error.definite)) {
           throw new ReplicationError('UNKNOWN_OUTCOME', 'the primary did not say what became of the write', {
             cause: error,
@@ -185,7 +200,7 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
     const { log } = this.node;
     for (;;) {
       const { last } = log;
-      if (last.epoch > token.epoch && (await log.at(token.seq))?.epoch !== token.epoch) {
+      if (last.epoch > token.epoch && (await fromStore(log.at(token.seq), signal))?.epoch !== token.epoch) {
         throw new ReplicationError(
           'TOKEN_LOST',
           `a fail-over took back the write that ${formatToken(token)} stands for; go on without the token`,
@@ -204,6 +219,6 @@ export class PrimaryReplica<T> implements PrimaryReplicated<T> {
   }
 
   #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
-    return limited(this.group.runtime, this.node.stopped, options, work);
+    return limited(this.group, this.node.stopped, options, work);
   }
 }

@@ -2,94 +2,154 @@
  * The background work of a group without a centre: owners of a key end up with the same versions, other nodes with none,
  * and deletions are forgotten. Keys travel one at a time. All progress is in the stores, so a restart continues it.
  */
-import { identifierOption, sleep } from '@quorate/runtime';
+import { describeError, identifierOption, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import type { Unsubscribe } from '@quorate/transport';
+import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
+import { TransportError } from '@quorate/transport';
+import { inBackground } from '../background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
-import { decodeVersions, encodeVersions, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
-import { ANSWER_MS, type QuorumParts, storeAt, versionsAt } from './group.js';
+import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
+import { ReplicationError } from '../errors.js';
+import type { Copies } from './copies.js';
+import { ANSWER_MS, type QuorumParts } from './group.js';
+import type { Refill } from './refill.js';
 
 /** How many deletions one message is about. */
 const FORGET_AT_ONCE = 100;
+/** The longest pause between two rounds while the store is refilled. */
+const REFILL_MS = 1_000;
+/** Failures of a request that may be due to its key. */
+const KEY_FAILURES: readonly string[] = ['TOO_LARGE', 'HANDLER_ERROR'];
+
+/** A deletion that every member had when a sweep was announced. */
+interface Announced {
+  readonly name: string;
+  readonly sweep: number;
+  readonly atMs: number;
+}
 
 export class AntiEntropy<T> {
+  readonly #loop: Loop;
+  readonly #announced = new Map<string, Announced>();
+  #progress: (() => void) | undefined;
+
   constructor(
     private readonly parts: QuorumParts<T>,
+    private readonly copies: Copies<T>,
+    private readonly refill: Refill<T>,
     private readonly signal: AbortSignal,
-  ) {}
-
-  /** Answers the same work of other nodes. */
-  listen(): readonly Unsubscribe[] {
-    const { transport, keys, owners } = this.parts;
-    return [
-      transport.respond('move', async ({ body }) => {
-        const from = new ByteReader(body);
-        const [key, versions] = [identifierOption('key', from.string()), decodeVersions(from.bytes())];
-        // While placements differ, two nodes could otherwise hand a key to each other, and both remove it.
-        if (!owners(key).includes(transport.self)) return Uint8Array.of(0);
-        await keys.update(key, (current) => merged(current, versions));
-        return Uint8Array.of(1);
-      }),
-      transport.respond('forgettable', async ({ body }) => {
-        const answers: number[] = [];
-        for (const [key, name] of readNames(body)) answers.push((await this.#canForget(key, name)) ? 1 : 0);
-        return Uint8Array.from(answers);
-      }),
-      transport.respond('forget', async ({ body }) => {
-        await Promise.all(readNames(body).map(([key, name]) => keys.drop(key, name)));
-        return new Uint8Array(0);
-      }),
-      // The hashes of all branches, or of the leaves of one; then the keys of one leaf with their hashes.
-      transport.respond('tree', ({ from, body }) => encodeHashes(keys.tree(from).hashes(body[0]))),
-      transport.respond('leaf', ({ from, body }) => {
-        const to = new ByteWriter();
-        for (const [key, hash] of keys.keysIn(Buffer.from(body).readUInt16BE(0), from)) {
-          to.string(key).string(hash.toString(36));
-          if (to.length > transport.capabilities.maxPayload / 2) break;
-        }
-        return to.finish();
-      }),
-    ];
+  ) {
+    this.#listen();
+    this.#loop = inBackground(parts, {
+      what: 'comparing with the members',
+      turn: (turn) => this.#round(turn),
+      firstDelayMs: this.#nextRoundMs(),
+    });
+    parts.membership.onBehind = () => {
+      this.#loop.wake();
+    };
   }
 
-  /** Regularly compares data with every other node, and delivers keys that are kept for others. */
-  async run(): Promise<void> {
-    const { runtime, antiEntropyMs, transport, keys, members } = this.parts;
-    while (!this.signal.aborted) {
-      await this.#attempt(() => this.#pause(antiEntropyMs * (0.5 + runtime.random())));
-      await this.#attempt(() => keys.resolveDoubts());
-      for (const { id, up } of transport.peers()) {
-        if (up && members.includes(id)) await this.#attempt(() => this.#compareWith(id));
+  stop(): Promise<void> {
+    return this.#loop.stop(CLOSE_GRACE_MS);
+  }
+
+  /** Answers the same work of other nodes. */
+  #listen(): void {
+    const { transport, keys } = this.parts;
+    transport.respond('forgettable', async ({ body }) => {
+      const answers = await Promise.all(readNames(body).map(([key, name]) => this.#canForget(key, name)));
+      return Uint8Array.from(answers, Number);
+    });
+    transport.respond('forget', async ({ body }) => {
+      await Promise.all(readNames(body).map(([key, name]) => keys.drop(key, name)));
+      return new Uint8Array(0);
+    });
+    // The hashes of all branches, or of the leaves of one; then the keys of one leaf with their hashes.
+    transport.respond('tree', ({ from, body }) => encodeHashes(keys.tree(from).hashes(body[0])));
+    transport.respond('leaf', ({ from, body }) => {
+      const to = new ByteWriter();
+      for (const [key, hash] of keys.keysIn(Buffer.from(body).readUInt16BE(0), from)) {
+        to.string(key).string(hash.toString(36));
+        if (to.length > transport.capabilities.maxPayload / 2) break;
       }
-      for (const key of [...keys.strays]) await this.#attempt(() => this.#carryHome(key));
-      await this.#attempt(() => this.#forgetDeletions());
+      return to.finish();
+    });
+  }
+
+  /** Compares data with every other node, and delivers keys that are kept for others. */
+  async #round({ progress }: Turn): Promise<number> {
+    const { transport, keys, members, membership } = this.parts;
+    const { refill } = this;
+    this.#progress = progress;
+    if (membership.refusal !== undefined) return this.#nextRoundMs();
+    await this.#attempt(() => keys.resolveDoubts());
+    for (const { id, up } of transport.peers()) {
+      if (!up || !members.includes(id)) continue;
+      const counts = refill.needs(id);
+      await this.#attempt(async () => {
+        if ((await this.#compareWith(id)) && counts) refill.compared(id);
+      });
     }
+    if (refill.isNeeded) await this.#attempt(() => refill.finish());
+    for (const key of [...keys.strays]) await this.#attempt(() => this.#carryHome(key));
+    await this.#attempt(() => this.#announceDeletions());
+    await this.#attempt(() => this.#forgetDeletions());
+    return this.#nextRoundMs();
+  }
+
+  #nextRoundMs(): number {
+    const { antiEntropyMs, runtime } = this.parts;
+    return (this.refill.isNeeded ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random());
   }
 
   /**
-   * Removes deletions that are old enough. Every member must confirm that it has the deletion, so that none is left with
-   * an older value. Only the first owner of a key asks.
+   * Announces a sweep for the deletions that every member has, half of `keepDeletionsMs` before they are removed. So a
+   * store that is set back by less than that is still accepted. Only the first owner of a key asks.
    */
+  async #announceDeletions(): Promise<void> {
+    const { keys, owners, transport, runtime, keepDeletionsMs, membership } = this.parts;
+    for (const key of this.#announced.keys()) if (!keys.deletions.has(key)) this.#announced.delete(key);
+    const dueMs = runtime.monotonic() - keepDeletionsMs / 2;
+    const due = [...keys.deletions]
+      .filter(([key, sinceMs]) => sinceMs <= dueMs && !this.#announced.has(key) && owners(key)[0] === transport.self)
+      .map(([key]) => key);
+    const agreed: Names[number][] = [];
+    while (due.length > 0) agreed.push(...(await this.#agreed(due.splice(0, FORGET_AT_ONCE))));
+    const sweep = agreed.length === 0 ? undefined : await membership.announceSweep();
+    if (sweep === undefined) return;
+    for (const [key, name] of agreed) this.#announced.set(key, { name, sweep, atMs: runtime.monotonic() });
+  }
+
+  /** Removes deletions that are old enough. Every member must still have them, so that none is left with an older value. */
   async #forgetDeletions(): Promise<void> {
-    const { keys, owners, members, transport, runtime, keepDeletionsMs } = this.parts;
-    const others = members.filter((id) => id !== transport.self);
-    const dueMs = runtime.monotonic() - keepDeletionsMs;
-    const due = [...keys.deletions].filter(
-      ([key, sinceMs]) => sinceMs <= dueMs && owners(key)[0] === transport.self,
-    );
+    const { keys, runtime, keepDeletionsMs, membership } = this.parts;
+    const dueMs = runtime.monotonic() - keepDeletionsMs / 2;
+    const due = [...this.#announced].filter(([, { atMs }]) => atMs <= dueMs);
+    const last = due.reduce((highest, [, { sweep }]) => Math.max(highest, sweep), 0);
+    if (!(await membership.finishSweep(last))) return;
     while (due.length > 0) {
-      const page = await Promise.all(
-        due.splice(0, FORGET_AT_ONCE).map(async ([key]) => [key, nameOf(await keys.get(key))] as const),
-      );
-      const ask = (channel: string, names: typeof page): Promise<Uint8Array[]> =>
-        Promise.all(
-          others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })),
-        );
-      const answers = await ask('forgettable', page);
-      const agreed = page.filter((_, at) => answers.every((answer) => answer[at] === 1));
+      const page = new Map(due.splice(0, FORGET_AT_ONCE));
+      const agreed = (await this.#agreed([...page.keys()])).filter(([key, name]) => page.get(key)?.name === name);
+      for (const key of page.keys()) this.#announced.delete(key);
       await Promise.all(agreed.map(([key, name]) => keys.drop(key, name)));
-      await ask('forget', agreed);
+      await this.#askAll('forget', agreed);
     }
+  }
+
+  /** Those of the keys that are deleted, and of which every member has the same deletion. */
+  async #agreed(deleted: readonly string[]): Promise<Names> {
+    const found = await Promise.all(deleted.map(async (key) => [key, await this.parts.keys.get(key)] as const));
+    const names = found.filter(([, one]) => isDeleted(one)).map(([key, one]) => [key, nameOf(one)] as const);
+    const answers = await this.#askAll('forgettable', names);
+    this.#progress?.();
+    return names.filter((_, at) => answers.every((answer) => answer[at] === 1));
+  }
+
+  #askAll(channel: string, names: Names): Promise<Uint8Array[]> {
+    const { members, transport } = this.parts;
+    const others = members.filter((id) => id !== transport.self);
+    return Promise.all(others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })));
   }
 
   /** Whether this node has exactly this deletion, or has nothing and needs nothing of the key. */
@@ -99,8 +159,12 @@ export class AntiEntropy<T> {
     return nameOf(versions) === name || (versions === NO_VERSIONS && !owners(key).includes(transport.self));
   }
 
-  /** Finds the keys whose versions differ between this node and another, and brings both to the same state. */
-  async #compareWith(node: string): Promise<void> {
+  /**
+   * Finds the keys whose versions differ between this node and another, and brings both to the same state.
+   * Returns false if a key was left out.
+   */
+  async #compareWith(node: string): Promise<boolean> {
+    let isComplete = true;
     const { transport, keys } = this.parts;
     const ask = (channel: string, body: Uint8Array): Promise<Uint8Array> =>
       transport.request(node, channel, body, { timeoutMs: ANSWER_MS, signal: this.signal });
@@ -117,31 +181,47 @@ export class AntiEntropy<T> {
           if (different.get(key) === hash) different.delete(key);
           else different.set(key, hash);
         }
-        for (const key of different.keys()) await this.#exchange(node, identifierOption('key', key));
+        for (const key of different.keys()) {
+          if (!(await this.#tryExchange(node, key))) isComplete = false;
+        }
       }
+    }
+    return isComplete;
+  }
+
+  /** One key that cannot be copied must not stop the others. A node that is gone, or a store that fails, does. */
+  async #tryExchange(node: string, key: string): Promise<boolean> {
+    try {
+      await this.#exchange(node, identifierOption('key', key));
+      return true;
+    } catch (error) {
+      this.signal.throwIfAborted();
+      if (error instanceof TransportError && !KEY_FAILURES.includes(error.code)) throw error;
+      await this.parts.log.check();
+      const what = `${JSON.stringify(key)} could not be exchanged with ${node}: ${describeError(error)}`;
+      this.parts.report(new ReplicationError('NOT_CONFIRMED', what, { cause: error }));
+      return false;
     }
   }
 
   async #exchange(node: string, key: string): Promise<void> {
-    const theirs = await versionsAt(this.parts, node, key);
+    const theirs = await this.copies.versionsAt(node, key, { evenUnfilled: true });
     const both = await this.parts.keys.update(key, (current) => merged(current, theirs));
-    if (nameOf(both) !== nameOf(theirs)) await storeAt(this.parts, node, key, both);
+    if (nameOf(both) !== nameOf(theirs)) await this.copies.storeAt(node, key, both);
     await this.#pause(this.parts.movePauseMs);
   }
 
   /** Sends a key that this node does not own to its owners, and removes it once all of them have it. */
   async #carryHome(key: string): Promise<void> {
-    const { keys, owners, transport, movePauseMs } = this.parts;
+    const { keys, owners, movePauseMs } = this.parts;
     const versions = await keys.get(key);
-    const question = new ByteWriter().string(key).bytes(encodeVersions(versions)).finish();
-    const answers = await Promise.all(
-      owners(key).map((owner) => transport.request(owner, 'move', question, { timeoutMs: ANSWER_MS })),
-    );
-    if (answers.every(([stored]) => stored === 1)) await keys.drop(key, nameOf(versions));
+    const stored = await Promise.all(owners(key).map((owner) => this.copies.moveTo(owner, key, versions)));
+    if (stored.every(Boolean)) await keys.drop(key, nameOf(versions));
     await this.#pause(movePauseMs);
   }
 
   async #pause(ms: number): Promise<void> {
+    this.#progress?.();
     if (ms > 0) await sleep(this.parts.runtime, ms, { signal: this.signal, keepAlive: false });
   }
 

@@ -12,8 +12,9 @@ import {
   type Versions,
   type WriteTime,
 } from '../core/versions.js';
-import { EPOCH, nameDisk } from '../disk.js';
+import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
+import type { Writer } from '../history/membership.js';
 import type { ReplicaLog } from '../replica-log.js';
 
 interface Update {
@@ -25,6 +26,8 @@ interface Update {
 const PAGE_BYTES = 1024 * 1024;
 /** After this many writes, replaced entries are removed. */
 const COMPACT_EVERY = 10_000;
+/** They are removed earlier if they have more bytes than this, and more than the current values. */
+const COMPACT_BYTES = 1024 * 1024;
 
 /** The nodes that keep a key. */
 export type Owners = (key: string) => readonly string[];
@@ -33,7 +36,7 @@ export type Owners = (key: string) => readonly string[];
  * The versions of all keys that a node has, over the same stores as with a primary; and, for each other node, a hash
  * tree of the keys that both should have.
  */
-export class KeyStore {
+export class KeyStore implements Writer {
   readonly #queue: Update[] = [];
   #writing = false;
   readonly #hashes = new Map<string, bigint>();
@@ -47,8 +50,12 @@ export class KeyStore {
   readonly conflicts = new Set<string>();
   /** How many conflicts there were since the start. */
   conflictCount = 0;
-  /** The highest number of a write of this disk to a key that was removed since. */
-  #writesBefore: number;
+  /** The highest number of a write that was seen of each writer, also in keys that were removed since. */
+  readonly #highest = new Map<string, number>();
+  /** The bytes of the values that were replaced since the last compaction, of the others, and of each key. */
+  #replacedBytes = 0;
+  #liveBytes = 0;
+  readonly #sizes = new Map<string, number>();
   /** Keys whose last write failed. The store may have it all the same, while the hash trees do not. */
   readonly #inDoubt = new Set<string>();
   readonly #clock: HlcClock;
@@ -59,9 +66,9 @@ export class KeyStore {
     private readonly owners: Owners,
     private readonly runtime: Runtime,
     /** Names this disk in the versions that it writes. */
-    readonly writer: string,
+    private writer: string,
   ) {
-    this.#writesBefore = log.notes.writesBefore ?? 0;
+    this.#highest.set(writer, log.notes.writesBefore ?? 0);
     // A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are.
     this.#clock = createHlc({ node: self, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
   }
@@ -72,7 +79,7 @@ export class KeyStore {
       self,
       owners,
       runtime,
-      await nameDisk(log, self, () => runtime.randomBytes(9)),
+      await nameDisk(log, self, runtime),
     );
     for (let after = 0; after < log.last.seq;) {
       const page = await log.read(after, PAGE_BYTES);
@@ -82,6 +89,18 @@ export class KeyStore {
       after = page.at(-1)?.seq ?? log.last.seq;
     }
     return keys;
+  }
+
+  get name(): string {
+    return this.writer;
+  }
+
+  traceOf(_member: string, writer: string): { readonly writes: number; readonly seq: number } {
+    return { writes: this.#highest.get(writer) ?? 0, seq: 0 };
+  }
+
+  async rename(): Promise<void> {
+    this.writer = await renameDisk(this.log, this.self, this.runtime);
   }
 
   /** The time for a new write. */
@@ -109,14 +128,15 @@ export class KeyStore {
   }
 
   /**
-   * Adds a write of this node that replaces everything in `seen` and here. Its number is above those of all keys that
-   * were removed, so that a node that still has such a key does not take the write for an old one.
+   * Adds a write of this node that replaces everything in `seen` and here. Its number is above those of all its earlier
+   * writes: a node that still has a removed key does not take the write for an old one, and the highest number that a
+   * member has seen tells whether this store was set back.
    */
   write(key: string, seen: Versions, make: (known: Versions, number: number) => Version): Promise<Versions> {
     return this.update(key, (current) => {
       const known = merged(current, seen);
       const { writer } = this;
-      const number = Math.max(known.context.get(writer), this.#writesBefore);
+      const number = Math.max(known.context.get(writer), this.#highest.get(writer) ?? 0);
       this.observe(known.values);
       const version = make(known, number + 1);
       const replaced = known.discard(VersionVector.from([[writer, number]]));
@@ -176,8 +196,7 @@ export class KeyStore {
       try {
         const next = change(current);
         if (next !== current || this.#inDoubt.has(key)) changed.set(key, next);
-        if (next === NO_VERSIONS)
-          this.#writesBefore = Math.max(this.#writesBefore, current.context.get(this.writer));
+        this.#count(next);
         done.push(() => {
           stored.resolve(next);
         });
@@ -192,15 +211,30 @@ export class KeyStore {
       value: versions === NO_VERSIONS ? undefined : encodeVersions(versions),
     }));
     for (const { key } of changes) this.#inDoubt.add(key);
-    if (changes.length > 0) await this.log.extend(EPOCH, changes, { writesBefore: this.#writesBefore });
+    const writesBefore = this.#highest.get(this.writer) ?? 0;
+    if (changes.length > 0) await this.log.extend(EPOCH, changes, { writesBefore });
     for (const { key, versions, value } of changes) this.#index(key, versions, value);
     for (const settle of done) settle();
     const { last, notes } = this.log;
-    if (last.seq - notes.compacted > COMPACT_EVERY) await this.log.compact(last.seq - 1, last.seq - 1);
+    const isBloated = this.#replacedBytes > Math.max(COMPACT_BYTES, this.#liveBytes);
+    if (last.seq - notes.compacted <= COMPACT_EVERY && !isBloated) return;
+    this.#replacedBytes = 0;
+    await this.log.compact(last.seq - 1, last.seq - 1);
+  }
+
+  #count({ context }: Versions): void {
+    for (const [writer, number] of context)
+      if (number > (this.#highest.get(writer) ?? 0)) this.#highest.set(writer, number);
   }
 
   #index(key: string, versions: Versions, value: Uint8Array | undefined): void {
     this.#inDoubt.delete(key);
+    this.#count(versions);
+    const replaced = this.#sizes.get(key) ?? 0;
+    this.#replacedBytes += replaced;
+    this.#liveBytes += (value?.length ?? 0) - replaced;
+    if (value === undefined) this.#sizes.delete(key);
+    else this.#sizes.set(key, value.length);
     this.observe(versions.values);
     if (!isDeleted(versions)) this.deletions.delete(key);
     else if (!this.deletions.has(key)) this.deletions.set(key, this.runtime.monotonic());

@@ -19,10 +19,11 @@ import {
 } from '../core/merging.js';
 import type { Versions } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
+import type { NodeOf } from '../history/replicas.js';
 import { QuorumNode } from './node.js';
 
 /** A node of a group with several primaries. Every node has every key, so it can also change a value in place. */
-export class MultiPrimaryNode<T> extends QuorumNode<T> implements MultiPrimaryReplicated<T> {
+export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPrimaryReplicated<T>> {
   counter(key: string): MergingCounter {
     return {
       add: async (amount, options) => {

@@ -7,9 +7,9 @@ import {
   identifierOption,
 } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { TransportError, type Unsubscribe } from '@quorate/transport';
+import { TransportError } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
-import { encodeValue, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../call.js';
 import type {
   CallOptions,
   Conflict,
@@ -22,9 +22,7 @@ import type {
 } from '../contract.js';
 import {
   decodeVersion,
-  decodeVersions,
   encodeVersion,
-  encodeVersions,
   latest,
   merged,
   nameOf,
@@ -34,8 +32,12 @@ import {
   type WriteTime,
 } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
+import type { Writer } from '../history/membership.js';
+import type { NodeOf } from '../history/replicas.js';
 import { AntiEntropy } from './anti-entropy.js';
-import { type QuorumParts, storeAt, versionsAt } from './group.js';
+import { Copies } from './copies.js';
+import type { QuorumParts } from './group.js';
+import { Refill } from './refill.js';
 
 /**
  * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
@@ -43,16 +45,22 @@ import { type QuorumParts, storeAt, versionsAt } from './group.js';
  * an interrupted writer left unfinished, so that no later read returns an older value (H. Attiya, A. Bar-Noy, D. Dolev,
  * "Sharing Memory Robustly in Message-Passing Systems", 1995; N. Lynch, A. Shvartsman, 1997, for several writers).
  */
-export class QuorumNode<T> implements QuorumReplicated<T> {
+export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #closing = new AbortController();
-  readonly #handlers: readonly Unsubscribe[];
-  readonly #background: Promise<void>;
+  readonly #refill: Refill<T>;
+  readonly #copies: Copies<T>;
+  readonly #antiEntropy: AntiEntropy<T>;
 
   constructor(protected readonly parts: QuorumParts<T>) {
     setMaxListeners(0, this.#closing.signal);
-    const antiEntropy = new AntiEntropy(parts, this.#closing.signal);
-    this.#handlers = [...this.#listen(), ...antiEntropy.listen()];
-    this.#background = antiEntropy.run();
+    this.#refill = new Refill(parts);
+    this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
+    this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);
+    this.#takeWrites();
+  }
+
+  get writer(): Writer {
+    return this.parts.keys;
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -89,6 +97,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
 
   async *conflicts(): AsyncIterable<Conflict<T>> {
     const { keys, codec } = this.parts;
+    await this.#within({}, () => Promise.resolve());
     for (const key of [...keys.conflicts]) {
       const { values } = await keys.get(key);
       yield {
@@ -111,14 +120,9 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     };
   }
 
-  close(): Promise<void> {
-    this.#closing.abort(new ReplicationError('CLOSED', 'this replica is closed'));
-    for (const end of this.#handlers) end();
-    return this.#background.then(() => this.parts.transport.close({ drainMs: 0 }));
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+  stop(reason: ReplicationError): Promise<void> {
+    this.#closing.abort(reason);
+    return this.#antiEntropy.stop();
   }
 
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
@@ -142,7 +146,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     return this.#acknowledged(options, (limit) =>
       this.#coordinate(
         identifierOption('key', key),
-        (known, number) => make(known, { by: keys.writer, number, ...keys.now() }),
+        (known, number) => make(known, { by: keys.name, number, ...keys.now() }),
         limit,
       ),
     );
@@ -161,10 +165,11 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   }
 
   /**
-   * Only an owner can write, because the writer must remember its writes: this node, or the first owner that accepts.
+   * The writer must store its writes, so it is an owner: this node, or the first owner that accepts. If there is none, this
+   * node stands in for one where quorums are sloppy.
    */
   async #writeAtOwner(key: string, change: Version, limit: Deadline): Promise<string> {
-    const { owners, transport, keys } = this.parts;
+    const { owners, substitutes, transport, keys } = this.parts;
     const nodes = owners(key);
     if (nodes.includes(transport.self))
       return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
@@ -180,6 +185,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
         if (!(error instanceof TransportError && error.definite)) throw unknownOutcome(key, error);
       }
     }
+    if (substitutes(key).length > 0) return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
   }
 
@@ -191,12 +197,11 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   ): Promise<string> {
     const { keys, r } = this.parts;
     const seen = r > 1 ? await this.#ask(key, r, limit) : [];
-    const written = await keys
-      .write(key, join(seen.map(({ versions }) => versions)), make)
-      .catch((error: unknown) => {
-        // `make` refuses before anything is stored; a store that fails may have the write.
-        throw error instanceof ReplicationError ? error : unknownOutcome(key, error);
-      });
+    const stored = keys.write(key, join(seen.map(({ versions }) => versions)), make);
+    const written = await abortable(stored, limit.signal).catch((error: unknown) => {
+      // `make` refuses before anything is stored; a store that fails may have the write.
+      throw error instanceof ReplicationError && error !== limit.signal.reason ? error : unknownOutcome(key, error);
+    });
     await this.#spread(key, written, limit, this.parts.transport.self);
     return nameOf(written);
   }
@@ -208,7 +213,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
   async #spread(key: string, versions: Versions, limit: Deadline, storedAt?: string): Promise<void> {
     const { w } = this.parts;
     const stored = this.#atOwners(key, async (owner) => {
-      if (owner !== storedAt) await storeAt(this.parts, owner, key, versions);
+      if (owner !== storedAt) await this.#copies.storeAt(owner, key, versions);
     });
     try {
       await abortable(atLeast(w, stored), limit.signal);
@@ -231,9 +236,15 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
 
   async #readAny(key: string, limit: Deadline): Promise<Versions> {
     const { owners, keys, transport } = this.parts;
-    if (owners(key).includes(transport.self)) return keys.get(key);
-    const [first] = await this.#ask(key, 1, limit);
-    return first?.versions ?? NO_VERSIONS;
+    const isOwner = owners(key).includes(transport.self);
+    if (isOwner && this.#refill.isFilled(key)) return fromStore(keys.get(key), limit.signal);
+    // While this node is refilled, another one knows better. If none answers, the copy is taken as it is.
+    const answers = await this.#ask(key, 1, limit).catch((error: unknown) => {
+      if (isOwner && !limit.signal.aborted) return [];
+      throw error;
+    });
+    const own = isOwner ? await fromStore(keys.get(key), limit.signal) : NO_VERSIONS;
+    return join([own, ...answers.map(({ versions }) => versions)]);
   }
 
   /** The versions that `count` owners have. */
@@ -243,7 +254,7 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     limit: Deadline,
   ): Promise<readonly { readonly versions: Versions }[]> {
     const answers = this.#atOwners(key, async (owner) => ({
-      versions: await versionsAt(this.parts, owner, key),
+      versions: await this.#copies.versionsAt(owner, key),
     }));
     try {
       return await abortable(atLeast(count, answers), limit.signal);
@@ -257,44 +268,35 @@ export class QuorumNode<T> implements QuorumReplicated<T> {
     }
   }
 
-  /** Runs an operation at each owner, or at its substitute if the owner cannot be reached. */
+  /** Runs an operation at each owner or, if that cannot be reached, at the next substitute that can. */
   #atOwners<R>(key: string, work: (node: string) => Promise<R>): Promise<R>[] {
+    const { self } = this.parts.transport;
+    const owners = this.parts.owners(key);
     const substitutes = this.parts.substitutes(key);
-    return this.parts.owners(key).map(async (owner, at) => {
-      try {
-        return await work(owner);
-      } catch (error) {
-        const substitute = substitutes[at];
+    // This node is certainly reachable, and may have the write already.
+    const left = substitutes.length === 0 || owners.includes(self) ? [...substitutes] : [...new Set([self, ...substitutes])];
+    const attempt = (node: string): Promise<R> =>
+      work(node).catch((error: unknown) => {
+        const substitute = left.shift();
         if (substitute === undefined) throw error;
-        return work(substitute);
-      }
+        return attempt(substitute);
+      });
+    return owners.map(attempt);
+  }
+
+  #takeWrites(): void {
+    const { transport, keys, runtime } = this.parts;
+    transport.respond('write', async (request) => {
+      const from = new ByteReader(request.body);
+      const [key, change] = [identifierOption('key', from.string()), decodeVersion(from.bytes())];
+      using limit = deadline(runtime, request.remainingMs(), { signal: request.signal });
+      keys.observe([change]);
+      return Buffer.from(await this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit));
     });
   }
 
-  #listen(): readonly Unsubscribe[] {
-    const { transport, keys, runtime } = this.parts;
-    return [
-      transport.respond('get', async ({ body }) =>
-        encodeVersions(await keys.get(Buffer.from(body).toString())),
-      ),
-      transport.respond('merge', async ({ body }) => {
-        const from = new ByteReader(body);
-        const [key, versions] = [identifierOption('key', from.string()), decodeVersions(from.bytes())];
-        await keys.update(key, (current) => merged(current, versions));
-        return new Uint8Array(0);
-      }),
-      transport.respond('write', async (request) => {
-        const from = new ByteReader(request.body);
-        const [key, change] = [identifierOption('key', from.string()), decodeVersion(from.bytes())];
-        using limit = deadline(runtime, request.remainingMs(), { signal: request.signal });
-        keys.observe([change]);
-        return Buffer.from(await this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit));
-      }),
-    ];
-  }
-
   #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
-    return limited(this.parts.runtime, this.#closing.signal, options, work);
+    return limited(this.parts, this.#closing.signal, options, work);
   }
 }
 

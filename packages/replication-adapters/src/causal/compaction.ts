@@ -1,0 +1,96 @@
+import type { Dot, VersionVector } from '@quorate/logical-clocks';
+import { type CausalChange, dotOf } from '../core/causal.js';
+import { EPOCH } from '../disk.js';
+import type { Life } from '../history/supervisor.js';
+import type { CausalNotes } from '../notes.js';
+
+/** The state of the node whose log is compacted. */
+export interface CompactedNode {
+  applied(): VersionVector;
+  notes(): CausalNotes;
+  /** Runs `work` between two writes of the node. */
+  inTurn(work: () => Promise<void>): Promise<void>;
+}
+
+/**
+ * Forgets replaced changes that every member has, and deletions that are causally stable: every member has applied them,
+ * and this node has everything that the members did before. No older change of the key can arrive any more, except from
+ * a store that is set back. So a deletion is announced in one compaction, and forgotten in the next.
+ */
+export class Compaction {
+  /** Deletions that some member may not know yet. */
+  readonly #deletions = new Map<string, Dot>();
+  /** How far each other member is in this log, and what it has applied. */
+  readonly #progress = new Map<string, { readonly after: number; readonly applied: VersionVector }>();
+  #announced: { readonly sweep: number; readonly deletions: readonly (readonly [string, Dot])[] } | undefined;
+  #isRunning = false;
+  /** The end of the log at the last run. */
+  #lastRunAt = 0;
+
+  constructor(
+    private readonly parts: Life & { readonly keepEntries: number },
+    private readonly others: number,
+    private readonly node: CompactedNode,
+  ) {}
+
+  /** Notes the newest change of a key; undefined if the key is forgotten. */
+  stored(key: string, change: CausalChange | undefined): void {
+    if (change === undefined || change.value !== undefined) this.#deletions.delete(key);
+    else this.#deletions.set(key, dotOf(change));
+  }
+
+  /** Notes that the log was emptied. */
+  clear(): void {
+    this.#deletions.clear();
+  }
+
+  /** Notes how far a member is. */
+  reached(member: string, after: number, applied: VersionVector): void {
+    this.#progress.set(member, { after, applied });
+  }
+
+  /** Compacts the log if it is due. */
+  async run(): Promise<void> {
+    const { log, keepEntries } = this.parts;
+    if (this.#isRunning || log.last.seq - log.notes.compacted <= 2 * keepEntries) return;
+    if (this.#progress.size < this.others) return;
+    this.#isRunning = true;
+    try {
+      // While a member is away, compaction stays due. The members need not be asked after each change.
+      if (log.last.seq - this.#lastRunAt >= keepEntries) {
+        this.#lastRunAt = log.last.seq;
+        await this.#forgetAnnounced();
+        await this.#announceStable();
+      }
+      const to = Math.min(log.last.seq - keepEntries, ...[...this.#progress.values()].map(({ after }) => after));
+      if (to > log.notes.compacted) await log.compact(to, to);
+    } finally {
+      this.#isRunning = false;
+    }
+  }
+
+  async #announceStable(): Promise<void> {
+    const members = [...this.#progress.values()];
+    if (this.#announced !== undefined) return;
+    const deletions = [...this.#deletions].filter(([, dot]) => members.every(({ applied }) => applied.covers(dot)));
+    const sweep = deletions.length === 0 ? undefined : await this.parts.membership.announceSweep();
+    if (sweep !== undefined) this.#announced = { sweep, deletions };
+  }
+
+  async #forgetAnnounced(): Promise<void> {
+    const { log, membership } = this.parts;
+    const announced = this.#announced;
+    const hasAll = (): boolean =>
+      [...this.#progress.values()].every(({ applied }) => this.node.applied().descends(applied));
+    if (announced === undefined || !hasAll()) return;
+    // The deletions were stable when they were announced, and this node now has all that came before.
+    if (!(await membership.finishSweep(announced.sweep))) return;
+    await this.node.inTurn(async () => {
+      const keys = announced.deletions.filter(([key, dot]) => this.#deletions.get(key) === dot).map(([key]) => key);
+      const forgotten = keys.map((key) => ({ atMs: 0, key, value: undefined }));
+      if (keys.length > 0) await log.extend(EPOCH, forgotten, { causal: this.node.notes() });
+      for (const key of keys) this.#deletions.delete(key);
+    });
+    this.#announced = undefined;
+  }
+}

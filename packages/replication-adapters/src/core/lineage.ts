@@ -1,0 +1,147 @@
+/**
+ * The identity of a store's history, and the rules by which two nodes decide whether they share one.
+ *
+ * ```text
+ * empty ────┐
+ * legacy ───┼─ all members have met ──▶ the first member founds an origin ──▶ the others adopt it
+ * restored ─┘
+ * ```
+ *
+ * A store keeps its origin for good, and exchanges nothing with a store of another. An origin admits every empty store,
+ * but a store with data only if it was there at the founding. Until then, as beside a release that knows no origins,
+ * nodes trust each other, except that a restored store waits.
+ */
+import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+
+/** The identity of a group. */
+export interface Origin {
+  readonly id: string;
+  /** The disks that had all of their data when the group was founded. */
+  readonly founders: readonly string[];
+  /** If the group began with a backup: the origin of that, empty if it had none. */
+  readonly parent?: string | undefined;
+}
+
+/** A number for each member. */
+export type Sweeps = readonly (readonly [member: string, sweep: number])[];
+
+/** The part of a store's notes that tells which history it belongs to. */
+export interface Lineage {
+  /** Names the store. An emptied store gets another name; an earlier copy of it has the same. */
+  readonly disk: string;
+  /** `legacy`: it had data before it had a lineage. */
+  readonly began: 'empty' | 'legacy' | 'restored';
+  /** Only for a restored store: the origin of the backup, empty if it had none. */
+  readonly parent?: string | undefined;
+  readonly origin?: Origin | undefined;
+  /** The store lacks writes that its node has acknowledged, or may have, and is being refilled. */
+  readonly behind?: boolean | undefined;
+  /**
+   * Before a member forgets deletions, it announces a numbered sweep to all, who have these deletions by then. A store that
+   * has not heard of a finished sweep is an earlier copy, and could bring deleted keys back.
+   */
+  readonly announced?: Sweeps | undefined;
+  readonly swept?: Sweeps | undefined;
+}
+
+/** A node's introduction of itself. */
+export interface Card {
+  readonly lineage: Lineage;
+  /** Only with a primary, where all logs of a group begin alike: the hash of the first entry. */
+  readonly root?: string | undefined;
+  /** Names the time since the store was opened, and counts the writes to the store. */
+  readonly life: string;
+  readonly count: number;
+  /** Only without a primary: the name under which the node numbers its writes. */
+  readonly writer?: string | undefined;
+  /** The node meets strangers and no member of its own group, so nobody should take its origin. */
+  readonly doubted: boolean;
+  /** Its log is whole as far as it goes, but shorter than it was. */
+  readonly setBack: boolean;
+  /** A sweep that the node announces. */
+  readonly sweep?: number | undefined;
+  /** Only in an answer: how far this node has seen the asker's store. */
+  readonly seen?: Trace | undefined;
+}
+
+/** How far a store has come: its count of writes, the highest number of a write of its own, and its place in the log. */
+export interface Trace {
+  readonly count: number;
+  readonly writes: number;
+  readonly seq: number;
+}
+
+/** `pending`: they will be kin once both have the origin. */
+export type Relation = 'kin' | 'pending' | 'stranger';
+
+type Identity = Pick<Card, 'lineage' | 'root'>;
+
+/** Decides whether two nodes may exchange data. Both come to the same result. */
+export function relationOf(a: Identity, b: Identity): Relation {
+  const [one, other] = [a.lineage.origin, b.lineage.origin];
+  if (one !== undefined && other !== undefined) return one.id === other.id ? 'kin' : 'stranger';
+  if (a.root !== undefined && b.root !== undefined && a.root !== b.root) return 'stranger';
+  if (one !== undefined) return admits(one, a, b) ? 'pending' : 'stranger';
+  if (other !== undefined) return admits(other, b, a) ? 'pending' : 'stranger';
+  const began = [a.lineage.began, b.lineage.began];
+  if (!began.includes('restored')) return 'kin';
+  return began.includes('legacy') ? 'stranger' : 'pending';
+}
+
+function admits({ founders, parent }: Origin, member: Identity, { lineage, root }: Identity): boolean {
+  if (lineage.began === 'empty' || founders.includes(lineage.disk)) return true;
+  // With a primary, a release without origins drops the lineage from the notes. The log still begins as the group's.
+  return lineage.began === 'legacy' && root !== undefined && root === member.root && parent === undefined;
+}
+
+/** The origin for the stores of all members, none of which has one. */
+export function foundOrigin(id: string, members: readonly Lineage[]): Origin {
+  const restored = members.filter(({ began }) => began === 'restored');
+  const founders = new Set((restored.length > 0 ? restored : members).map(({ disk }) => disk));
+  return { id, founders: [...founders], parent: restored[0] && (restored[0].parent ?? '') };
+}
+
+/** The change of a store's lineage when it takes the origin of a member. */
+export function adoption(own: Lineage, { origin, announced, swept }: Lineage): Partial<Lineage> {
+  const isLate = own.began === 'empty' && origin?.founders.includes(own.disk) === false;
+  // A late store has no key from before the sweeps, but may replace one that had acknowledged writes.
+  return isLate ? { origin, announced, swept, behind: true } : { origin };
+}
+
+/** The number of a member's last sweep. */
+export function sweepOf(sweeps: Sweeps | undefined, member: string): number {
+  return sweeps?.find(([one]) => one === member)?.[1] ?? 0;
+}
+
+/** The higher number for each member. */
+export function mergeSweeps(a: Sweeps = [], b: Sweeps = []): Sweeps {
+  const merged = new Map(a);
+  for (const [member, sweep] of b) merged.set(member, Math.max(sweep, merged.get(member) ?? 0));
+  return [...merged];
+}
+
+/** Whether a store is older than a sweep. */
+export function isOutdated({ announced }: Lineage, swept: Sweeps = []): boolean {
+  return swept.some(([member, sweep]) => sweepOf(announced, member) < sweep);
+}
+
+/** Whether somebody has seen a store further than it is. */
+export function isBeyond(seen: Trace, own: Trace): boolean {
+  return seen.count > own.count || seen.writes > own.writes || seen.seq > own.seq;
+}
+
+const VERSION = 1;
+
+/** Cards are JSON, so that a later release can add to them. */
+export function encodeCard(card: Card): Uint8Array {
+  return new ByteWriter().u8(VERSION).string(JSON.stringify(card)).finish();
+}
+
+/** Reads what {@link encodeCard} wrote. Throws for anything else. */
+export function decodeCard(bytes: Uint8Array): Card {
+  const from = new ByteReader(bytes);
+  if (from.u8() !== VERSION) from.fail('a card of an unknown version', 0);
+  const card = JSON.parse(from.string(bytes.length)) as Partial<Card> | null;
+  if (typeof card?.lineage?.disk !== 'string' || !Number.isSafeInteger(card.count)) from.fail('no card');
+  return card as Card;
+}

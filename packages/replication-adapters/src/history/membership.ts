@@ -1,0 +1,370 @@
+/**
+ * Decides whom a node may talk to, and whether its own store can be trusted.
+ *
+ * Before two nodes exchange anything, they exchange cards, and again whenever one has opened its store anew. A peer
+ * without a handler for cards is of a release that knows no origins. core/lineage.ts has the rules.
+ */
+import { DeadlineError, type Runtime } from '@quorate/runtime';
+import { type Transport, TransportError } from '@quorate/transport';
+import { Condition } from '../condition.js';
+import {
+  adoption,
+  type Card,
+  decodeCard,
+  encodeCard,
+  foundOrigin,
+  isBeyond,
+  isOutdated,
+  mergeSweeps,
+  type Relation,
+  relationOf,
+  sweepOf,
+  type Trace,
+} from '../core/lineage.js';
+import { randomName } from '../disk.js';
+import { ReplicationError } from '../errors.js';
+import type { FailureReporter } from '../failures.js';
+import type { ReplicaLog } from '../replica-log.js';
+import { foreignStore, outdatedStore, strangerAmongMembers, storeWentBack } from './complaints.js';
+
+/** A node that numbers its own writes. */
+export interface Writer {
+  readonly name: string;
+  /** How far this node has seen a writer, which runs on `member`. */
+  traceOf(member: string, name: string): Omit<Trace, 'count'>;
+  /** Goes on under a new name, whose numbers nobody has seen. */
+  rename(): Promise<void>;
+}
+
+/** The parts of a {@link Membership}. */
+export interface MembershipParts {
+  readonly transport: Transport;
+  readonly log: ReplicaLog;
+  readonly members: readonly string[];
+  readonly report: FailureReporter;
+  /** Whether all logs of the group begin alike. */
+  readonly hasOneLog: boolean;
+}
+
+/** The knowledge of one peer. Without a card it runs an earlier release, or does not run this group at the moment. */
+interface View {
+  readonly card?: Card;
+  /** The highest count of writes of its store before its present life. */
+  readonly earlierCount?: number;
+}
+
+const ANSWER_MS = 2_000;
+/** How long a node that starts with data waits for members: for the first, and then for the rest. */
+const FIRST_MEMBER_MS = 1_000;
+const OTHER_MEMBERS_MS = 200;
+
+/** The relations of one node to its peers, for as long as its store stays open. */
+export class Membership {
+  readonly #runtime: Runtime;
+  readonly #others: readonly string[];
+  readonly #views = new Map<string, View>();
+  /** The last view with a card. It tells whether a peer that restarts comes back with an earlier copy of its store. */
+  readonly #lastViews = new Map<string, View>();
+  readonly #greetings = new Map<string, Promise<Card | undefined>>();
+  /** Peers that have said how far they have seen this store. */
+  readonly #answered = new Set<string>();
+  /** Peers that have sent messages, but take no cards. */
+  readonly #earlierRelease = new Set<string>();
+  readonly #news: Condition;
+  #writer: Writer | undefined;
+  /** The store as it was found. */
+  #found: Trace & { readonly writer?: string | undefined };
+  #isSettled: boolean;
+  #metKin = false;
+  #wentBack = false;
+  #outdated: ReplicationError | undefined;
+  /** Called when the store turns out to lack writes. */
+  onBehind: (() => void) | undefined;
+
+  constructor(private readonly parts: MembershipParts) {
+    const { transport, members, log } = parts;
+    this.#runtime = transport.runtime;
+    this.#others = members.filter((id) => id !== transport.self);
+    this.#news = new Condition(transport.runtime);
+    this.#found = { count: log.count, writes: 0, seq: log.last.seq };
+    this.#isSettled = log.last.seq === 0;
+    if (isOutdated(log.lineage, log.lineage.swept)) this.#outdated = outdatedStore();
+  }
+
+  /** Begins to answer cards. */
+  async start(writer: Writer | undefined): Promise<void> {
+    const { transport, log } = this.parts;
+    this.#writer = writer;
+    if (writer !== undefined) {
+      const { writes } = writer.traceOf(transport.self, writer.name);
+      this.#found = { count: log.count, writes, seq: log.last.seq, writer: writer.name };
+    }
+    if (this.#others.length === 0) {
+      this.#isSettled = true;
+      await this.#foundIfFirst();
+    }
+    transport.respond('hello', ({ from, body }) => this.#answer(from, decodeCard(body)));
+    transport.onPeer(({ type, peer }) => {
+      this.#earlierRelease.delete(peer);
+      if (type === 'up' && this.#others.includes(peer)) void this.greet(peer);
+    });
+  }
+
+  /**
+   * Waits for the members to say whether the store is an earlier copy. Unless all of them deny it, the node writes under
+   * a new name: a number that is used twice would make one of the two writes vanish.
+   */
+  async settle(signal: AbortSignal): Promise<void> {
+    if (this.#isSettled) return;
+    const runtime = this.#runtime;
+    let dueMs = runtime.monotonic() + FIRST_MEMBER_MS;
+    const isHeard = (id: string): boolean => this.#answered.has(id) || this.#earlierRelease.has(id);
+    while (!this.#others.every(isHeard) && runtime.monotonic() < dueMs) {
+      if (this.#metKin) dueMs = Math.min(dueMs, runtime.monotonic() + OTHER_MEMBERS_MS);
+      await this.#news.wait(Math.max(1, dueMs - runtime.monotonic()), signal);
+      signal.throwIfAborted();
+    }
+    // A store that is refused stays as it is.
+    if (this.refusal !== undefined) return;
+    const isConfirmed = this.#others.every((id) => this.#answered.has(id) && this.#relation(id) === 'kin');
+    if (!isConfirmed || this.#wentBack || this.parts.log.wentBack) await this.#writer?.rename();
+    this.#isSettled = true;
+    this.#news.notifyAll();
+  }
+
+  /** The reason why the node takes no calls. */
+  get refusal(): ReplicationError | undefined {
+    if (this.#outdated !== undefined || this.#metKin) return this.#outdated;
+    const strangers = this.#strangers();
+    return strangers.length === 0 ? undefined : foreignStore(this.parts.log.lineage, strangers);
+  }
+
+  /** Whether calls may begin without {@link Membership.admit}. */
+  get isOpen(): boolean {
+    return this.#isSettled && this.refusal === undefined;
+  }
+
+  /** Resolves when calls may begin. Rejects if the store is refused. */
+  async admit(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      const { refusal } = this;
+      if (refusal !== undefined) throw refusal;
+      if (this.#isSettled) return;
+      if (signal.reason instanceof DeadlineError)
+        throw new ReplicationError('NOT_CAUGHT_UP', 'this node is still checking its store with the members');
+      signal.throwIfAborted();
+      await this.#news.wait(FIRST_MEMBER_MS, signal);
+    }
+  }
+
+  /** Whether data may be exchanged with a peer, as far as is known now. */
+  trusts(peer: string): boolean {
+    return this.isOpen && this.#relation(peer) === 'kin';
+  }
+
+  /** Like {@link Membership.trusts}, but first finds out. */
+  async meet(peer: string, signal: AbortSignal): Promise<boolean> {
+    if (this.#relation(peer) !== 'kin') await this.greet(peer);
+    return this.admit(signal).then(
+      () => this.trusts(peer),
+      () => false,
+    );
+  }
+
+  /** Notes that a peer runs this group. */
+  heardFrom(peer: string): void {
+    const view = this.#views.get(peer);
+    if (view === undefined || view.card !== undefined || this.#earlierRelease.has(peer)) return;
+    this.#earlierRelease.add(peer);
+    this.#news.notifyAll();
+  }
+
+  /** The last card of a member, this node included. */
+  cardOf(member: string): Card | undefined {
+    return member === this.parts.transport.self ? this.#card() : this.#views.get(member)?.card;
+  }
+
+  /** Exchanges cards with all members. */
+  greetAll(): void {
+    for (const id of this.#others) void this.greet(id);
+  }
+
+  /** Exchanges cards with a peer, or joins an exchange that is in flight. Never rejects. */
+  greet(peer: string): Promise<Card | undefined> {
+    let greeting = this.#greetings.get(peer);
+    if (greeting === undefined) {
+      greeting = this.#exchange(peer).finally(() => this.#greetings.delete(peer));
+      this.#greetings.set(peer, greeting);
+    }
+    return greeting;
+  }
+
+  /** The members without which a restored store cannot begin. */
+  get awaited(): readonly string[] {
+    const { began, origin } = this.parts.log.lineage;
+    if (began !== 'restored' || origin !== undefined) return [];
+    return this.#others.filter((id) => this.cardOf(id) === undefined);
+  }
+
+  /**
+   * Tells every member of a sweep, once all have the deletions that it is for. Returns its number, which is 0 while some
+   * member cannot keep it; undefined if a member was not reached.
+   */
+  async announceSweep(): Promise<number | undefined> {
+    const { log, transport } = this.parts;
+    const { self } = transport;
+    if (log.lineage.origin === undefined || this.#others.some((id) => this.#earlierRelease.has(id))) return 0;
+    // This store may have been set back, so the others may know higher numbers.
+    const known = [self, ...this.#others].map((id) => sweepOf(this.cardOf(id)?.lineage.announced, self));
+    const sweep = Math.max(...known) + 1;
+    await log.amend({ announced: mergeSweeps(log.lineage.announced, [[self, sweep]]) });
+    // Twice: a disk that was replaced during the first round may have taken over the numbers from before it.
+    return (await this.#tellAll(sweep)) && (await this.#tellAll(sweep)) ? sweep : undefined;
+  }
+
+  /** Has every member refuse stores from before a sweep. Its deletions may be forgotten if this returns true. */
+  async finishSweep(sweep: number): Promise<boolean> {
+    if (sweep === 0) return true;
+    const { log, transport } = this.parts;
+    await log.amend({ swept: mergeSweeps(log.lineage.swept, [[transport.self, sweep]]) });
+    return this.#tellAll(sweep);
+  }
+
+  async #tellAll(sweep: number): Promise<boolean> {
+    // A node that joins is a member for the others before it is one for this node.
+    const peers = [...new Set([...this.#others, ...this.#views.keys()])];
+    const told = peers.map(async (id) => {
+      const announced = (await this.#exchange(id, sweep))?.lineage.announced;
+      const hasIt = this.trusts(id) && sweepOf(announced, this.parts.transport.self) >= sweep;
+      return hasIt || !this.#others.includes(id);
+    });
+    return (await Promise.all(told)).every(Boolean);
+  }
+
+  async #exchange(peer: string, sweep?: number): Promise<Card | undefined> {
+    const before = this.#views.get(peer);
+    try {
+      const question = encodeCard({ ...this.#card(), sweep });
+      const card = decodeCard(
+        await this.parts.transport.request(peer, 'hello', question, { timeoutMs: ANSWER_MS }),
+      );
+      await this.#learn(peer, card);
+      return card;
+    } catch (error) {
+      this.parts.report(error);
+      const hasNoHandler = error instanceof TransportError && error.code === 'NO_HANDLER';
+      // The peer may have started and greeted this node meanwhile.
+      if (hasNoHandler && this.#views.get(peer) === before) this.#views.set(peer, {});
+      return undefined;
+    }
+  }
+
+  async #answer(peer: string, card: Card): Promise<Uint8Array> {
+    const { log } = this.parts;
+    await this.#learn(peer, card);
+    if (card.sweep !== undefined && this.#outdated === undefined && this.#relation(peer) === 'kin')
+      await log.amend({ announced: mergeSweeps(log.lineage.announced, [[peer, card.sweep]]) });
+    if (!this.#answered.has(peer)) void this.greet(peer);
+    const trace = card.writer === undefined ? undefined : this.#writer?.traceOf(peer, card.writer);
+    const seen = { writes: 0, seq: 0, ...trace, count: this.#views.get(peer)?.earlierCount ?? 0 };
+    return encodeCard({ ...this.#card(), seen });
+  }
+
+  /** Draws all conclusions from a card at once, and then stores them. */
+  async #learn(peer: string, card: Card): Promise<void> {
+    const { log, report, members } = this.parts;
+    const wasStranger = this.#relation(peer) === 'stranger';
+    this.#remember(peer, card);
+    const writes: Promise<void>[] = [];
+    const hadOrigin = log.lineage.origin !== undefined;
+    const offersOrigin = card.lineage.origin !== undefined && !card.doubted && members.includes(peer);
+    if (!hadOrigin && offersOrigin && this.#relation(peer) === 'pending')
+      writes.push(log.amend(adoption(log.lineage, card.lineage)));
+    const relation = this.#relation(peer);
+    if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
+    if (relation === 'kin') {
+      this.#metKin = true;
+      this.#checkSweeps(card);
+      if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));
+    }
+    if (card.seen !== undefined) this.#answered.add(peer);
+    writes.push(this.#foundIfFirst());
+    this.#news.notifyAll();
+    await Promise.all(writes);
+    if (log.lineage.behind === true) this.onBehind?.();
+    // Not joined with exchanges in flight, which carry the card from before.
+    if (!hadOrigin && log.lineage.origin !== undefined) for (const id of this.#others) void this.#exchange(id);
+  }
+
+  #remember(peer: string, card: Card): void {
+    const { card: last, earlierCount = 0 } = this.#lastViews.get(peer) ?? {};
+    const view =
+      last?.lineage.disk === card.lineage.disk
+        ? { card, earlierCount: last.life === card.life ? earlierCount : Math.max(earlierCount, last.count) }
+        : { card };
+    this.#views.set(peer, view);
+    this.#lastViews.set(peer, view);
+    this.#earlierRelease.delete(peer);
+  }
+
+  #checkSweeps({ lineage: { swept } }: Card): void {
+    const { log, report } = this.parts;
+    if (swept === undefined || this.#outdated !== undefined) return;
+    if (isOutdated(log.lineage, swept)) report((this.#outdated = outdatedStore()));
+    // Stored with the next write, which at the latest is the one that forgets a deletion.
+    else log.amendLater({ swept: mergeSweeps(log.lineage.swept, swept) });
+  }
+
+  /** Only a peer's first answer counts: later ones have seen the writes since the start. */
+  #isEarlierCopy(peer: string, { seen }: Card): boolean {
+    if (seen === undefined || this.#answered.has(peer) || this.#outdated !== undefined) return false;
+    if (!isBeyond(seen, this.#found)) return false;
+    if (!this.#wentBack && !this.parts.log.wentBack) this.parts.report(storeWentBack(peer));
+    this.#wentBack = true;
+    return true;
+  }
+
+  /** The first member founds the origin, so that there is only one. */
+  async #foundIfFirst(): Promise<void> {
+    const { log, members, transport } = this.parts;
+    if (log.lineage.origin !== undefined || [...members].sort()[0] !== transport.self) return;
+    const cards = members.flatMap((id) => this.cardOf(id) ?? []);
+    if (cards.length < members.length || cards.some(({ lineage }) => lineage.origin !== undefined)) return;
+    if (cards.some((one) => cards.some((other) => relationOf(one, other) === 'stranger'))) return;
+    const lineages = cards.map(({ lineage }) => lineage);
+    const origin = foundOrigin(randomName(this.#runtime), lineages);
+    await log.amend(adoption(log.lineage, { ...log.lineage, origin }));
+  }
+
+  #relation(peer: string): Relation | undefined {
+    const view = this.#views.get(peer);
+    if (view === undefined) return undefined;
+    const { lineage } = this.parts.log;
+    if (view.card !== undefined) return relationOf({ lineage, root: this.#root }, view.card);
+    if (lineage.began !== 'restored' || lineage.origin !== undefined) return 'kin';
+    return this.#earlierRelease.has(peer) ? 'stranger' : 'pending';
+  }
+
+  #strangers(): readonly string[] {
+    return this.#others.filter((id) => this.#relation(id) === 'stranger');
+  }
+
+  get #root(): string | undefined {
+    return this.parts.hasOneLog ? this.parts.log.root : undefined;
+  }
+
+  #card(): Card {
+    const { log, transport } = this.parts;
+    const { lineage, life, count } = log;
+    const strangers = this.#metKin ? [] : this.#strangers();
+    return {
+      lineage,
+      root: this.#root,
+      life,
+      count,
+      writer: this.#found.writer,
+      doubted: this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
+      setBack: lineage.behind === true && log.isWhole,
+    };
+  }
+}

@@ -1,0 +1,107 @@
+/** The objects that users hold. Each passes its calls to the node that runs at the moment. */
+import type { Health } from '@quorate/runtime';
+import type {
+  CallOptions,
+  CloseOptions,
+  Conflict,
+  MergingCounter,
+  MergingMap,
+  MergingSet,
+  MultiPrimaryReplicated,
+  PrimaryReplicated,
+  PrimaryStatus,
+  QuorumReplicated,
+  QuorumStatus,
+  ReadLevel,
+  ReadResult,
+  Replicated,
+  WriteOptions,
+  WriteResult,
+} from '../contract.js';
+import type { SupervisedNode, Supervisor } from './supervisor.js';
+
+/** The node behind an interface of users. */
+export type NodeOf<R> = Omit<R, 'close' | 'health' | typeof Symbol.asyncDispose> & SupervisedNode;
+
+/** The calls of every mode. */
+export class Replica<T, N extends NodeOf<Replicated<T>>> {
+  constructor(protected readonly supervisor: Supervisor<N>) {}
+
+  async write(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+    return this.supervisor.node.write(key, value, options);
+  }
+
+  async delete(key: string, options?: WriteOptions): Promise<WriteResult> {
+    return this.supervisor.node.delete(key, options);
+  }
+
+  async read(
+    key: string,
+    options?: CallOptions & { readonly level?: ReadLevel },
+  ): Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>> {
+    return this.supervisor.node.read(key, options) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
+  }
+
+  health(): Health {
+    return this.supervisor.health();
+  }
+
+  close(options?: CloseOptions): Promise<void> {
+    return this.supervisor.close(options);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+/** A member of a group with one primary. */
+export class PrimaryMember<T> extends Replica<T, NodeOf<PrimaryReplicated<T>>> {
+  status(): PrimaryStatus {
+    return this.supervisor.lastNode.status();
+  }
+
+  async stepDown(options?: CallOptions): Promise<void> {
+    return this.supervisor.node.stepDown(options);
+  }
+}
+
+/** A member of a group without a primary. */
+export class QuorumMember<T, N extends NodeOf<QuorumReplicated<T>>> extends Replica<T, N> {
+  status(): QuorumStatus {
+    return this.supervisor.lastNode.status();
+  }
+
+  async *conflicts(): AsyncIterable<Conflict<T>> {
+    yield* this.supervisor.node.conflicts();
+  }
+}
+
+/** A member of a group with several primaries. */
+export class MultiPrimaryMember<T> extends QuorumMember<T, NodeOf<MultiPrimaryReplicated<T>>> {
+  counter(key: string): MergingCounter {
+    const counter = (): MergingCounter => this.supervisor.node.counter(key);
+    return {
+      add: async (amount, options) => counter().add(amount, options),
+      value: async (options) => counter().value(options),
+    };
+  }
+
+  set<V>(key: string): MergingSet<V> {
+    const set = (): MergingSet<V> => this.supervisor.node.set(key);
+    return {
+      add: async (elements, options) => set().add(elements, options),
+      delete: async (elements, options) => set().delete(elements, options),
+      values: async (options) => set().values(options),
+    };
+  }
+
+  map<V>(key: string): MergingMap<V> {
+    const map = (): MergingMap<V> => this.supervisor.node.map(key);
+    return {
+      set: async (field, value, options) => map().set(field, value, options),
+      delete: async (field, options) => map().delete(field, options),
+      entries: async (options) => map().entries(options),
+    };
+  }
+}

@@ -1,0 +1,227 @@
+/**
+ * Runs the node of any mode, and watches its store.
+ *
+ * ```text
+ * open the store ──▶ run a node ──the store is not what the node wrote──▶ stop the node
+ *      ▲  └──it is a stranger's: refuse calls, and try again                   │
+ *      └───────────────────────────────────────────────────────────────────────┘
+ * ```
+ *
+ * So a change under a running node takes the same path as one between two processes, with more knowledge.
+ */
+import { asError, drainOption, type Health, type Runtime } from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  HealthTracker,
+  type Loop,
+  settleWithin,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import { namespace, type Transport } from '@quorate/transport';
+import type { CloseOptions } from '../contract.js';
+import { ReplicationError } from '../errors.js';
+import type { FailureReporter } from '../failures.js';
+import { ReplicaLog } from '../replica-log.js';
+import type { ReplicaStore } from '../store.js';
+import { onlyStoreLost } from './complaints.js';
+import { Membership, type Writer } from './membership.js';
+import { type Peers, peersOf } from './peers.js';
+
+/** The resources of a node while its store stays open. */
+export interface Life {
+  readonly log: ReplicaLog;
+  readonly transport: Peers;
+  readonly membership: Membership;
+}
+
+/** The node of one mode. */
+export interface SupervisedNode {
+  readonly writer?: Writer;
+  /** The reason why it cannot serve calls at the moment. */
+  trouble?(): Error | undefined;
+  /** Hands over what only this node has, before it is closed. */
+  drain?(drainMs: number | undefined): Promise<void>;
+  /** Ends its calls with `reason`. Resolves when its background work has ended. */
+  stop(reason: ReplicationError): Promise<void>;
+}
+
+/** The parts of a {@link Supervisor}. */
+export interface SupervisorParts<N> {
+  readonly name: string;
+  /** Modes that keep the same data have the same layout, so a group can change between them. */
+  readonly layout: 'primary' | 'quorum' | 'causal';
+  readonly store: ReplicaStore;
+  readonly storeTimeoutMs: number;
+  readonly transport: Transport;
+  readonly members: readonly string[];
+  readonly report: FailureReporter;
+  readonly start: (life: Life) => N | Promise<N>;
+}
+
+interface Running<N> extends Life {
+  readonly node: N;
+  readonly channels: Transport;
+}
+
+/** How often the store is checked and the members are greeted, in milliseconds. */
+const CHECK_MS = 1_000;
+
+/** Keeps a node running on a store whose history may change. */
+export class Supervisor<N extends SupervisedNode> {
+  readonly #runtime: Runtime;
+  readonly #loop: Loop;
+  readonly #service: HealthTracker;
+  /** Set while no node runs. */
+  #refusal: ReplicationError | undefined;
+  #closed: Promise<void> | undefined;
+
+  private constructor(
+    private readonly parts: SupervisorParts<N>,
+    private running: Running<N>,
+  ) {
+    this.#runtime = parts.transport.runtime;
+    this.#service = new HealthTracker(this.#runtime);
+    this.#loop = startLoop({
+      runtime: this.#runtime,
+      what: 'checking the store',
+      turn: (turn) => this.#check(turn),
+      // Each call to the store has its own deadline, and opening reads all of it.
+      turnTimeoutMs: 3_600_000,
+      report: parts.report,
+      keepAlive: false,
+    });
+    this.#watch();
+  }
+
+  /** Opens the store and starts a node. Rejects if the store cannot be used. */
+  static async start<N extends SupervisedNode>(parts: SupervisorParts<N>): Promise<Supervisor<N>> {
+    await parts.transport.start();
+    return new Supervisor(parts, await run(parts, undefined));
+  }
+
+  /** The node for a call. Throws while none runs. */
+  get node(): N {
+    if (this.#refusal !== undefined) throw this.#refusal;
+    return this.running.node;
+  }
+
+  /** The node that ran last. */
+  get lastNode(): N {
+    return this.running.node;
+  }
+
+  health(): Health {
+    const refusal = this.#refusal ?? this.running.membership.refusal;
+    if (refusal !== undefined) this.#service.stopped(refusal);
+    return worstHealth(this.#service.health(), this.#loop.health());
+  }
+
+  async close({ drainMs }: CloseOptions = {}): Promise<void> {
+    if (drainMs !== undefined) drainOption(drainMs);
+    await (this.#closed ??= this.#close(drainMs));
+  }
+
+  async #close(drainMs: number | undefined): Promise<void> {
+    if (this.#refusal === undefined) await this.running.node.drain?.(drainMs);
+    this.#refusal = new ReplicationError('CLOSED', 'this replica is closed');
+    await Promise.all([this.#loop.stop(0), stop(this.running, this.#refusal)]);
+  }
+
+  async #check({ stopping }: Turn): Promise<number> {
+    if (this.running.log.changed.aborted) await this.#reopen(stopping);
+    const { log, membership, node } = this.running;
+    if (stopping.aborted) return CHECK_MS;
+    membership.greetAll();
+    try {
+      await membership.settle(stopping);
+      await log.check();
+    } catch (error) {
+      if (!log.changed.aborted) throw error;
+      return 0;
+    }
+    const trouble = membership.refusal ?? node.trouble?.() ?? waitingFor(membership.awaited);
+    if (trouble === undefined) this.#service.succeeded();
+    else this.#service.failed(trouble);
+    return CHECK_MS;
+  }
+
+  /** Stops the node as soon as any read or write finds the store changed. */
+  #watch(): void {
+    const { running } = this;
+    const { changed } = running.log;
+    const halt = (): void => {
+      if (this.#refusal !== undefined) return;
+      this.#refusal = changed.reason as ReplicationError;
+      this.parts.report(this.#refusal);
+      void stop(running, this.#refusal);
+      this.#loop.wake();
+    };
+    if (changed.aborted) halt();
+    else changed.addEventListener('abort', halt);
+  }
+
+  async #reopen(stopping: AbortSignal): Promise<void> {
+    const before = this.running;
+    await stop(before, before.log.changed.reason as ReplicationError);
+    let running: Running<N>;
+    try {
+      running = await run(this.parts, before.log);
+    } catch (error) {
+      if (error instanceof ReplicationError && !stopping.aborted) this.#refusal = error;
+      throw asError(error);
+    }
+    if (stopping.aborted) return stop(running, new ReplicationError('CLOSED', 'this replica is closed'));
+    this.running = running;
+    this.#refusal = undefined;
+    this.#watch();
+  }
+}
+
+/** Opens the store, which `before` had open until it changed, and starts a node on it. */
+async function run<N extends SupervisedNode>(
+  parts: SupervisorParts<N>,
+  before: ReplicaLog | undefined,
+): Promise<Running<N>> {
+  const { name, layout, members, report, store, storeTimeoutMs: timeoutMs } = parts;
+  const { runtime } = parts.transport;
+  const log = await ReplicaLog.open(store, `${layout}/${name}`, { runtime, timeoutMs });
+  if (before !== undefined) {
+    if (members.length === 1 && log.lacksWritesOf(before)) throw onlyStoreLost();
+    await log.succeed(before);
+  }
+  const channels = namespace(parts.transport, `quorate/replication/${name}/`);
+  const hasOneLog = layout === 'primary';
+  const membership = new Membership({ transport: channels, log, members, report, hasOneLog });
+  const life = { log, membership, transport: peersOf(channels, membership) };
+  let node: N | undefined;
+  try {
+    node = await parts.start(life);
+    await membership.start(node.writer);
+    return { ...life, node, channels };
+  } catch (error) {
+    await node?.stop(new ReplicationError('CLOSED', 'this replica could not start', { cause: error }));
+    await channels.close({ drainMs: 0 });
+    throw error;
+  }
+}
+
+/** Ends a node within a second, whatever its store does. */
+async function stop({ node, log, channels }: Running<SupervisedNode>, reason: ReplicationError): Promise<void> {
+  const ended = Promise.all([node.stop(reason), channels.close({ drainMs: 0 })]);
+  await settleWithin(
+    channels.runtime,
+    CLOSE_GRACE_MS,
+    ended.then(() => log.idle()),
+  );
+  log.close(reason);
+}
+
+function waitingFor(members: readonly string[]): ReplicationError | undefined {
+  if (members.length === 0) return undefined;
+  return new ReplicationError(
+    'NOT_CAUGHT_UP',
+    `a restored group needs all members once before it copies anything, and waits for ${members.join(', ')}`,
+  );
+}
