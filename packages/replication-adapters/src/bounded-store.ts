@@ -8,12 +8,22 @@ export const STORE_TIMEOUT_MS = 10_000;
 export const COMPACTION_FACTOR = 6;
 
 /** The same store, whose calls reject with `DeadlineError` when it is silent. A write may still take effect then. */
-export function boundedStore(store: ReplicaStore, runtime: Runtime, timeoutMs: number): ReplicaStore {
+export function boundedStore(
+  store: ReplicaStore,
+  runtime: Runtime,
+  timeoutMs: number,
+): Required<ReplicaStore> {
   const reading = { timeoutMs, what: 'reading from the store' };
   const writing = { timeoutMs, what: 'writing to the store' };
   const compacting = { timeoutMs: COMPACTION_FACTOR * timeoutMs, what: 'compacting the store' };
   return {
     load: () => withDeadline(runtime, reading, () => store.load()),
+    peek: () =>
+      withDeadline(runtime, reading, async () => {
+        if (store.peek !== undefined) return store.peek();
+        const { notes, last } = await store.load();
+        return { notes, last: last?.seq ?? 0 };
+      }),
     get: (key) => withDeadline(runtime, reading, () => store.get(key)),
     at: (seq) => withDeadline(runtime, reading, () => store.at(seq)),
     read: (...call) => withDeadline(runtime, reading, () => store.read(...call)),

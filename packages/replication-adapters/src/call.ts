@@ -1,4 +1,11 @@
-import { abortable, deadline, type Deadline, DeadlineError, linkSignals, type Runtime } from '@quorate/runtime';
+import {
+  abortable,
+  deadline,
+  type Deadline,
+  DeadlineError,
+  linkSignals,
+  type Runtime,
+} from '@quorate/runtime';
 import type { CallOptions, Codec } from './contract.js';
 import { ReplicationError } from './errors.js';
 import type { Membership } from './history/membership.js';
@@ -26,7 +33,9 @@ export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promi
     return await abortable(read, signal);
   } catch (error) {
     if (!(error instanceof DeadlineError)) throw error;
-    throw new ReplicationError('NOT_CAUGHT_UP', 'the store of this node did not answer in time', { cause: error });
+    throw new ReplicationError('NOT_CAUGHT_UP', 'the store of this node did not answer in time', {
+      cause: error,
+    });
   }
 }
 

@@ -32,10 +32,14 @@ local function forget(seq)
   redis.call('HDEL', keys, seq)
   redis.call('HDEL', before, seq)
 end`,
-  'store-read': `-- ARGV: what to read, and its arguments. Returns bodies; load returns the epoch and the notes first.
+  'store-read': `-- ARGV: what to read, and its arguments. Returns bodies; load returns the epoch and the notes first, peek the notes and the last place.
 if ARGV[1] == 'load' then
   local found = redis.call('HMGET', head, 'epoch', 'notes', 'last')
   return { found[1] or '0', found[2] or '', found[3] and redis.call('HGET', bodies, found[3]) }
+end
+if ARGV[1] == 'peek' then
+  local found = redis.call('HMGET', head, 'notes', 'last')
+  return { found[1] or '', found[2] and redis.call('HEXISTS', bodies, found[2]) == 1 and found[2] or '0' }
 end
 if ARGV[1] == 'get' then
   local found = redis.call('HMGET', newest, unpack(ARGV, 2))
@@ -54,12 +58,13 @@ for _, seq in ipairs(redis.call('ZRANGEBYSCORE', order, '(' .. ARGV[2], '+inf', 
   bytes = bytes + #body
 end
 return page`,
-  'store-write': `-- ARGV: epoch, notes, the last place that the writer knows, the last place to keep of what is there, then for each new
--- entry its place, its marked key and its body. Writes all or, where the head is not as the writer thinks, nothing, and then
--- returns the head.
+  'store-write': `-- ARGV: epoch, notes, the last place that the writer knows, the last place to keep of what is there, \`=\` and the notes that
+-- the writer expects (empty: any), then for each new entry its place, its marked key and its body. Writes all or, where
+-- the head is not as the writer thinks, nothing, and then returns the head.
 local epoch = tonumber(redis.call('HGET', head, 'epoch') or 0)
 local last = tonumber(redis.call('HGET', head, 'last') or 0)
 if epoch > tonumber(ARGV[1]) or last ~= tonumber(ARGV[3]) then return { epoch, last } end
+if ARGV[5] ~= '' and ARGV[5] ~= '=' .. (redis.call('HGET', head, 'notes') or '') then return { epoch, last } end
 
 local keep = tonumber(ARGV[4])
 if keep < last then
@@ -77,7 +82,7 @@ if keep < last then
 end
 
 -- Six commands for 500 entries, where each entry would need six of its own. \`unpack\` takes fewer than 8,000 values.
-for from = 5, #ARGV, 1500 do
+for from = 6, #ARGV, 1500 do
   local names, toOrder, toKeys, toBodies, toNewest, toBefore, written = {}, {}, {}, {}, {}, {}, {}
   for at = from, math.min(from + 1499, #ARGV), 3 do names[#names + 1] = ARGV[at + 1]:sub(2) end
   local stored = redis.call('HMGET', newest, unpack(names))

@@ -48,7 +48,7 @@ export const FORMAT = 1;
 export const NEW: LogNotes = { commit: 0, compacted: 0, reaped: 0, completeAt: 0 };
 
 /** Throws `STORE_CORRUPT` or `STORE_TOO_NEW`. */
-export function notesOf({ notes }: StoredHead): LogNotes {
+export function notesOf({ notes }: Pick<StoredHead, 'notes'>): LogNotes {
   if (notes === '') return NEW;
   let parsed: LogNotes;
   try {

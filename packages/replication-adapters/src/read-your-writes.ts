@@ -1,6 +1,6 @@
 import {
-  deadline,
-  abortable,
+  booleanOption,
+  coalesce,
   functionOption,
   InvalidOptionError,
   numberOption,
@@ -8,8 +8,10 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 import { ReplicationError } from '@quorate/replication-adapters';
 import type { SqlDatabase } from '@quorate/sql';
+import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
 
 /** Options of {@link readYourWrites}. */
@@ -25,6 +27,17 @@ export interface ReadYourWritesOptions<P, C> {
    * @defaultValue 250
    */
   readonly answerMs?: number;
+  /**
+   * Adds the cluster and its timeline to each token, as in `16/B374D848@7301234567890123456.2`. Without them, a read with a
+   * token first asks the primary for its timeline. Turn it on once every service that reads the tokens has this option.
+   * @defaultValue false
+   */
+  readonly timelineInTokens?: boolean;
+  /**
+   * `token` rejects if the primary does not answer within this many milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -43,7 +56,7 @@ export interface ReadYourWrites<C> {
    * a token, that of any replica that answers.
    *
    * A user who passes on their token sees their own writes, also through another service. A fail-over that loses writes
-   * loses them here too.
+   * loses them here too. A replica on another timeline than the token's, or of another cluster, is left out.
    * @throws ReplicationError `INVALID_TOKEN`
    */
   reader(token?: string): Promise<C>;
@@ -52,11 +65,30 @@ export interface ReadYourWrites<C> {
 /** How long the last answer of a replica counts, in milliseconds. */
 const REMEMBER_MS = 1_000;
 
+/** With synchronous_commit=off, the position up to which the log is written would not cover the last commits. */
+const PRIMARY_POSITION = `select position::text as position,
+  (select system_identifier from pg_control_system())::text || '.' ||
+    ('x' || substr(pg_walfile_name(position), 1, 8))::bit(32)::bigint as history
+  from pg_current_wal_insert_lsn() as position`;
+
+/**
+ * A promoted replica has a log of its own, whose positions mean something else. A role without pg_read_all_stats sees the
+ * timeline only in the control file, which follows at the next restart point.
+ */
+const REPLICA_POSITION = `select case when pg_is_in_recovery() then pg_last_wal_replay_lsn()::text end as position,
+  (select system_identifier from pg_control_system())::text || '.' || greatest(
+    (select received_tli from pg_stat_wal_receiver),
+    (select timeline_id from pg_control_checkpoint()),
+    (select min_recovery_end_timeline from pg_control_recovery())
+  ) as history`;
+
 interface Replica<C> {
   readonly db: SqlDatabase;
   readonly client: C;
   /** The position that it had replayed; -1 if it did not answer or is no replica. */
   position: bigint;
+  /** The cluster and the timeline of that position. */
+  history: unknown;
   askedMs: number;
 }
 
@@ -70,9 +102,17 @@ export function readYourWrites<P extends PgPool, C = P>(
   replicaPools: readonly P[],
   options: ReadYourWritesOptions<P, C> = {},
 ): ReadYourWrites<C> {
-  optionNames('options', options, { client: true, answerMs: true, runtime: true });
+  optionNames('options', options, {
+    client: true,
+    answerMs: true,
+    timelineInTokens: true,
+    timeoutMs: true,
+    runtime: true,
+  });
   const { runtime = systemRuntime } = options;
   const answerMs = numberOption('answerMs', options.answerMs ?? 250, { min: 1 });
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
+  const timelineInTokens = booleanOption('timelineInTokens', options.timelineInTokens ?? false);
   const clientOf = functionOption('client', options.client ?? ((pool: P) => pool as unknown as C));
   for (const [at, pool] of [primaryPool, ...replicaPools].entries()) {
     if (typeof (pool as Partial<P> | undefined)?.query !== 'function')
@@ -83,61 +123,82 @@ export function readYourWrites<P extends PgPool, C = P>(
       );
   }
   const primary = clientOf(primaryPool);
-  const primaryDb = pgDatabase(primaryPool);
+  const bounded = (pool: P): SqlDatabase =>
+    boundedDatabase(pgDatabase(pool), { statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs });
+  const primaryDb = bounded(primaryPool);
   const replicas = replicaPools.map((pool): Replica<C> => ({
-    db: pgDatabase(pool),
+    db: bounded(pool),
     client: clientOf(pool),
     position: -1n,
+    history: undefined,
     askedMs: -Infinity,
   }));
   let turn = 0;
 
-  /** Whether a replica has replayed the log up to a position. Asks it only if its last answer does not tell. */
-  async function has(replica: Replica<C>, wanted: bigint): Promise<boolean> {
-    const recent = runtime.monotonic() - replica.askedMs < REMEMBER_MS;
-    if (recent && (replica.position >= wanted || replica.position === -1n)) return replica.position >= wanted;
-    using limit = deadline(runtime, answerMs);
-    try {
-      // A promoted replica has a log of its own, whose positions mean something else.
-      const { rows } = await abortable(
-        replica.db.query(
-          'select case when pg_is_in_recovery() then pg_last_wal_replay_lsn()::text end as position',
-        ),
-        limit.signal,
-      );
-      replica.position = parsePosition(rows[0]?.['position']) ?? -1n;
-    } catch {
-      replica.position = -1n;
+  /** A slow answer is not waited for, but only a silent connection is dropped. */
+  const askQuickly = async (db: SqlDatabase, text: string): Promise<Record<string, unknown> | undefined> => {
+    const limit = { timeoutMs: answerMs, what: 'asking for a position' };
+    return (await withDeadline(runtime, limit, () => db.query(text)).catch(() => undefined))?.rows[0];
+  };
+
+  let known: { readonly history: unknown; readonly failedMs: number } = {
+    history: undefined,
+    failedMs: -Infinity,
+  };
+  /** The history of the primary now. Undefined, for a second, if it does not answer. */
+  const primaryHistory = coalesce(async (calls: readonly undefined[]) => {
+    if (runtime.monotonic() - known.failedMs >= REMEMBER_MS) {
+      const row = await askQuickly(primaryDb, PRIMARY_POSITION);
+      known =
+        row === undefined
+          ? { history: undefined, failedMs: runtime.monotonic() }
+          : { ...known, history: row['history'] };
     }
-    replica.askedMs = runtime.monotonic();
-    return replica.position >= wanted;
+    return calls.map(() => known.history);
+  });
+
+  /** Whether a replica has replayed a history up to a position. Asks it only if its last answer does not tell. */
+  async function has(replica: Replica<C>, wanted: bigint, history: unknown): Promise<boolean> {
+    const isOff = (): boolean =>
+      replica.position === -1n || (history !== undefined && replica.history !== history);
+    const isRecent = runtime.monotonic() - replica.askedMs < REMEMBER_MS;
+    if (!isRecent || (!isOff() && replica.position < wanted)) {
+      const row = await askQuickly(replica.db, REPLICA_POSITION);
+      replica.position = parsePosition(row?.['position']) ?? -1n;
+      replica.history = row?.['history'];
+      replica.askedMs = runtime.monotonic();
+    }
+    return !isOff() && replica.position >= wanted;
   }
 
   return {
     primary,
     async token() {
-      // With synchronous_commit=off, the position up to which the log is written would not cover the last commits.
-      const { rows } = await primaryDb.query('select pg_current_wal_insert_lsn()::text as position');
-      return String(rows[0]?.['position']);
+      const [row] = (await primaryDb.query(PRIMARY_POSITION)).rows;
+      return String(row?.['position']) + (timelineInTokens ? `@${String(row?.['history'])}` : '');
     },
     async reader(token) {
-      const wanted = token === undefined ? 0n : parsePosition(token);
+      const [, position, named] = TOKEN.exec(String(token)) ?? [];
+      const wanted = token === undefined ? 0n : parsePosition(position);
       if (wanted === undefined) {
         throw new ReplicationError(
           'INVALID_TOKEN',
           `${JSON.stringify(token)} is not a position in a PostgreSQL log, which looks like "16/B374D848"`,
         );
       }
+      const history = token === undefined ? undefined : (named ?? (await primaryHistory(undefined)));
+      if (token !== undefined && history === undefined) return primary;
       const first = turn++;
       for (let at = 0; at < replicas.length; at++) {
         const replica = replicas[(first + at) % replicas.length];
-        if (replica !== undefined && (await has(replica, wanted))) return replica.client;
+        if (replica !== undefined && (await has(replica, wanted, history))) return replica.client;
       }
       return primary;
     },
   };
 }
 
+const TOKEN = /^([^@]*)(?:@(\d+\.\d+))?$/;
 const POSITION = /^([0-9A-F]{1,8})\/([0-9A-F]{1,8})$/i;
 
 function parsePosition(text: unknown): bigint | undefined {

@@ -3,9 +3,14 @@
  *
  * @packageDocumentation
  */
-import { createHash } from 'node:crypto';
-import { coalesce, identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { coalesce, identifierOption, optionNames } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import {
+  openRedis,
+  type Redis as RedisClient,
+  type RedisScript,
+  redisScript,
+} from '@quorate/runtime/internal/redis';
 import {
   type Entry,
   type ReplicaStore,
@@ -14,9 +19,9 @@ import {
   type StoredLog,
 } from '@quorate/replication-adapters';
 import type { Cluster, Redis } from 'ioredis';
+import { COMPACTION_FACTOR } from './bounded-store.js';
 import { readEntry, writeEntry } from './core/messages.js';
 import { lua } from './lua.gen.js';
-import { warnOfEviction } from './redis-eviction.js';
 
 export { redisTarget, type RedisTargetOptions } from './redis-target.js';
 
@@ -29,11 +34,15 @@ export interface RedisStoreOptions {
   readonly name?: string;
   /** Begins the names of all keys on the server. @defaultValue 'quorate:replica:' */
   readonly prefix?: string;
+  /**
+   * The deadline of each call, in milliseconds. Only the client can replace a silent connection: set its `socketTimeout`.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
 }
 
-function script(name: 'store-write' | 'store-compact' | 'store-read'): { text: string; digest: string } {
-  const text = `${lua['store-prelude']}\n${lua[name]}`;
-  return { text, digest: createHash('sha1').update(text).digest('hex') };
+function script(name: 'store-write' | 'store-compact' | 'store-read'): RedisScript {
+  return redisScript(`${lua['store-prelude']}\n${lua[name]}`);
 }
 
 const WRITE = script('store-write');
@@ -47,11 +56,10 @@ const READ = script('store-read');
  * `maxmemory-policy` at `noeviction`: with `allkeys-lru` and its kin the server may delete the copy, and a warning says so.
  */
 export function redisStore(client: Redis | Cluster, options: RedisStoreOptions = {}): ReplicaStore {
-  optionNames('options', options, { name: true, prefix: true });
-  if (typeof (client as Partial<Redis> | undefined)?.callBuffer !== 'function')
-    throw new InvalidOptionError('client', client, 'a Redis or Cluster of ioredis');
+  optionNames('options', options, { name: true, prefix: true, timeoutMs: true });
+  const redis = openRedis(client, { timeoutMs: options.timeoutMs });
   const name = identifierOption('name', options.name ?? 'default').replaceAll(/[%{}]/g, encodeURIComponent);
-  return new RedisStore(client, `${options.prefix ?? 'quorate:replica:'}{${name}}`);
+  return new RedisStore(redis, `${options.prefix ?? 'quorate:replica:'}{${name}}`);
 }
 
 class RedisStore implements ReplicaStore {
@@ -63,16 +71,25 @@ class RedisStore implements ReplicaStore {
   );
 
   constructor(
-    private readonly client: Redis | Cluster,
+    private readonly redis: RedisClient,
     name: string,
   ) {
     this.#keys = ['head', 'order', 'bodies', 'keys', 'before', 'newest'].map((part) => `${name}:${part}`);
   }
 
   async load(): Promise<StoredLog> {
-    void warnOfEviction(this.client);
+    void this.redis.warnOfEviction({
+      code: 'QUORATE_REPLICA_EVICTION',
+      what: 'parts of a copy, which then lacks them',
+      keysExpire: false,
+    });
     const [epoch, notes, last] = await this.#run(READ, ['load']);
     return { epoch: Number(epoch), notes: String(notes), last: entryOf(last) };
+  }
+
+  async peek(): Promise<{ readonly notes: string; readonly last: number }> {
+    const [notes, last] = await this.#run(READ, ['peek']);
+    return { notes: String(notes), last: Number(last) };
   }
 
   append(head: StoredHead, after: number, entries: readonly Entry[]): Promise<void> {
@@ -100,38 +117,36 @@ class RedisStore implements ReplicaStore {
     reap: number,
     done: { readonly to: number; readonly reap: number },
   ): Promise<void> {
-    await this.#run(COMPACT, [to, reap, done.to, done.reap]);
+    await this.#run(COMPACT, [to, reap, done.to, done.reap], COMPACTION_FACTOR);
   }
 
   async #write(head: StoredHead, after: number, keep: number, entries: readonly Entry[]): Promise<void> {
-    const { epoch, notes } = head;
+    const { epoch, notes, replaces } = head;
     const rows = entries.flatMap((entry) => {
       const body = new ByteWriter((entry.value?.length ?? 0) + 128);
       writeEntry(body, entry);
       return [entry.seq, `${entry.value === undefined ? '-' : '+'}${entry.key}`, Buffer.from(body.finish())];
     });
-    const stored = await this.#run(WRITE, [epoch, notes, after, keep, ...rows]);
+    const stored = await this.#run(WRITE, [
+      epoch,
+      notes,
+      after,
+      keep,
+      replaces === undefined ? '' : `=${replaces}`,
+      ...rows,
+    ]);
     if (stored.length > 0) {
       throw new StaleWriterError(epoch, after, { epoch: Number(stored[0]), last: Number(stored[1]) });
     }
   }
 
-  async #run(
-    { text, digest }: typeof WRITE,
-    values: readonly (string | number | Buffer)[],
-  ): Promise<readonly (Buffer | number | null)[]> {
-    const parameters = [this.#keys.length, ...this.#keys, ...values];
-    const call = (command: string, what: string) =>
-      this.client.callBuffer(command, what, ...parameters) as Promise<readonly (Buffer | number | null)[]>;
-    try {
-      return await call('EVALSHA', digest);
-    } catch (error) {
-      // The server was restarted, or never ran the script.
-      if (!String(error).includes('NOSCRIPT')) throw error;
-      return call('EVAL', text);
-    }
+  #run(script: RedisScript, values: readonly (string | number | Buffer)[], slowness = 1): Promise<Reply> {
+    const timeoutMs = slowness * this.redis.timeoutMs;
+    return this.redis.run(script, this.#keys, values, { bytes: true, timeoutMs }) as Promise<Reply>;
   }
 }
+
+type Reply = readonly (Buffer | number | null)[];
 
 function entryOf(body: Buffer | number | null | undefined): Entry | undefined {
   return body instanceof Uint8Array ? readEntry(new ByteReader(body)) : undefined;

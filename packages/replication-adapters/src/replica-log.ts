@@ -16,7 +16,7 @@ const PAGE_BYTES = 1024 * 1024;
 interface Confirmed {
   readonly notes: string;
   readonly count: number;
-  readonly hash: string;
+  readonly last: Position & { readonly hash: string };
 }
 
 /**
@@ -45,12 +45,14 @@ export class ReplicaLog {
   readonly #changed = new AbortController();
   /** Reads that end together share one check of the head. */
   readonly #verify = coalesce(async (calls: readonly undefined[]) => {
-    await this.#loadOwn();
+    const confirmed = this.#confirmed;
+    const { notes, last } = await this.store.peek();
+    this.#expectOwn(confirmed, notes, last === confirmed.last.seq);
     return calls;
   });
 
   private constructor(
-    private readonly store: ReplicaStore,
+    private readonly store: Required<ReplicaStore>,
     private readonly group: string,
     /** Names the time since the store was opened. */
     readonly life: string,
@@ -182,7 +184,7 @@ export class ReplicaLog {
 
   /** Checks that the store answers and is unchanged and, if the last write failed, that it takes writes again. */
   async check(): Promise<void> {
-    await this.#verify(undefined);
+    await this.#loadOwn();
     if (this.#lastWriteFailed) await this.amend({});
   }
 
@@ -309,7 +311,7 @@ export class ReplicaLog {
     this.#epoch = epoch;
     this.#notes = notes;
     this.#last = entries.at(-1) ?? this.#last;
-    this.#confirmed = { notes: head.notes, count, hash: this.#last.hash };
+    this.#confirmed = { notes: head.notes, count, last: this.#last };
   }
 
   async #attempt(write: () => Promise<void>): Promise<void> {
@@ -330,21 +332,26 @@ export class ReplicaLog {
     this.#confirmed = this.#take(await this.#loadOwn());
   }
 
-  /** Loads the head. It must be the last one that was confirmed, or that of a write since. */
   async #loadOwn(): Promise<StoredLog> {
     if (this.#ended !== undefined) throw this.#ended;
-    const { notes, count, hash } = this.#confirmed;
+    const confirmed = this.#confirmed;
     const head = await this.store.load();
-    if (head.notes === notes ? (head.last ?? START).hash === hash : this.#isLater(head, count)) return head;
+    this.#expectOwn(confirmed, head.notes, (head.last ?? START).hash === confirmed.last.hash);
+    return head;
+  }
+
+  /** The head must be the one that was confirmed before it was read, or that of a write since. */
+  #expectOwn(confirmed: Confirmed, notes: string, endsAlike: boolean): void {
+    if (notes === confirmed.notes ? endsAlike : this.#isLater(notes, confirmed.count)) return;
     const error = storeChanged();
     this.close(error);
     this.#changed.abort(error);
     throw error;
   }
 
-  #isLater(head: StoredHead, count: number): boolean {
+  #isLater(notes: string, count: number): boolean {
     try {
-      const { stamp } = notesOf(head);
+      const { stamp } = notesOf({ notes });
       return stamp?.life === this.life && stamp.count > count;
     } catch {
       return false;
@@ -357,7 +364,7 @@ export class ReplicaLog {
     this.#last = head.last ?? START;
     this.#cuts.loaded = this.#cuts.begun;
     this.#known = true;
-    return { notes: head.notes, count: this.#notes.stamp?.count ?? 0, hash: this.#last.hash };
+    return { notes: head.notes, count: this.#notes.stamp?.count ?? 0, last: this.#last };
   }
 
   /** Checks the hashes of the last entries, except those whose predecessor was compacted. */
@@ -390,4 +397,3 @@ export class ReplicaLog {
     return turn;
   }
 }
-

@@ -166,7 +166,11 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
   };
   const start = ({ log, ...life }: Life): PrimaryReplica<T> => {
     const group = { ...parts.group, ...life };
-    return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, group, log }), group, { codec, ack, maxValueBytes });
+    return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, group, log }), group, {
+      codec,
+      ack,
+      maxValueBytes,
+    });
   };
   return new PrimaryMember<T>(await Supervisor.start({ ...common, layout: 'primary', start }));
 }
@@ -214,7 +218,7 @@ async function withoutPrimary<T>(
     ...common,
     runtime,
     owners,
-    substitutes: (key) => (sloppy ? order(key, members.length).slice(n) : []),
+    substitutes: (key: string) => (sloppy ? order(key, members.length).slice(n) : []),
     n,
     r,
     w,
@@ -223,11 +227,14 @@ async function withoutPrimary<T>(
     movePauseMs: numberOption('movePauseMs', options.movePauseMs ?? 0),
     keepDeletionsMs: numberOption('keepDeletionsMs', options.keepDeletionsMs ?? 3_600_000),
   };
-  const supervise = <N extends QuorumNode<T>>(Node: new (parts: QuorumParts<T>) => N): Promise<Supervisor<N>> =>
+  const supervise = <N extends QuorumNode<T>>(
+    Node: new (parts: QuorumParts<T>) => N,
+  ): Promise<Supervisor<N>> =>
     Supervisor.start({
       ...common,
       layout: 'quorum',
-      start: async (life) => new Node({ ...settings, ...life, keys: await KeyStore.open(life.log, self, owners, runtime) }),
+      start: async (life) =>
+        new Node({ ...settings, ...life, keys: await KeyStore.open(life.log, self, owners, runtime) }),
     });
   return options.mode === 'quorum'
     ? new QuorumMember<T, QuorumNode<T>>(await supervise(QuorumNode<T>))

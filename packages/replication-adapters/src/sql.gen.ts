@@ -1,10 +1,11 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
-  'append.postgres': `-- Parameters: name, epoch, notes, the last entry that the writer knows, the last one from now on, then the entries by
--- column. Writes all or, where the head is not as the writer thinks, nothing.
+  'append.postgres': `-- Parameters: name, epoch, notes, the last entry that the writer knows, the last one from now on, the entries by
+-- column, and the notes that the writer expects (null: any).
+-- Writes all or, where the head is not as the writer thinks, nothing.
 with head as (
   update quorate_replica set epoch = $2, notes = $3, last_seq = $5
-  where name = $1 and epoch <= $2 and last_seq = $4
+  where name = $1 and epoch <= $2 and last_seq = $4 and notes = coalesce($12::text, notes)
   returning name
 ), written as (
   insert into quorate_entry (name, seq, epoch, at_ms, hash, key, value)
@@ -41,23 +42,34 @@ select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = $1`,
-  'read.plain': `-- Parameters: name, behind which entry, how many bytes. The first in any case.
+  'peek': `-- Parameters: name.
+select head.notes, coalesce(entry.seq, 0) as last_seq
+from quorate_replica as head
+left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
+where head.name = ?`,
+  'read.plain': `-- Parameters: name, behind which entry, name, behind which entry, the most rows, how many bytes. The first in any case.
+-- The end of the page is found from the lengths alone, so values beyond it are not copied.
 select seq, epoch, at_ms, hash, entry_key, value
-from (
-  select page.*, sum(length(entry_key) + coalesce(length(value), 0)) over (
-    order by seq rows between unbounded preceding and 1 preceding
-  ) as bytes_before
-  from (select * from quorate_entry where name = ? and seq > ? order by seq limit 5000) as page
-) as counted
-where coalesce(bytes_before, 0) < ?
+from quorate_entry
+where name = ? and seq > ? and seq <= (
+  select max(seq)
+  from (
+    select seq, sum(bytes) over (order by seq rows between unbounded preceding and 1 preceding) as bytes_before
+    from (
+      select seq, length(entry_key) + coalesce(length(value), 0) as bytes
+      from quorate_entry where name = ? and seq > ? order by seq limit ?
+    ) as page
+  ) as counted
+  where coalesce(bytes_before, 0) < ?
+)
 order by seq`,
-  'read.postgres': `-- Parameters: name, behind which entry, how many bytes. The first in any case.
+  'read.postgres': `-- Parameters: name, behind which entry, how many bytes, the most rows. The first in any case.
 select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
 from (
   select *, sum(octet_length(key) + coalesce(octet_length(value), 0)) over (
     order by seq rows between unbounded preceding and 1 preceding
   ) as bytes_before
-  from (select * from quorate_entry where name = $1 and seq > $2 order by seq limit 5000) as page
+  from (select * from quorate_entry where name = $1 and seq > $2 order by seq limit $4) as page
 ) as counted
 where coalesce(bytes_before, 0) < $3
 order by seq`,
@@ -139,12 +151,13 @@ create table quorate_entry (
   primary key (name, seq)
 ) without rowid;
 create index quorate_entry_key on quorate_entry (name, entry_key, seq);`,
-  'truncate.postgres': `-- Parameters: name, epoch, notes, the last entry that the writer knows, the last one to keep.
+  'truncate.postgres': `-- Parameters: name, epoch, notes, the last entry that the writer knows, the last one to keep, the notes that the writer
+-- expects (null: any).
 with head as (
   update quorate_replica set epoch = $2, notes = $3, last_seq = (
     select coalesce(max(seq), 0) from quorate_entry where name = $1 and seq <= $5
   )
-  where name = $1 and epoch <= $2 and last_seq = $4
+  where name = $1 and epoch <= $2 and last_seq = $4 and notes = coalesce($6::text, notes)
   returning name
 ), cut as (
   delete from quorate_entry as entry using head where entry.name = head.name and entry.seq > $5

@@ -1,10 +1,9 @@
-import { coalesce, identifierOption, optionNames } from '@quorate/runtime';
+import { coalesce, identifierOption, numberOption, optionNames } from '@quorate/runtime';
 import {
   type Entry,
   type ReplicaStore,
   StaleWriterError,
   type StoredHead,
-  type StoredLog,
 } from '@quorate/replication-adapters';
 import {
   databaseOption,
@@ -14,7 +13,10 @@ import {
   type SqlDatabase,
   sqlStateOf,
 } from '@quorate/sql';
-import { entryOf, type EntryRow, type HeadRow, storedLogOf } from './sql-store/entry-row.js';
+import { boundedDatabase, DIALECTS } from '@quorate/sql/internal';
+import { COMPACTION_FACTOR, STORE_TIMEOUT_MS } from './bounded-store.js';
+import { SqlStoreBase } from './sql-store/base.js';
+import { entryOf, type EntryRow } from './sql-store/entry-row.js';
 import { PlainSqlStore } from './sql-store/plain.js';
 import { sql } from './sql.gen.js';
 
@@ -25,6 +27,12 @@ export interface SqlStoreOptions {
    * @defaultValue 'default'
    */
   readonly name?: string;
+  /**
+   * The deadline of each statement, in milliseconds. A connection that misses it is dropped. The server ends a
+   * transaction of the store that is idle for as long.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
 }
 
 /** The tables of {@link sqlStore}, to create them ahead of time: `migrate(db, replicationSchema)`. */
@@ -53,14 +61,21 @@ export async function sqlStore(
   db: SqlDatabase<Dialect>,
   options: SqlStoreOptions = {},
 ): Promise<ReplicaStore> {
-  optionNames('options', options, { name: true });
+  optionNames('options', options, { name: true, timeoutMs: true });
   const name = identifierOption('name', options.name ?? 'default');
-  const { dialect } = databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  await migrate(db, replicationSchema);
-  await db.query(ADD[dialect], [name]);
-  return dialect === 'postgres'
-    ? new PostgresStore(databaseOption('db', db, 'postgres'), name)
-    : new PlainSqlStore(databaseOption('db', db, 'mysql', 'sqlite'), name);
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? STORE_TIMEOUT_MS, { min: 1 });
+  const limits = { statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
+  const bounded = boundedDatabase(databaseOption('db', db, ...DIALECTS), limits);
+  const prepare = async (db: SqlDatabase<Dialect>): Promise<void> => {
+    await migrate(db, replicationSchema);
+    await bounded.query(ADD[db.dialect], [name]);
+  };
+  // At the start, the migration may have to wait for another process.
+  await prepare(db);
+  const parts = { name, compactionMs: COMPACTION_FACTOR * timeoutMs, prepare: () => prepare(bounded) };
+  return db.dialect === 'postgres'
+    ? new PostgresStore({ ...parts, db: databaseOption('db', bounded, 'postgres') })
+    : new PlainSqlStore({ ...parts, db: databaseOption('db', bounded, 'mysql', 'sqlite') });
 }
 
 const ADD = {
@@ -73,26 +88,16 @@ const ADD = {
 const DATA_EXCEPTION = '22';
 
 /** Every write is one statement. */
-class PostgresStore implements ReplicaStore {
+class PostgresStore extends SqlStoreBase<'postgres'> implements ReplicaStore {
   /** Concurrent reads share a statement. */
   readonly #get = coalesce(
     async (keys: readonly string[]) => {
-      const { rows } = await this.db.query<EntryRow>(sql['get.postgres'], [this.name, keys]);
+      const { rows } = await this.parts.db.query<EntryRow>(sql['get.postgres'], [this.parts.name, keys]);
       const found = new Map(rows.map(entryOf).map((entry) => [entry.key, entry]));
       return keys.map((key) => found.get(key));
     },
     { maxItems: 128, oneToBlame: (error) => sqlStateOf(error)?.startsWith(DATA_EXCEPTION) === true },
   );
-
-  constructor(
-    private readonly db: SqlDatabase,
-    private readonly name: string,
-  ) {}
-
-  async load(): Promise<StoredLog> {
-    const { rows } = await this.db.query<HeadRow>(sql['load.postgres'], [this.name]);
-    return storedLogOf(rows);
-  }
 
   async append(head: StoredHead, after: number, entries: readonly Entry[]): Promise<void> {
     await this.#write(head, after, sql['append.postgres'], [
@@ -117,13 +122,8 @@ class PostgresStore implements ReplicaStore {
   async at(seq: number): Promise<Entry | undefined> {
     const text = `select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
       from quorate_entry where name = $1 and seq <= $2 order by seq desc limit 1`;
-    const { rows } = await this.db.query<EntryRow>(text, [this.name, seq]);
+    const { rows } = await this.parts.db.query<EntryRow>(text, [this.parts.name, seq]);
     return rows[0] && entryOf(rows[0]);
-  }
-
-  async read(after: number, maxBytes: number): Promise<readonly Entry[]> {
-    const { rows } = await this.db.query<EntryRow>(sql['read.postgres'], [this.name, after, maxBytes]);
-    return rows.map(entryOf);
   }
 
   async compact(
@@ -131,16 +131,19 @@ class PostgresStore implements ReplicaStore {
     reap: number,
     done: { readonly to: number; readonly reap: number },
   ): Promise<void> {
-    await this.db.query(sql['compact.postgres'], [this.name, to, reap, done.to, done.reap]);
+    await this.parts.db.query(sql['compact.postgres'], [this.parts.name, to, reap, done.to, done.reap], {
+      timeoutMs: this.parts.compactionMs,
+    });
   }
 
   async #write(head: StoredHead, after: number, text: string, values: readonly unknown[]): Promise<void> {
-    const { rows } = await this.db.query<{ count: unknown }>(text, [
-      this.name,
+    const { rows } = await this.parts.db.query<{ count: unknown }>(text, [
+      this.parts.name,
       head.epoch,
       head.notes,
       after,
       ...values,
+      head.replaces ?? null,
     ]);
     if (Number(rows[0]?.count) === 1) return;
     const { epoch, last } = await this.load();

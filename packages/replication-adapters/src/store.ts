@@ -49,6 +49,11 @@ export interface StoredLog extends StoredHead {
 export interface ReplicaStore {
   load(): Promise<StoredLog>;
   /**
+   * The notes and the place of the last entry (0: there is none), without its value. A node asks after each read, to find
+   * out whether the store is still its own. Without this function it calls `load`.
+   */
+  peek?(): Promise<{ readonly notes: string; readonly last: number }>;
+  /**
    * In one atomic step replaces the head and appends `entries`, which may be none. Rejects with `StaleWriterError`, and
    * changes nothing, unless the stored epoch is at most `head.epoch` and the last entry is at `after` (0: there is none).
    */

@@ -1,13 +1,17 @@
 import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
+import { boundedStore } from '../bounded-store.js';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { formatToken } from '../core/position.js';
 import { notesOf } from '../notes.js';
-import { isLog, isOfAnotherLog, type NodeData, snapshotOf } from './consensus.js';
-import { BackupError, listSeries, readChunk, readPoint, type Series } from './series.js';
-import type { BackupStorage } from './storage.js';
+import { isLog, type NodeData, snapshotOf } from './consensus.js';
+import { listSeries, readChunk, readPoint, type Series } from './series.js';
+import { checkGroup, checkWhole, hasAllOf, incomplete, isContinuation } from './source.js';
+import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
 
 const CHUNK_BYTES = 4 * 1024 * 1024;
+/** How often a backup begins when the history of its store changes under it. */
+const ATTEMPTS = 5;
 
 /** A backup that can be restored. */
 export interface BackupPoint {
@@ -35,6 +39,11 @@ export interface BackupOptions {
     readonly last: number;
     readonly bytes: number;
   }) => void;
+  /**
+   * The deadline of each call to the store and to the storage, in milliseconds.
+   * @defaultValue 120_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -44,30 +53,57 @@ export interface BackupOptions {
  * is the state of one moment, except that it can have a key that was deleted while the backup ran. Make one backup at a
  * time for each storage.
  *
- * Only writes since the last backup are copied. If a fail-over has taken back what that one has, this one is full. A
+ * Only writes since the last backup are copied. If the store no longer continues that one, as after a fail-over or
+ * on a new disk, this one is full. A
  * backup that was interrupted, also by a crash, is continued by the next call.
  *
  * The backup of a replicated log is exactly the state of one moment, with every write that any node acknowledged before
  * the call. It needs a majority, and rejects with the log's error otherwise.
- * @throws BackupError if restoring into the store was interrupted, or the last backup is corrupt
+ * @throws BackupError if the store is not completely filled or of another group, or the last backup is corrupt
  */
 export async function backup(
   data: NodeData,
   storage: BackupStorage,
   options: BackupOptions = {},
 ): Promise<BackupPoint> {
-  optionNames('options', options, { full: true, signal: true, onProgress: true, runtime: true });
-  const { full = false, signal, onProgress, runtime = systemRuntime } = options;
-  const store = isLog(data) ? await snapshotOf(data, () => runtime.now()) : data;
-  const start = await store.load();
-  const { reaped, restoring } = notesOf(start);
-  if (restoring !== undefined)
-    throw new BackupError(
-      'RESTORE_UNFINISHED',
-      'the store has only a part of a backup: call `restore` again',
+  optionNames('options', options, {
+    full: true,
+    signal: true,
+    onProgress: true,
+    timeoutMs: true,
+    runtime: true,
+  });
+  const { timeoutMs = BACKUP_TIMEOUT_MS, runtime = systemRuntime } = options;
+  const bounded = boundedStorage(storage, runtime, timeoutMs);
+  const store = isLog(data)
+    ? await snapshotOf(data, () => runtime.now())
+    : boundedStore(data, runtime, timeoutMs);
+  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+    const point = await copy(
+      store,
+      bounded,
+      isLog(data),
+      attempt === 0 ? options : { ...options, full: true },
     );
-  const anew = full || (isLog(data) && (await isOfAnotherLog(storage, store)));
-  const begun = anew ? undefined : await continued(store, storage);
+    if (point !== undefined) return point;
+  }
+  throw incomplete(`changed its history during each of ${String(ATTEMPTS)} attempts`);
+}
+
+/** One attempt at a backup. Returns undefined if the store's history changed meanwhile. */
+async function copy(
+  store: ReplicaStore,
+  storage: BackupStorage,
+  consensus: boolean,
+  { full = false, signal, onProgress, runtime = systemRuntime }: BackupOptions,
+): Promise<BackupPoint | undefined> {
+  const start = await store.load();
+  const { reaped, lineage } = notesOf(start);
+  checkWhole(start);
+  const all = await listSeries(storage);
+  if (!consensus) await checkGroup(start, storage, all);
+  const begun = full ? undefined : await continued(store, storage, all.at(-1), consensus);
+  let before = start;
   const series = begun?.series ?? (await nameOfNewSeries(storage, runtime.now()));
   let { after, previous } = begun ?? { after: 0, previous: '' };
   let copied = begun?.end;
@@ -76,11 +112,12 @@ export async function backup(
   for (;;) {
     signal?.throwIfAborted();
     const entries = await store.read(after, CHUNK_BYTES);
+    // A fail-over took back what was copied, so these entries do not follow it.
+    if (copied !== undefined && !(await isInLog(store, copied))) return undefined;
     // Loaded before the file is written, or a slow storage would chase compaction for ever.
     const head = await store.load();
-    // A fail-over took back what was copied, so these entries do not follow it.
-    if (copied !== undefined && !(await isInLog(store, copied)))
-      return backup(data, storage, { ...options, full: true });
+    if (!isContinuation(before, head)) return undefined;
+    checkWhole((before = head));
     const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
@@ -101,7 +138,8 @@ export async function backup(
       exactFrom: notes.compacted,
       atMs,
       causal: notes.causal !== undefined,
-      consensus: isLog(data),
+      consensus,
+      origin: lineage?.origin?.id,
       reaped,
       deleted: [...deleted],
     };
@@ -149,13 +187,21 @@ async function deletedSince(
 }
 
 /** The end of the last series, if the store still has the log that it copied. */
-async function continued(store: ReplicaStore, storage: BackupStorage): Promise<Begun | undefined> {
-  const last = (await listSeries(storage)).at(-1);
+async function continued(
+  store: ReplicaStore,
+  storage: BackupStorage,
+  last: Series | undefined,
+  consensus: boolean,
+): Promise<Begun | undefined> {
   const file = last?.chunks.at(-1);
   if (last === undefined || file === undefined) return undefined;
   const { chunk, name } = await readChunk(storage, file);
   const end = chunk.entries.at(-1);
   if (end === undefined || !(await isInLog(store, end))) return undefined;
+  // The hash of the last entry covers all before it. If the store has compacted that entry, a place proves nothing: a new
+  // disk has the same places. The hashes of a replicated log are not chained.
+  const isProven = !consensus && (await store.at(end.seq))?.hash === end.hash;
+  if (!isProven && !(await hasAllOf(storage, last, store))) return undefined;
   return { series: last.id, files: last, after: end.seq, previous: name, end };
 }
 
@@ -176,10 +222,11 @@ async function nameOfNewSeries(storage: BackupStorage, nowMs: number): Promise<s
 
 /** All backups that can be restored, the oldest first. */
 export async function listBackups(storage: BackupStorage): Promise<readonly BackupPoint[]> {
+  const bounded = boundedStorage(storage, systemRuntime);
   const points: BackupPoint[] = [];
-  for (const { id, points: files } of await listSeries(storage)) {
+  for (const { id, points: files } of await listSeries(bounded)) {
     for (const file of files) {
-      const point = await readPoint(storage, file);
+      const point = await readPoint(bounded, file);
       points.push({ series: id, position: formatToken(point), at: new Date(point.atMs) });
     }
   }
@@ -195,11 +242,12 @@ export async function pruneBackups(
   { keep }: { readonly keep: number },
 ): Promise<void> {
   integerOption('keep', keep, { min: 1 });
-  const all = await listSeries(storage);
+  const bounded = boundedStorage(storage, systemRuntime);
+  const all = await listSeries(bounded);
   const oldest = all.filter(({ points }) => points.length > 0).at(-keep);
   for (const { id, points, chunks } of all) {
     if (oldest === undefined || id >= oldest.id) return;
     // Points first: what is left after a crash is no backup any more.
-    for (const file of [...points, ...chunks]) await storage.delete(file);
+    for (const file of [...points, ...chunks]) await bounded.delete(file);
   }
 }

@@ -6,8 +6,7 @@ import { createKvClient, type KvAnswer } from '@quorate/replicated-log/kv';
 import { type ConsensusOptions, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import { chain } from '../core/position.js';
 import type { LogNotes } from '../notes.js';
-import { BackupError, listSeries, readChunk } from './series.js';
-import type { BackupStorage } from './storage.js';
+import { BackupError } from './series.js';
 
 /** The data of a node: its `store` or, in the mode consensus, its `log`. */
 export type NodeData = ReplicaStore | ConsensusOptions<unknown>['log'];
@@ -49,19 +48,6 @@ export async function snapshotOf(log: Log, now: () => number): Promise<ReplicaSt
     entries,
   );
   return store;
-}
-
-/** Whether the last series lacks an entry before its end. It does after a restore, because a new log counts anew. */
-export async function isOfAnotherLog(storage: BackupStorage, snapshot: ReplicaStore): Promise<boolean> {
-  const saved = new Set<string>();
-  let end = 0;
-  for (const file of (await listSeries(storage)).at(-1)?.chunks ?? []) {
-    for (const { seq, hash } of (await readChunk(storage, file)).chunk.entries) {
-      saved.add(hash);
-      end = seq;
-    }
-  }
-  return (await snapshot.read(0, Infinity)).some(({ seq, hash }) => seq <= end && !saved.has(hash));
 }
 
 /** Writes the values of a restored store into an empty log, or into one where that was interrupted. */

@@ -1,19 +1,24 @@
 import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { VersionVector } from '@quorate/logical-clocks';
 import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
+import { boundedStore } from '../bounded-store.js';
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
-import { chain, formatToken, parseToken } from '../core/position.js';
+import { chain, formatToken, parseToken, type Position } from '../core/position.js';
+import { randomName } from '../disk.js';
 import { type LogNotes, notesOf } from '../notes.js';
 import type { BackupPoint } from './backup.js';
 import { fillLog, isLog, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';
-import type { BackupStorage } from './storage.js';
+import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
+
+const PAGE_BYTES = 4 * 1024 * 1024;
 
 /** Options of {@link restore}. */
 export interface RestoreOptions {
   /**
-   * The place to restore: the token of a write or the position of a backup, or a time. A time stands for the last state
+   * The place to restore: the position of a backup, a time or, with a primary, the token of a write.
+   * A time stands for the last state
    * before the first write that came later, by the clock of the node that took it. A replicated log can only be
    * restored to the position of a backup. For a time at which a backup was running, the last writes come from the next
    * backup of its series, and are missing if that does not have them.
@@ -24,13 +29,19 @@ export interface RestoreOptions {
   readonly signal?: AbortSignal;
   /** Called after each file, with the place that was reached and the one to reach. */
   readonly onProgress?: (progress: { readonly seq: number; readonly last: number }) => void;
+  /**
+   * The deadline of each call to the store and to the storage, in milliseconds.
+   * @defaultValue 120_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
-  readonly runtime?: Pick<Runtime, 'randomBytes'>;
+  readonly runtime?: Pick<Runtime, 'randomBytes'> | Runtime;
 }
 
 /**
  * Restores a backup into an empty store. Every file is checked before the first byte is written. Afterwards start a group
- * with this store and with empty ones for its other members: they copy it.
+ * with this store and with empty ones for its other members: they copy it once all have met. A group that still has
+ * its data refuses the store: to replace one node, give it an empty store instead.
  *
  * If it was interrupted, also by a crash, call it again: for the same place it continues, for another one it begins anew. No
  * node starts with the store before that.
@@ -44,9 +55,23 @@ export async function restore(
   data: NodeData,
   options: RestoreOptions = {},
 ): Promise<Pick<BackupPoint, 'series' | 'position'>> {
-  optionNames('options', options, { to: true, signal: true, onProgress: true, runtime: true });
-  return isLog(data) ? restoreLog(storage, data, options) : restoreStore(storage, data, options);
+  optionNames('options', options, {
+    to: true,
+    signal: true,
+    onProgress: true,
+    timeoutMs: true,
+    runtime: true,
+  });
+  const { timeoutMs = BACKUP_TIMEOUT_MS } = options;
+  const clock = clockOf(options);
+  const bounded = boundedStorage(storage, clock, timeoutMs);
+  return isLog(data)
+    ? restoreLog(bounded, data, options)
+    : restoreStore(bounded, boundedStore(data, clock, timeoutMs), options);
 }
+
+const clockOf = ({ runtime }: RestoreOptions): Runtime =>
+  runtime !== undefined && 'setTimer' in runtime ? runtime : systemRuntime;
 
 async function restoreLog(
   storage: BackupStorage,
@@ -100,6 +125,14 @@ export interface VerifiedBackup {
  * @throws BackupError `BACKUP_CORRUPT` with the file or the key that differs
  */
 export async function verifyBackup(storage: BackupStorage, live?: NodeData): Promise<VerifiedBackup> {
+  const isStore = live !== undefined && !isLog(live);
+  return verify(
+    boundedStorage(storage, systemRuntime),
+    isStore ? boundedStore(live, systemRuntime, BACKUP_TIMEOUT_MS) : live,
+  );
+}
+
+async function verify(storage: BackupStorage, live: NodeData | undefined): Promise<VerifiedBackup> {
   const scratch = memoryStore();
   const place = await find(storage, undefined);
   if (live !== undefined) checkMode(place, live);
@@ -120,6 +153,19 @@ export async function verifyBackup(storage: BackupStorage, live?: NodeData): Pro
     if (original.seq < copied.seq || original.hash !== copied.hash)
       throw new BackupError('BACKUP_CORRUPT', `${JSON.stringify(key)} is not what the store has`);
   }
+  // The store's entries up to the end of the backup were all there when it was made.
+  for (let after = 0; store !== undefined && after < place.seq;) {
+    const page = await store.read(after, PAGE_BYTES);
+    const lacking = page.find(
+      ({ key, seq, value }) => seq <= place.seq && key !== '' && value !== undefined && !keys.has(key),
+    );
+    if (lacking !== undefined && (await store.get(lacking.key))?.seq === lacking.seq)
+      throw new BackupError(
+        'BACKUP_CORRUPT',
+        `${JSON.stringify(lacking.key)} is in the store, and not in the backup`,
+      );
+    after = page.at(-1)?.seq ?? place.seq;
+  }
   return { series: place.series.id, position, keys: keys.size };
 }
 
@@ -134,10 +180,24 @@ interface Place {
 const nameOf = ({ series, point, seq }: Place): string =>
   `${series.id}/${String(point.seq)} to ${String(seq)}`;
 
+/** Reads a position, or the token of a group with a primary. Throws `INVALID_TOKEN` for what is no token at all. */
+function placeOf(token: string): Position {
+  try {
+    VersionVector.decode(Buffer.from(token, 'base64url'));
+  } catch {
+    return parseToken(token);
+  }
+  throw new BackupError(
+    'UNSUPPORTED',
+    `${JSON.stringify(token)} is the token of a group without a primary, whose writes have no common order: ` +
+      'pass the position of a backup, or a time',
+  );
+}
+
 /** Finds the files for a place, and checks all of them. */
 async function find(storage: BackupStorage, to: string | Date | undefined): Promise<Place> {
   const all = await listSeries(storage);
-  const wanted = typeof to === 'string' ? parseToken(to) : undefined;
+  const wanted = typeof to === 'string' ? placeOf(to) : undefined;
   const known: string[] = [];
   for (const series of to === undefined ? [...all].reverse() : all) {
     let found: Place | undefined;
@@ -175,8 +235,9 @@ async function copy(
   storage: BackupStorage,
   place: Place,
   store: ReplicaStore,
-  { signal, onProgress, runtime = systemRuntime }: RestoreOptions,
+  options: RestoreOptions,
 ): Promise<Pick<Entry, 'epoch' | 'seq'>> {
+  const { signal, onProgress, runtime = systemRuntime } = options;
   const { series, point, seq } = place;
   let { last, epoch } = await store.load();
   let namesDisk = false;
@@ -190,10 +251,12 @@ async function copy(
       compacted: seq,
       reaped: seq,
       completeAt: 0,
+      lineage: { disk: randomName(runtime), began: 'restored', parent: point.origin ?? '' },
       ...(point.causal && { causal }),
       ...(!done && { restoring: nameOf(place) }),
     };
-    epoch = Math.max(epoch, end.epoch);
+    // The old group used the next epochs too. With the time as its epoch, no token or version of the lost writes fits the new log.
+    epoch = Math.max(epoch, end.epoch, done && !namesDisk ? Math.floor(clockOf(options).now()) : 0);
     await store.append({ epoch, notes: JSON.stringify(notes) }, last?.seq ?? 0, entries);
     last = end;
   };

@@ -15,11 +15,21 @@ import type { BackupStorage } from './storage.js';
  * - `BACKUP_CORRUPT`: a file was changed or is missing; use an earlier backup, and make a new full one
  * - `BACKUP_MISSING`: there is no backup, or none for the wanted place; the message names what there is
  * - `RESTORE_UNFINISHED`: the store to back up has only a part of a backup; call `restore` again first
+ * - `STORE_INCOMPLETE`: the store to back up is still being filled, or changes all the time; try later, or another node
+ * - `WRONG_GROUP`: the storage has the backups of another group; give each group a storage of its own
+ * - `UNSUPPORTED`: without a primary, the token of a write is no place in a backup; pass a position or a time
  * - `STORE_NOT_EMPTY`: data is only restored into an empty store
  * - `WRONG_MODE`: the backup of a replicated log only fits a log, and that of a store only a store
  */
 export type BackupErrorCode =
-  'BACKUP_CORRUPT' | 'BACKUP_MISSING' | 'RESTORE_UNFINISHED' | 'STORE_NOT_EMPTY' | 'WRONG_MODE';
+  | 'BACKUP_CORRUPT'
+  | 'BACKUP_MISSING'
+  | 'RESTORE_UNFINISHED'
+  | 'STORE_NOT_EMPTY'
+  | 'WRONG_MODE'
+  | 'STORE_INCOMPLETE'
+  | 'WRONG_GROUP'
+  | 'UNSUPPORTED';
 
 /** A backup cannot be used. See {@link BackupErrorCode}. */
 export class BackupError extends QuorateError {
@@ -37,10 +47,12 @@ export interface Series {
   readonly points: readonly string[];
 }
 
-/** All series, the oldest first. */
+const FILE = /^\d{4}-\d\d-\d\dT[\d.]+Z\/\d+\.(?:chunk|point)$/;
+
+/** All series, the oldest first. Files with other names are somebody else's. */
 export async function listSeries(storage: BackupStorage): Promise<readonly Series[]> {
   const all = new Map<string, { chunks: string[]; points: string[] }>();
-  for (const name of [...(await storage.list())].sort(byPlace)) {
+  for (const name of (await storage.list()).filter((one) => FILE.test(one)).sort(byPlace)) {
     const id = name.slice(0, name.indexOf('/'));
     const series = all.get(id) ?? { chunks: [], points: [] };
     all.set(id, series);

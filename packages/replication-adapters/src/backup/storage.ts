@@ -1,6 +1,7 @@
 import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { errorCode, identifierOption } from '@quorate/runtime';
+import { errorCode, identifierOption, numberOption, type Runtime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
 
 /**
  * Keeps the files of backups: a folder, or an object store such as S3. Names look like `2026-12-17T22.10.00.000Z/7.chunk`
@@ -15,6 +16,26 @@ export interface BackupStorage {
   list(): Promise<readonly string[]>;
   /** Deletes a file if it is there. */
   delete(name: string): Promise<void>;
+}
+
+/** The default deadline of each call that a backup makes to a store or a storage, in milliseconds. */
+export const BACKUP_TIMEOUT_MS = 120_000;
+
+/** The same storage, whose calls reject with `DeadlineError` when it is silent. */
+export function boundedStorage(
+  storage: BackupStorage,
+  runtime: Runtime,
+  timeoutMs = BACKUP_TIMEOUT_MS,
+): BackupStorage {
+  numberOption('timeoutMs', timeoutMs, { min: 1 });
+  const within = <T>(what: string, call: () => Promise<T>): Promise<T> =>
+    withDeadline(runtime, { timeoutMs, what }, call);
+  return {
+    put: (name, bytes) => within(`storing ${name}`, () => storage.put(name, bytes)),
+    get: (name) => within(`reading ${name}`, () => storage.get(name)),
+    list: () => within('listing the backups', () => storage.list()),
+    delete: (name) => within(`deleting ${name}`, () => storage.delete(name)),
+  };
 }
 
 /** Keeps backups in a folder, which is created if it is missing. Another disk than that of the data is a good idea. */

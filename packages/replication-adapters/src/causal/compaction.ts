@@ -12,6 +12,13 @@ export interface CompactedNode {
   inTurn(work: () => Promise<void>): Promise<void>;
 }
 
+/** Deletions that every member had when a sweep was announced, and all changes that the members had then. */
+interface Announced {
+  readonly sweep: number;
+  readonly deletions: readonly (readonly [string, Dot])[];
+  readonly before: readonly VersionVector[];
+}
+
 /**
  * Forgets replaced changes that every member has, and deletions that are causally stable: every member has applied them,
  * and this node has everything that the members did before. No older change of the key can arrive any more, except from
@@ -22,7 +29,7 @@ export class Compaction {
   readonly #deletions = new Map<string, Dot>();
   /** How far each other member is in this log, and what it has applied. */
   readonly #progress = new Map<string, { readonly after: number; readonly applied: VersionVector }>();
-  #announced: { readonly sweep: number; readonly deletions: readonly (readonly [string, Dot])[] } | undefined;
+  #announced: Announced | undefined;
   #isRunning = false;
   /** The end of the log at the last run. */
   #lastRunAt = 0;
@@ -62,7 +69,10 @@ export class Compaction {
         await this.#forgetAnnounced();
         await this.#announceStable();
       }
-      const to = Math.min(log.last.seq - keepEntries, ...[...this.#progress.values()].map(({ after }) => after));
+      const to = Math.min(
+        log.last.seq - keepEntries,
+        ...[...this.#progress.values()].map(({ after }) => after),
+      );
       if (to > log.notes.compacted) await log.compact(to, to);
     } finally {
       this.#isRunning = false;
@@ -72,21 +82,23 @@ export class Compaction {
   async #announceStable(): Promise<void> {
     const members = [...this.#progress.values()];
     if (this.#announced !== undefined) return;
-    const deletions = [...this.#deletions].filter(([, dot]) => members.every(({ applied }) => applied.covers(dot)));
+    const deletions = [...this.#deletions].filter(([, dot]) =>
+      members.every(({ applied }) => applied.covers(dot)),
+    );
     const sweep = deletions.length === 0 ? undefined : await this.parts.membership.announceSweep();
-    if (sweep !== undefined) this.#announced = { sweep, deletions };
+    if (sweep !== undefined)
+      this.#announced = { sweep, deletions, before: members.map(({ applied }) => applied) };
   }
 
   async #forgetAnnounced(): Promise<void> {
     const { log, membership } = this.parts;
     const announced = this.#announced;
-    const hasAll = (): boolean =>
-      [...this.#progress.values()].every(({ applied }) => this.node.applied().descends(applied));
-    if (announced === undefined || !hasAll()) return;
-    // The deletions were stable when they were announced, and this node now has all that came before.
+    if (announced?.before.every((applied) => this.node.applied().descends(applied)) !== true) return;
     if (!(await membership.finishSweep(announced.sweep))) return;
     await this.node.inTurn(async () => {
-      const keys = announced.deletions.filter(([key, dot]) => this.#deletions.get(key) === dot).map(([key]) => key);
+      const keys = announced.deletions
+        .filter(([key, dot]) => this.#deletions.get(key) === dot)
+        .map(([key]) => key);
       const forgotten = keys.map((key) => ({ atMs: 0, key, value: undefined }));
       if (keys.length > 0) await log.extend(EPOCH, forgotten, { causal: this.node.notes() });
       for (const key of keys) this.#deletions.delete(key);

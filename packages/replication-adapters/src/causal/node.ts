@@ -299,10 +299,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       // Keys left over from an earlier, incomplete copy may have been deleted since.
       this.#source = member;
       if (log.last.seq > 1) {
- await log.cut(EPOCH, log.last, 1);
- // The present name may have been cut off with them.
- await this.rename();
-}
+        await log.cut(EPOCH, log.last, 1);
+        // The present name may have been cut off with them.
+        await this.rename();
+      }
       this.#compaction.clear();
       this.#notes = { ...this.#notes, pulled: {} };
       if (known !== undefined) return;

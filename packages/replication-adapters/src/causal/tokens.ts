@@ -2,7 +2,8 @@ import { VersionVector } from '@quorate/logical-clocks';
 import { ReplicationError } from '../errors.js';
 
 /** A version vector as text, for notes and tokens. */
-export const formatApplied = (applied: VersionVector): string => Buffer.from(applied.encode()).toString('base64url');
+export const formatApplied = (applied: VersionVector): string =>
+  Buffer.from(applied.encode()).toString('base64url');
 
 /** Reads a version vector from the notes. */
 export const parseApplied = (text: string): VersionVector =>
@@ -20,4 +21,3 @@ export function parseToken(token: unknown): VersionVector {
     `${JSON.stringify(token)} is not a token of a write or a read in this mode`,
   );
 }
-

@@ -71,6 +71,8 @@ export interface Point {
   readonly causal: boolean;
   /** Whether the data is that of a replicated log. */
   readonly consensus?: boolean;
+  /** The origin of the group; missing if it had none. */
+  readonly origin?: string | undefined;
   /** Deletions up to here may be missing in the files, because the store had already forgotten them. */
   readonly reaped: number;
   /** The keys that such deletions deleted, with their last places in the files. They are not restored. */

@@ -293,7 +293,8 @@ export class Membership {
     await Promise.all(writes);
     if (log.lineage.behind === true) this.onBehind?.();
     // Not joined with exchanges in flight, which carry the card from before.
-    if (!hadOrigin && log.lineage.origin !== undefined) for (const id of this.#others) void this.#exchange(id);
+    if (!hadOrigin && log.lineage.origin !== undefined)
+      for (const id of this.#others) void this.#exchange(id);
   }
 
   #remember(peer: string, card: Card): void {
@@ -363,7 +364,8 @@ export class Membership {
       life,
       count,
       writer: this.#found.writer,
-      doubted: this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
+      doubted:
+        this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
       setBack: lineage.behind === true && log.isWhole,
     };
   }

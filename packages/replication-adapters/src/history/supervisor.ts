@@ -208,7 +208,10 @@ async function run<N extends SupervisedNode>(
 }
 
 /** Ends a node within a second, whatever its store does. */
-async function stop({ node, log, channels }: Running<SupervisedNode>, reason: ReplicationError): Promise<void> {
+async function stop(
+  { node, log, channels }: Running<SupervisedNode>,
+  reason: ReplicationError,
+): Promise<void> {
   const ended = Promise.all([node.stop(reason), channels.close({ drainMs: 0 })]);
   await settleWithin(
     channels.runtime,

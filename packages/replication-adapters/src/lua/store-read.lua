@@ -1,7 +1,11 @@
--- ARGV: what to read, and its arguments. Returns bodies; load returns the epoch and the notes first.
+-- ARGV: what to read, and its arguments. Returns bodies; load returns the epoch and the notes first, peek the notes and the last place.
 if ARGV[1] == 'load' then
   local found = redis.call('HMGET', head, 'epoch', 'notes', 'last')
   return { found[1] or '0', found[2] or '', found[3] and redis.call('HGET', bodies, found[3]) }
+end
+if ARGV[1] == 'peek' then
+  local found = redis.call('HMGET', head, 'notes', 'last')
+  return { found[1] or '', found[2] and redis.call('HEXISTS', bodies, found[2]) == 1 and found[2] or '0' }
 end
 if ARGV[1] == 'get' then
   local found = redis.call('HMGET', newest, unpack(ARGV, 2))

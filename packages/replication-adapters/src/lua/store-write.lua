@@ -1,9 +1,10 @@
--- ARGV: epoch, notes, the last place that the writer knows, the last place to keep of what is there, then for each new
--- entry its place, its marked key and its body. Writes all or, where the head is not as the writer thinks, nothing, and then
--- returns the head.
+-- ARGV: epoch, notes, the last place that the writer knows, the last place to keep of what is there, `=` and the notes that
+-- the writer expects (empty: any), then for each new entry its place, its marked key and its body. Writes all or, where
+-- the head is not as the writer thinks, nothing, and then returns the head.
 local epoch = tonumber(redis.call('HGET', head, 'epoch') or 0)
 local last = tonumber(redis.call('HGET', head, 'last') or 0)
 if epoch > tonumber(ARGV[1]) or last ~= tonumber(ARGV[3]) then return { epoch, last } end
+if ARGV[5] ~= '' and ARGV[5] ~= '=' .. (redis.call('HGET', head, 'notes') or '') then return { epoch, last } end
 
 local keep = tonumber(ARGV[4])
 if keep < last then
@@ -21,7 +22,7 @@ if keep < last then
 end
 
 -- Six commands for 500 entries, where each entry would need six of its own. `unpack` takes fewer than 8,000 values.
-for from = 5, #ARGV, 1500 do
+for from = 6, #ARGV, 1500 do
   local names, toOrder, toKeys, toBodies, toNewest, toBefore, written = {}, {}, {}, {}, {}, {}, {}
   for at = from, math.min(from + 1499, #ARGV), 3 do names[#names + 1] = ARGV[at + 1]:sub(2) end
   local stored = redis.call('HMGET', newest, unpack(names))

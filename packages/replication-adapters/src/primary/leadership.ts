@@ -394,8 +394,10 @@ export class Leadership {
     this.#handOvers++;
     try {
       while (this.#storing || this.commit < this.log.last.seq) {
-        if (this.#progress.copied !== copied) [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
-        if (signal.aborted || this.stopped.aborted || runtime.monotonic() - movedMs >= patienceMs) return false;
+        if (this.#progress.copied !== copied)
+          [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
+        if (signal.aborted || this.stopped.aborted || runtime.monotonic() - movedMs >= patienceMs)
+          return false;
         await this.#moved.wait(heartbeatMs, signal);
       }
       this.stop('it stepped down');

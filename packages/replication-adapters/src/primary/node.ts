@@ -71,8 +71,14 @@ export class PrimaryNode<T> {
     setMaxListeners(0, this.#closing.signal);
     this.#listen();
     const { group } = parts;
-    this.#following = inBackground(group, { what: 'following the primary', turn: (turn) => this.#follow(turn) });
-    this.#standing = inBackground(group, { what: 'standing for election', turn: (turn) => this.#stand(turn) });
+    this.#following = inBackground(group, {
+      what: 'following the primary',
+      turn: (turn) => this.#follow(turn),
+    });
+    this.#standing = inBackground(group, {
+      what: 'standing for election',
+      turn: (turn) => this.#stand(turn),
+    });
   }
 
   get log(): ReplicaLog {
@@ -166,46 +172,46 @@ export class PrimaryNode<T> {
       transport.subscribe(channel, ({ from, body }) => {
         if (members.includes(from)) hear(from, announcement.decode(body));
       });
-      subscribe('primary', (from, epoch) => {
-        this.#hearPrimary(from, epoch);
-      });
-      // A member that promised a later epoch, perhaps to a candidate that failed, cannot follow this one any more.
-      subscribe('promised', (from, epoch) => {
-        if (epoch > (this.#leadership?.epoch ?? epoch)) {
-          this.#leadership?.stop(`${from} has promised epoch ${String(epoch)}`);
-        }
-      });
-      subscribe('candidate', (_, epoch) => {
-        if (epoch === this.#log.epoch) this.#heardMs = this.#group.runtime.monotonic();
-      });
-      subscribe('resigned', (from, epoch) => {
-        if (this.#primary?.id !== from || this.#primary.epoch !== epoch) return;
-        this.#primary = undefined;
-        this.#heardMs = -Infinity;
-        this.#news.notifyAll();
-      });
-      transport.respond('survey', async ({ body }) =>
-        surveyAnswer.encode(await this.#answerSurvey(surveyRequest.decode(body))),
-      );
-      transport.respond('pull', async ({ from, body, signal }) =>
-        pullAnswer.encode(await this.#leadership?.pull(from, pullRequest.decode(body), signal)),
-      );
-      transport.respond('copy', async ({ body }) => {
-        const { epoch, after } = pullRequest.decode(body);
-        if (epoch !== this.#log.epoch) return pullAnswer.encode(undefined);
-        const stretch = await stretchOf(this.#log, after, transport.capabilities.maxPayload);
-        return pullAnswer.encode({ ...stretch, commit: this.#log.notes.commit });
-      });
-      transport.respond('write', ({ body }) =>
-        Promise.resolve(changeRequest.decode(body))
-          .then((change) => leading().write(change))
-          .then((result) => changeAnswer.encode(result), failure),
-      );
-      transport.respond('read', ({ body, signal }) =>
-        Promise.resolve(keyRequest.decode(body))
-          .then((key) => leading().readNewest(key, signal))
-          .then((found) => foundAnswer.encode(found), failure),
-      );
+    subscribe('primary', (from, epoch) => {
+      this.#hearPrimary(from, epoch);
+    });
+    // A member that promised a later epoch, perhaps to a candidate that failed, cannot follow this one any more.
+    subscribe('promised', (from, epoch) => {
+      if (epoch > (this.#leadership?.epoch ?? epoch)) {
+        this.#leadership?.stop(`${from} has promised epoch ${String(epoch)}`);
+      }
+    });
+    subscribe('candidate', (_, epoch) => {
+      if (epoch === this.#log.epoch) this.#heardMs = this.#group.runtime.monotonic();
+    });
+    subscribe('resigned', (from, epoch) => {
+      if (this.#primary?.id !== from || this.#primary.epoch !== epoch) return;
+      this.#primary = undefined;
+      this.#heardMs = -Infinity;
+      this.#news.notifyAll();
+    });
+    transport.respond('survey', async ({ body }) =>
+      surveyAnswer.encode(await this.#answerSurvey(surveyRequest.decode(body))),
+    );
+    transport.respond('pull', async ({ from, body, signal }) =>
+      pullAnswer.encode(await this.#leadership?.pull(from, pullRequest.decode(body), signal)),
+    );
+    transport.respond('copy', async ({ body }) => {
+      const { epoch, after } = pullRequest.decode(body);
+      if (epoch !== this.#log.epoch) return pullAnswer.encode(undefined);
+      const stretch = await stretchOf(this.#log, after, transport.capabilities.maxPayload);
+      return pullAnswer.encode({ ...stretch, commit: this.#log.notes.commit });
+    });
+    transport.respond('write', ({ body }) =>
+      Promise.resolve(changeRequest.decode(body))
+        .then((change) => leading().write(change))
+        .then((result) => changeAnswer.encode(result), failure),
+    );
+    transport.respond('read', ({ body, signal }) =>
+      Promise.resolve(keyRequest.decode(body))
+        .then((key) => leading().readNewest(key, signal))
+        .then((found) => foundAnswer.encode(found), failure),
+    );
   }
 
   async #answerSurvey({
@@ -365,9 +371,9 @@ export class PrimaryNode<T> {
     this.#news.notifyAll();
     try {
       await leadership.lead(leased, () => {
- turn.progress();
- return this.#compact(leadership.everywhere);
-});
+        turn.progress();
+        return this.#compact(leadership.everywhere);
+      });
     } finally {
       leadership.stop('its store failed');
       this.#leadership = undefined;

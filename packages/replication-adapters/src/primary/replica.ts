@@ -91,7 +91,10 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     const { stopped, primary } = this.node;
     if (stopped.aborted) return stopped.reason as Error;
     if (primary !== undefined && this.node.hasPrimary) return undefined;
-    return new ReplicationError('NO_PRIMARY', `${this.group.self} hears no primary: ${this.node.describeReach()}`);
+    return new ReplicationError(
+      'NO_PRIMARY',
+      `${this.group.self} hears no primary: ${this.node.describeReach()}`,
+    );
   }
 
   drain(drainMs: number | undefined): Promise<void> {

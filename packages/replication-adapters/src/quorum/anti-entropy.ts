@@ -100,7 +100,9 @@ export class AntiEntropy<T> {
 
   #nextRoundMs(): number {
     const { antiEntropyMs, runtime } = this.parts;
-    return (this.refill.isNeeded ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random());
+    return (
+      (this.refill.isNeeded ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random())
+    );
   }
 
   /**
@@ -112,7 +114,10 @@ export class AntiEntropy<T> {
     for (const key of this.#announced.keys()) if (!keys.deletions.has(key)) this.#announced.delete(key);
     const dueMs = runtime.monotonic() - keepDeletionsMs / 2;
     const due = [...keys.deletions]
-      .filter(([key, sinceMs]) => sinceMs <= dueMs && !this.#announced.has(key) && owners(key)[0] === transport.self)
+      .filter(
+        ([key, sinceMs]) =>
+          sinceMs <= dueMs && !this.#announced.has(key) && owners(key)[0] === transport.self,
+      )
       .map(([key]) => key);
     const agreed: Names[number][] = [];
     while (due.length > 0) agreed.push(...(await this.#agreed(due.splice(0, FORGET_AT_ONCE))));
@@ -130,7 +135,9 @@ export class AntiEntropy<T> {
     if (!(await membership.finishSweep(last))) return;
     while (due.length > 0) {
       const page = new Map(due.splice(0, FORGET_AT_ONCE));
-      const agreed = (await this.#agreed([...page.keys()])).filter(([key, name]) => page.get(key)?.name === name);
+      const agreed = (await this.#agreed([...page.keys()])).filter(
+        ([key, name]) => page.get(key)?.name === name,
+      );
       for (const key of page.keys()) this.#announced.delete(key);
       await Promise.all(agreed.map(([key, name]) => keys.drop(key, name)));
       await this.#askAll('forget', agreed);
@@ -139,7 +146,9 @@ export class AntiEntropy<T> {
 
   /** Those of the keys that are deleted, and of which every member has the same deletion. */
   async #agreed(deleted: readonly string[]): Promise<Names> {
-    const found = await Promise.all(deleted.map(async (key) => [key, await this.parts.keys.get(key)] as const));
+    const found = await Promise.all(
+      deleted.map(async (key) => [key, await this.parts.keys.get(key)] as const),
+    );
     const names = found.filter(([, one]) => isDeleted(one)).map(([key, one]) => [key, nameOf(one)] as const);
     const answers = await this.#askAll('forgettable', names);
     this.#progress?.();
@@ -149,7 +158,9 @@ export class AntiEntropy<T> {
   #askAll(channel: string, names: Names): Promise<Uint8Array[]> {
     const { members, transport } = this.parts;
     const others = members.filter((id) => id !== transport.self);
-    return Promise.all(others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })));
+    return Promise.all(
+      others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })),
+    );
   }
 
   /** Whether this node has exactly this deletion, or has nothing and needs nothing of the key. */

@@ -93,7 +93,9 @@ export class Copies<T> {
     const timeoutMs = ANSWER_MS * (1 + Math.ceil(bytes.length / this.#partBytes));
     this.#offers.set(offer, bytes);
     try {
-      return await transport.request(node, `${channel}-offered`, question.string(offer).finish(), { timeoutMs });
+      return await transport.request(node, `${channel}-offered`, question.string(offer).finish(), {
+        timeoutMs,
+      });
     } finally {
       this.#offers.delete(offer);
     }
@@ -128,7 +130,8 @@ export class Copies<T> {
   async #answerPart(question: ByteReader): Promise<Uint8Array> {
     const [source, name, offset] = [question.u8(), question.string(), question.varint()];
     if (source === FILLED_COPY && !this.isFilled(name)) return Uint8Array.of(0);
-    const bytes = source === OFFERED ? this.#offers.get(name) : encodeVersions(await this.parts.keys.get(name));
+    const bytes =
+      source === OFFERED ? this.#offers.get(name) : encodeVersions(await this.parts.keys.get(name));
     if (bytes === undefined) return Uint8Array.of(0);
     const part = bytes.subarray(offset, offset + this.#partBytes);
     const digest = part.length === bytes.length ? '' : digestOf(bytes);

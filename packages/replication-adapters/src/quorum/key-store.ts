@@ -74,13 +74,7 @@ export class KeyStore implements Writer {
   }
 
   static async open(log: ReplicaLog, self: string, owners: Owners, runtime: Runtime): Promise<KeyStore> {
-    const keys = new KeyStore(
-      log,
-      self,
-      owners,
-      runtime,
-      await nameDisk(log, self, runtime),
-    );
+    const keys = new KeyStore(log, self, owners, runtime, await nameDisk(log, self, runtime));
     for (let after = 0; after < log.last.seq;) {
       const page = await log.read(after, PAGE_BYTES);
       for (const { key, value } of page) {

@@ -185,7 +185,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
         if (!(error instanceof TransportError && error.definite)) throw unknownOutcome(key, error);
       }
     }
-    if (substitutes(key).length > 0) return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
+    if (substitutes(key).length > 0)
+      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
   }
 
@@ -200,7 +201,9 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const stored = keys.write(key, join(seen.map(({ versions }) => versions)), make);
     const written = await abortable(stored, limit.signal).catch((error: unknown) => {
       // `make` refuses before anything is stored; a store that fails may have the write.
-      throw error instanceof ReplicationError && error !== limit.signal.reason ? error : unknownOutcome(key, error);
+      throw error instanceof ReplicationError && error !== limit.signal.reason
+        ? error
+        : unknownOutcome(key, error);
     });
     await this.#spread(key, written, limit, this.parts.transport.self);
     return nameOf(written);
@@ -274,7 +277,10 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const owners = this.parts.owners(key);
     const substitutes = this.parts.substitutes(key);
     // This node is certainly reachable, and may have the write already.
-    const left = substitutes.length === 0 || owners.includes(self) ? [...substitutes] : [...new Set([self, ...substitutes])];
+    const left =
+      substitutes.length === 0 || owners.includes(self)
+        ? [...substitutes]
+        : [...new Set([self, ...substitutes])];
     const attempt = (node: string): Promise<R> =>
       work(node).catch((error: unknown) => {
         const substitute = left.shift();

@@ -1,14 +1,15 @@
 import type { Entry, StoredLog } from '@quorate/replication-adapters';
 import { toSafeInteger } from '@quorate/sql';
+import { textOf } from '@quorate/sql/internal';
 
 /** A row of the table `quorate_entry`. The key's column is `key` in PostgreSQL, and `entry_key` where that is reserved. */
 export interface EntryRow {
   readonly seq: unknown;
   readonly epoch: unknown;
   readonly at_ms: unknown;
-  readonly hash: unknown;
-  readonly key?: unknown;
-  readonly entry_key?: unknown;
+  readonly hash: string | Uint8Array;
+  readonly key?: string | Uint8Array;
+  readonly entry_key?: string | Uint8Array;
   /** Hexadecimal text from PostgreSQL, whose driver may not parse `bytea`. */
   readonly value: Uint8Array | string | null;
 }
@@ -25,7 +26,7 @@ export function entryOf({ seq, epoch, at_ms, hash, key, entry_key, value }: Entr
     epoch: toSafeInteger(epoch),
     atMs: toSafeInteger(at_ms),
     hash: textOf(hash),
-    key: textOf(key ?? entry_key),
+    key: textOf(key ?? entry_key ?? ''),
     value: typeof value === 'string' ? Buffer.from(value, 'hex') : (value ?? undefined),
   };
 }
@@ -38,7 +39,3 @@ export function storedLogOf([row]: readonly HeadRow[]): StoredLog {
     last: row.seq === null ? undefined : entryOf(row),
   };
 }
-
-/** MySQL returns its binary columns as bytes. */
-const textOf = (value: unknown): string =>
-  value instanceof Uint8Array ? Buffer.from(value).toString() : String(value);

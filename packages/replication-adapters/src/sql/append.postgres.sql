@@ -1,8 +1,9 @@
--- Parameters: name, epoch, notes, the last entry that the writer knows, the last one from now on, then the entries by
--- column. Writes all or, where the head is not as the writer thinks, nothing.
+-- Parameters: name, epoch, notes, the last entry that the writer knows, the last one from now on, the entries by
+-- column, and the notes that the writer expects (null: any).
+-- Writes all or, where the head is not as the writer thinks, nothing.
 with head as (
   update quorate_replica set epoch = $2, notes = $3, last_seq = $5
-  where name = $1 and epoch <= $2 and last_seq = $4
+  where name = $1 and epoch <= $2 and last_seq = $4 and notes = coalesce($12::text, notes)
   returning name
 ), written as (
   insert into quorate_entry (name, seq, epoch, at_ms, hash, key, value)

@@ -1,0 +1,93 @@
+/** Checks that a store is worth a backup, and whether it has the history that a series has copied. */
+import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
+import { isOutdated } from '../core/lineage.js';
+import { notesOf } from '../notes.js';
+import { BackupError, readChunk, readPoint, type Series } from './series.js';
+import type { BackupStorage } from './storage.js';
+
+const PAGE_BYTES = 4 * 1024 * 1024;
+
+/** Refuses a store that has only a part of the group's data. Its backup would succeed, and replace good ones. */
+export function checkWhole(head: StoredLog): void {
+  const { restoring, completeAt, causal, lineage } = notesOf(head);
+  if (restoring !== undefined)
+    throw new BackupError(
+      'RESTORE_UNFINISHED',
+      'the store has only a part of a backup: call `restore` again',
+    );
+  const isPartial =
+    (head.last?.seq ?? 0) < completeAt || causal?.ready === false || causal?.gap !== undefined;
+  if (isPartial || lineage?.behind === true || (lineage !== undefined && isOutdated(lineage, lineage.swept)))
+    throw incomplete('is still being filled from the other members');
+}
+
+/** Refuses a store that is not of the group whose backups a storage has, nor restored from one of them. */
+export async function checkGroup(
+  head: StoredLog,
+  storage: BackupStorage,
+  all: readonly Series[],
+): Promise<void> {
+  const files = all.flatMap(({ points }) => points.slice(-1)).reverse();
+  if (files.length === 0) return;
+  const { last } = head;
+  const { lineage } = notesOf(head);
+  // Without a primary, the first entry only names the disk.
+  const isEmpty = last === undefined || (last.seq === 1 && last.key === '' && last.value !== undefined);
+  const hasOrigin = lineage?.origin !== undefined;
+  const accepted = [lineage?.origin?.id, lineage?.origin?.parent, lineage?.parent];
+  let other: string | undefined;
+  for (const file of files) {
+    // A damaged backup must not prevent a new one.
+    const point = await readPoint(storage, file).catch((error: unknown) => {
+      if (error instanceof BackupError) return undefined;
+      throw error;
+    });
+    if (point === undefined) continue;
+    if (isEmpty && point.seq > 1) throw incomplete('is empty, and earlier backups are not');
+    if (point.origin === undefined || accepted.includes(point.origin)) return;
+    other ??= file;
+  }
+  // A store without a lineage was written by a release that keeps none.
+  if (other === undefined || lineage === undefined) return;
+  if (!hasOrigin && lineage.began !== 'restored') throw incomplete('has not met its group yet');
+  throw new BackupError(
+    'WRONG_GROUP',
+    `${other} is the backup of another group than that of this store. Check the store, or give a new group a storage of its own`,
+  );
+}
+
+/** Whether a store is the same at two moments, and was only written to in between. */
+export function isContinuation(before: StoredLog, after: StoredLog): boolean {
+  const [earlier, later] = [notesOf(before), notesOf(after)];
+  if (earlier.lineage === undefined) return after.last !== undefined || before.last === undefined;
+  return (
+    later.lineage?.disk === earlier.lineage.disk && (later.stamp?.count ?? 0) >= (earlier.stamp?.count ?? 0)
+  );
+}
+
+/** Whether a series has every entry that the store has up to the end of the series. Reads all of both. */
+export async function hasAllOf(
+  storage: BackupStorage,
+  series: Series,
+  store: ReplicaStore,
+): Promise<boolean> {
+  const saved = new Set<string>();
+  let end = 0;
+  for (const file of series.chunks) {
+    for (const { seq, hash } of (await readChunk(storage, file)).chunk.entries) {
+      saved.add(hash);
+      end = seq;
+    }
+  }
+  for (let after = 0; after < end;) {
+    const page = await store.read(after, PAGE_BYTES);
+    if (page.some(({ seq, hash }) => seq <= end && !saved.has(hash))) return false;
+    after = page.at(-1)?.seq ?? end;
+  }
+  return true;
+}
+
+/** The error for a store that cannot be backed up now. */
+export function incomplete(why: string): BackupError {
+  return new BackupError('STORE_INCOMPLETE', `the store ${why}: try again later, or back up another node`);
+}
