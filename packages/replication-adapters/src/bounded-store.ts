@@ -1,5 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { DeadlineError, type Runtime } from '@quorate/runtime';
 import type { ReplicaStore } from './store.js';
 
 /** The default deadline of a call to a store, in milliseconds. */
@@ -13,22 +12,38 @@ export function boundedStore(
   runtime: Runtime,
   timeoutMs: number,
 ): Required<ReplicaStore> {
-  const reading = { timeoutMs, what: 'reading from the store' };
-  const writing = { timeoutMs, what: 'writing to the store' };
-  const compacting = { timeoutMs: COMPACTION_FACTOR * timeoutMs, what: 'compacting the store' };
+  // A store takes no signal, and making one for `withDeadline` costs more than a call to a store in memory.
+  const within = <T>(what: string, call: () => Promise<T>, limitMs = timeoutMs): Promise<T> =>
+    new Promise((resolve, reject) => {
+      const answer = call();
+      const timer = runtime.setTimer(
+        limitMs,
+        () => {
+          reject(new DeadlineError(limitMs, what));
+        },
+        { keepAlive: true },
+      );
+      void Promise.resolve(answer)
+        .then(resolve, reject)
+        .then(() => {
+          timer.cancel();
+        });
+    });
+  const peek = async (): ReturnType<Required<ReplicaStore>['peek']> => {
+    if (store.peek !== undefined) return store.peek();
+    const { notes, last } = await store.load();
+    return { notes, last: last?.seq ?? 0 };
+  };
+  const [reading, writing] = ['reading from the store', 'writing to the store'];
   return {
-    load: () => withDeadline(runtime, reading, () => store.load()),
-    peek: () =>
-      withDeadline(runtime, reading, async () => {
-        if (store.peek !== undefined) return store.peek();
-        const { notes, last } = await store.load();
-        return { notes, last: last?.seq ?? 0 };
-      }),
-    get: (key) => withDeadline(runtime, reading, () => store.get(key)),
-    at: (seq) => withDeadline(runtime, reading, () => store.at(seq)),
-    read: (...call) => withDeadline(runtime, reading, () => store.read(...call)),
-    append: (...call) => withDeadline(runtime, writing, () => store.append(...call)),
-    truncate: (...call) => withDeadline(runtime, writing, () => store.truncate(...call)),
-    compact: (...call) => withDeadline(runtime, compacting, () => store.compact(...call)),
+    load: () => within(reading, () => store.load()),
+    peek: () => within(reading, peek),
+    get: (key) => within(reading, () => store.get(key)),
+    at: (seq) => within(reading, () => store.at(seq)),
+    read: (...call) => within(reading, () => store.read(...call)),
+    append: (...call) => within(writing, () => store.append(...call)),
+    truncate: (...call) => within(writing, () => store.truncate(...call)),
+    compact: (...call) =>
+      within('compacting the store', () => store.compact(...call), COMPACTION_FACTOR * timeoutMs),
   };
 }

@@ -1,6 +1,5 @@
 import {
   booleanOption,
-  coalesce,
   functionOption,
   InvalidOptionError,
   numberOption,
@@ -13,6 +12,7 @@ import { ReplicationError } from '@quorate/replication-adapters';
 import type { SqlDatabase } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
+import { sharedCall } from './shared-call.js';
 
 /** Options of {@link readYourWrites}. */
 export interface ReadYourWritesOptions<P, C> {
@@ -146,7 +146,7 @@ export function readYourWrites<P extends PgPool, C = P>(
     failedMs: -Infinity,
   };
   /** The history of the primary now. Undefined, for a second, if it does not answer. */
-  const primaryHistory = coalesce(async (calls: readonly undefined[]) => {
+  const primaryHistory = sharedCall(async () => {
     if (runtime.monotonic() - known.failedMs >= REMEMBER_MS) {
       const row = await askQuickly(primaryDb, PRIMARY_POSITION);
       known =
@@ -154,7 +154,7 @@ export function readYourWrites<P extends PgPool, C = P>(
           ? { history: undefined, failedMs: runtime.monotonic() }
           : { ...known, history: row['history'] };
     }
-    return calls.map(() => known.history);
+    return known.history;
   });
 
   /** Whether a replica has replayed a history up to a position. Asks it only if its last answer does not tell. */
@@ -186,7 +186,7 @@ export function readYourWrites<P extends PgPool, C = P>(
           `${JSON.stringify(token)} is not a position in a PostgreSQL log, which looks like "16/B374D848"`,
         );
       }
-      const history = token === undefined ? undefined : (named ?? (await primaryHistory(undefined)));
+      const history = token === undefined ? undefined : (named ?? (await primaryHistory()));
       if (token !== undefined && history === undefined) return primary;
       const first = turn++;
       for (let at = 0; at < replicas.length; at++) {

@@ -1,4 +1,4 @@
-import { coalesce, type Runtime, systemRuntime } from '@quorate/runtime';
+import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
 import { type Lineage, mergeSweeps } from './core/lineage.js';
 import { chain, follows, START, type Position } from './core/position.js';
@@ -6,6 +6,7 @@ import { randomName } from './disk.js';
 import { ReplicationError, StaleWriterError } from './errors.js';
 import { storeChanged, storeReplaced } from './history/complaints.js';
 import { corrupt, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
+import { sharedCall } from './shared-call.js';
 import type { Entry, ReplicaStore, StoredHead, StoredLog } from './store.js';
 
 /** How many of the last entries are checked when a node starts. */
@@ -44,11 +45,10 @@ export class ReplicaLog {
   #ended: ReplicationError | undefined;
   readonly #changed = new AbortController();
   /** Reads that end together share one check of the head. */
-  readonly #verify = coalesce(async (calls: readonly undefined[]) => {
+  readonly #verify = sharedCall(async () => {
     const confirmed = this.#confirmed;
     const { notes, last } = await this.store.peek();
     this.#expectOwn(confirmed, notes, last === confirmed.last.seq);
-    return calls;
   });
 
   private constructor(
@@ -291,7 +291,7 @@ export class ReplicaLog {
   async #verified<T>(read: () => Promise<T>): Promise<T> {
     if (this.#ended !== undefined) throw this.#ended;
     const result = await read();
-    await this.#verify(undefined);
+    await this.#verify();
     return result;
   }
 

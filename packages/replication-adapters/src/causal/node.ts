@@ -244,13 +244,17 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       value: encodeChange(change),
     }));
     // Notes that a crash may lose need no write of their own: they are pulled again.
-    if (entries.length > 0 || causal.ready !== this.#notes.ready || causal.gap !== this.#notes.gap) {
+    const mustStore =
+      entries.length > 0 || causal.ready !== this.#notes.ready || causal.gap !== this.#notes.gap;
+    const isNews = mustStore || causal.applied !== this.#notes.applied;
+    if (mustStore) {
       await this.parts.log.extend(EPOCH, entries, { causal });
     }
     this.#notes = causal;
     this.#applied = applied;
     for (const { key, change } of changes) this.#compaction.stored(key, change);
-    this.#changed.notifyAll();
+    // An empty answer must not end the members' waits for news, or idle nodes would poll each other without a pause.
+    if (isNews) this.#changed.notifyAll();
   }
 
   // Following the other members.

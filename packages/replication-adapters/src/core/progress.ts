@@ -1,5 +1,5 @@
 /** Tracks how far each replica is, as its primary knows it, and which writes are safe. */
-import type { Quorums } from './election.js';
+import { electionQuorum, type Quorums } from './election.js';
 
 interface MemberProgress {
   /** The replica has stored everything up to here. */
@@ -55,6 +55,13 @@ export class Progress {
   /** The sum of the places that the replicas have reached. It changes whenever one makes progress. */
   get copied(): number {
     return [...this.#members.values()].reduce((sum, { stored }) => sum + stored, 0);
+  }
+
+  /** Whether the replicas could not choose a primary among themselves, because one that was heard since `sinceMs` is being filled. */
+  needsFilling(sinceMs: number): boolean {
+    const members = [...this.#members.values()];
+    const isFilling = members.some(({ complete, heardAtMs }) => !complete && heardAtMs >= sinceMs);
+    return isFilling && members.filter(({ complete }) => complete).length < electionQuorum(this.quorums);
   }
 
   /** Notes that `member` has stored everything up to `seq`. Returns whether `commit` rose. */

@@ -88,7 +88,7 @@ export class Membership {
     this.#news = new Condition(transport.runtime);
     this.#found = { count: log.count, writes: 0, seq: log.last.seq };
     this.#isSettled = log.last.seq === 0;
-    if (isOutdated(log.lineage, log.lineage.swept)) this.#outdated = outdatedStore();
+    if (isOutdated(log.lineage, log.lineage.swept)) parts.report((this.#outdated = outdatedStore()));
   }
 
   /** Begins to answer cards. */
@@ -106,6 +106,8 @@ export class Membership {
     transport.respond('hello', ({ from, body }) => this.#answer(from, decodeCard(body)));
     transport.onPeer(({ type, peer }) => {
       this.#earlierRelease.delete(peer);
+      // An exchange from before this session will fail.
+      this.#greetings.delete(peer);
       if (type === 'up' && this.#others.includes(peer)) void this.greet(peer);
     });
   }
@@ -139,6 +141,16 @@ export class Membership {
     return strangers.length === 0 ? undefined : foreignStore(this.parts.log.lineage, strangers);
   }
 
+  /** Whether the store has proved to be the node's own, because a member shares its history or there is no other. */
+  get isProven(): boolean {
+    return this.#metKin || this.#others.length === 0;
+  }
+
+  /** Whether the store is too old to be used. */
+  get isOutdated(): boolean {
+    return this.#outdated !== undefined;
+  }
+
   /** Whether calls may begin without {@link Membership.admit}. */
   get isOpen(): boolean {
     return this.#isSettled && this.refusal === undefined;
@@ -164,6 +176,8 @@ export class Membership {
 
   /** Like {@link Membership.trusts}, but first finds out. */
   async meet(peer: string, signal: AbortSignal): Promise<boolean> {
+    // An exchange in flight may have begun before the peer was up, or before either had an origin.
+    if (this.#relation(peer) !== 'kin') await this.#greetings.get(peer);
     if (this.#relation(peer) !== 'kin') await this.greet(peer);
     return this.admit(signal).then(
       () => this.trusts(peer),
@@ -193,7 +207,9 @@ export class Membership {
   greet(peer: string): Promise<Card | undefined> {
     let greeting = this.#greetings.get(peer);
     if (greeting === undefined) {
-      greeting = this.#exchange(peer).finally(() => this.#greetings.delete(peer));
+      greeting = this.#exchange(peer).finally(() => {
+        if (this.#greetings.get(peer) === greeting) this.#greetings.delete(peer);
+      });
       this.#greetings.set(peer, greeting);
     }
     return greeting;

@@ -75,6 +75,7 @@ export class Supervisor<N extends SupervisedNode> {
   readonly #service: HealthTracker;
   /** Set while no node runs. */
   #refusal: ReplicationError | undefined;
+  #isProven = false;
   #closed: Promise<void> | undefined;
 
   private constructor(
@@ -165,9 +166,11 @@ export class Supervisor<N extends SupervisedNode> {
   async #reopen(stopping: AbortSignal): Promise<void> {
     const before = this.running;
     await stop(before, before.log.changed.reason as ReplicationError);
+    // Nothing is taken over from a store that may have been a stranger's itself, or that was refused.
+    this.#isProven = (this.#isProven || before.membership.isProven) && !before.membership.isOutdated;
     let running: Running<N>;
     try {
-      running = await run(this.parts, before.log);
+      running = await run(this.parts, this.#isProven ? before.log : undefined);
     } catch (error) {
       if (error instanceof ReplicationError && !stopping.aborted) this.#refusal = error;
       throw asError(error);

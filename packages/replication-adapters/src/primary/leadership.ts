@@ -18,6 +18,7 @@ import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../replica-log.js';
+import { sharedCall } from '../shared-call.js';
 import { stretchOf } from '../stretch.js';
 
 /** The most bytes that are stored in one step. */
@@ -71,8 +72,8 @@ export class Leadership {
    * others wait again.
    */
   #probe: { readonly seq: number; readonly atMs: number } | undefined;
-  #round: Promise<void> = Promise.resolve();
-  #nextRound: Promise<void> | undefined;
+  /** A round of questions that began before a read proves nothing for it. */
+  readonly #confirm = sharedCall(() => this.#askWhetherPrimary());
 
   private constructor(
     private readonly group: Group,
@@ -339,16 +340,6 @@ export class Leadership {
     return { entry, position: this.log.last };
   }
 
-  /** Joins the next round of questions. The current round began before this call, so it proves nothing here. */
-  #confirm(): Promise<void> {
-    return (this.#nextRound ??= this.#round
-      .catch(() => undefined)
-      .then(() => {
-        this.#nextRound = undefined;
-        return (this.#round = this.#askWhetherPrimary());
-      }));
-  }
-
   async #askWhetherPrimary(): Promise<void> {
     const { transport, others, quorums, suspectMs } = this.group;
     const needed = readQuorum(quorums) - 1;
@@ -386,14 +377,17 @@ export class Leadership {
 
   /**
    * Takes no more writes, and stops once no fail-over can take back any earlier one. Returns false, and takes writes
-   * again, if the signal aborts first or the replicas make no progress for `patienceMs`.
+   * again, if the signal aborts first or the replicas make no progress for `suspectMs` while this node is `leaving`.
+   * A node that leaves also waits until enough replicas are complete to choose its successor.
    */
-  async handOver(signal: AbortSignal, patienceMs = Infinity): Promise<boolean> {
-    const { runtime, heartbeatMs } = this.group;
+  async handOver(signal: AbortSignal, { leaving = false } = {}): Promise<boolean> {
+    const { runtime, heartbeatMs, suspectMs } = this.group;
+    const patienceMs = leaving ? suspectMs : Infinity;
+    const isNeeded = (): boolean => leaving && this.#progress.needsFilling(runtime.monotonic() - suspectMs);
     let [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
     this.#handOvers++;
     try {
-      while (this.#storing || this.commit < this.log.last.seq) {
+      while (this.#storing || this.commit < this.log.last.seq || isNeeded()) {
         if (this.#progress.copied !== copied)
           [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
         if (signal.aborted || this.stopped.aborted || runtime.monotonic() - movedMs >= patienceMs)

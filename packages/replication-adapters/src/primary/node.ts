@@ -141,9 +141,9 @@ export class PrimaryNode<T> {
   async drain(drainMs = DRAIN_MS): Promise<void> {
     const leadership = this.#leadership;
     if (leadership === undefined) return;
-    const { runtime, suspectMs, report } = this.#group;
+    const { runtime, report } = this.#group;
     using limit = deadline(runtime, drainMs);
-    if (!(await leadership.handOver(limit.signal, suspectMs)) && leadership.hasUncopiedWrites)
+    if (!(await leadership.handOver(limit.signal, { leaving: true })) && leadership.hasUncopiedWrites)
       report(this.incompleteHandOver(leadership));
     this.resign(leadership);
   }

@@ -1,0 +1,8 @@
+import { historyScenario } from './history-world.js';
+
+const modes = ['primary', 'quorum', 'multi-primary', 'causal'] as const;
+
+export const scenarios = [
+  ...modes.map((mode) => historyScenario({ name: `history-${mode}`, modes: [mode] })),
+  historyScenario({ name: 'history-backup', modes, backups: true }),
+];
