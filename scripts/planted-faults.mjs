@@ -1,10 +1,12 @@
-// Plants faults into copies of the consensus cores and reports how soon the simulations find them:
-// `npm run planted-faults`, or `npm run planted-faults -- zab` for one core, or with a part of a description for one
+// Plants faults into copies of the consensus cores and of other packages, and reports how soon the simulations find them:
+// `npm run planted-faults`, or `npm run planted-faults -- zab` for one package, or with a part of a description for one
 // fault. If a fault is not found in time, the run
 // fails, because the simulations would miss it in the real sources too.
-//  A core lists its faults in packages/<core>-core/test/simulation/planted-faults.ts, which exports `faults`, a list of
+//  A package lists its faults in packages/<name>/test/simulation/planted-faults.ts, which exports `faults`, a list of
 // { what, package, file, find, replace, found, scenario }. `package` is the core's own unless it is given. With
-// `scenario` the fault must show within 500 seeds of that simulation of the whole stack. Without it, within a minute of
+// `scenario` the fault must show within 500 seeds of that simulation, which is in stack.scenario.ts beside the list, or
+// in the file that the list exports as `scenarioFile`.
+// Without it, within a minute of
 // calls of `run(core, seed, fault)`, exported by the list: it runs one seed of a simulation with the exports of the copy,
 // and throws or rejects if it finds a fault.
 import { spawnSync } from 'node:child_process';
@@ -35,10 +37,10 @@ else process.exitCode = await report(process.argv.slice(2));
 /** Searches for each fault in its own process: a fault that makes a core run forever must not stop the others. */
 async function report(wanted) {
   const cores = readdirSync(packages)
-    .filter((name) => name.endsWith('-core') && existsSync(listOf(name)))
-    .filter((name) => wanted[0] === undefined || wanted[0] === name.replace(/-core$/, ''));
+    .filter((name) => existsSync(listOf(name)))
+    .filter((name) => wanted[0] === undefined || [name, name.split('-')[0]].includes(wanted[0]));
   if (cores.length === 0) {
-    console.error(`no core called ${wanted[0]} has planted faults`);
+    console.error(`no package called ${wanted[0]} has planted faults`);
     return 2;
   }
   let missed = 0;
@@ -72,10 +74,10 @@ async function report(wanted) {
 
 /** Runs seeds until one finds the fault. */
 async function search(core, at, copy) {
-  const { faults, run } = await import(pathToFileURL(listOf(core)).href);
+  const { faults, run, scenarioFile = 'stack.scenario.ts' } = await import(pathToFileURL(listOf(core)).href);
   const fault = faults[at];
   if (fault.scenario !== undefined) {
-    await searchScenario(copy, core, fault.scenario);
+    await searchScenario(copy, core, scenarioFile, fault.scenario);
     return;
   }
   const planted = await import(pathToFileURL(join(copy, core, 'src', 'index.ts')).href);
@@ -89,9 +91,9 @@ async function search(core, at, copy) {
   }
 }
 
-async function searchScenario(copy, core, name) {
+async function searchScenario(copy, core, file, name) {
   const of = (...path) => import(pathToFileURL(join(copy, ...path)).href);
-  const { scenarios } = await of(core, 'test', 'simulation', 'stack.scenario.ts');
+  const { scenarios } = await of(core, 'test', 'simulation', file);
   const { runSeeds } = await of('simulator', 'src', 'index.ts');
   const scenario = scenarios.find((one) => one.name === name);
   const last = (await runSeeds(scenario, { from: 1, count: LIMIT_SEEDS })).at(-1);

@@ -20,7 +20,7 @@ const value = encodeVersions(
 async function start(self: string) {
   const store = memoryStore();
   const log = await ReplicaLog.open(store, 'quorum/default');
-  await nameDisk(log, self, () => runtime.randomBytes(9));
+  await nameDisk(log, self, runtime);
   await log.extend(
     EPOCH,
     Array.from({ length: KEYS }, (_, n) => ({ atMs: 0, key: `key ${String(n)}`, value })),
@@ -33,7 +33,7 @@ async function start(self: string) {
     if (!counting) return answer;
     count.requests++;
     count.bytes += body.length + answer.length;
-    if (channel.endsWith('/get')) count['keys read']++;
+    if (channel.endsWith('/part')) count['keys read']++;
     if (!channel.endsWith('/leaf')) return answer;
     for (const leaf = new ByteReader(answer); leaf.remaining > 0; count['keys compared']++) {
       leaf.string(); // the key

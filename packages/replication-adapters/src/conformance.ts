@@ -19,6 +19,19 @@ export interface StoreConformanceOptions {
    * Pass it for every store that is on a disk.
    */
   reopen?(store: ReplicaStore): Promise<ReplicaStore>;
+  /**
+   * Changes a store behind its back, as an operator or a fail-over of the database does. With it the kit empties a store,
+   * sets it back and swaps it, both while it is open and between two openings, and demands that it honours `replaces`.
+   */
+  readonly history?: StoreHistoryFaults;
+}
+
+/** Functions that change the content of a store without using the store. */
+export interface StoreHistoryFaults {
+  /** Removes everything that the store has written. */
+  empty(store: ReplicaStore): Promise<void>;
+  /** Copies everything that the store has written. The result writes that copy into an emptied store. */
+  snapshot(store: ReplicaStore): Promise<(into: ReplicaStore) => Promise<void>>;
 }
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
@@ -197,5 +210,53 @@ export function storeConformance(options: StoreConformanceOptions): void {
       assert.deepEqual(seqs(await store.read(0, EVERYTHING)), [5, 6, 7]);
       same(await store.get('b'), entry(6, 'b', 'again'));
     });
+
+    const { history } = options;
+    if (history === undefined) return;
+    for (const fault of ['emptied', 'set back', 'swapped'] as const) {
+      it(`shows that it was ${fault} while it was open, and refuses a writer that does not know`, () =>
+        checkHistory(fault, history, setup, (store) => Promise.resolve(store)));
+      it(`shows that it was ${fault} while it was closed, and refuses a writer that does not know`, () =>
+        checkHistory(fault, history, setup, again));
+    }
   });
+}
+
+async function checkHistory(
+  fault: 'emptied' | 'set back' | 'swapped',
+  history: StoreHistoryFaults,
+  setup: () => Promise<ReplicaStore>,
+  open: (store: ReplicaStore) => Promise<ReplicaStore>,
+): Promise<void> {
+  // The stranger's log has the same epoch and length, so only the notes tell it apart.
+  const [own, foreign] = [entry(1, 'a', 'own'), [entry(1, 'a', 'foreign'), entry(2, 'c', 'foreign')]];
+  const stranger = await setup();
+  await stranger.append(head(1, 'foreign'), 0, foreign);
+  const swap = await history.snapshot(stranger);
+  const before = await setup();
+  await before.append(head(1, 'earlier'), 0, [own]);
+  const setBack = await history.snapshot(before);
+  await before.append({ ...head(1, 'Later'), replaces: 'earlier' }, 1, [entry(2, 'b', 'own')]);
+  same(await before.get('b'), entry(2, 'b', 'own'));
+
+  await history.empty(before);
+  if (fault !== 'emptied') await (fault === 'swapped' ? swap : setBack)(before);
+  const { notes, entries } = {
+    emptied: { notes: '', entries: [] },
+    'set back': { notes: 'earlier', entries: [own] },
+    swapped: { notes: 'foreign', entries: foreign },
+  }[fault];
+  const store = await open(before);
+  const last = entries.length;
+  if (store.peek !== undefined) assert.deepEqual(await store.peek(), { notes, last });
+  assert.equal(await store.get('b'), undefined);
+  const next = [entry(last + 1, 'd', 'new')];
+  const unaware = { ...head(1), replaces: 'Later' };
+  await assert.rejects(store.append(unaware, 2, [entry(3, 'd', 'new')]), StaleWriterError);
+  await assert.rejects(store.append(unaware, last, next), StaleWriterError);
+  await assert.rejects(store.truncate(unaware, last, 0), StaleWriterError);
+  const found = await store.load();
+  assert.deepEqual([found.notes, found.last?.seq ?? 0], [notes, last]);
+  await store.append({ ...head(1), replaces: notes }, last, next);
+  assert.deepEqual((await store.read(0, EVERYTHING)).map(plain), [...entries, ...next].map(plain));
 }

@@ -61,7 +61,14 @@ it('has one order of all writes over a replicated log, with the same calls as th
   });
   await settled(two.write('x', 4, { ifVersion: null }));
   expect((await settled(one.read('x', { level: 'newest' }))).value).toBe(4);
+  // A read of an older key must not shrink the token.
+  const later = await settled(one.write('y', 1));
+  const older = await settled(two.read('x', { level: { atLeast: later.token } }));
+  expect(older.token).toBe(later.token);
+  expect(Number(older.version)).toBeLessThan(Number(later.version));
+  expect(one.health().status).toBe('working');
   await expect(one.write('x', 5, { ack: 'async' })).rejects.toMatchObject({ code: 'UNSUPPORTED' });
   await expect(one.read('x', { level: { atLeast: '1.2' } })).rejects.toMatchObject({ code: 'INVALID_TOKEN' });
   await settled(Promise.all(logs.map((log) => log.close())));
+  expect(one.health().status).toBe('stalled');
 });

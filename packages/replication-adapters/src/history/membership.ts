@@ -95,7 +95,8 @@ export class Membership {
   async start(writer: Writer | undefined): Promise<void> {
     const { transport, log } = this.parts;
     this.#writer = writer;
-    if (writer !== undefined) {
+    // A store that was empty has a name that nobody has seen.
+    if (writer !== undefined && !this.#isSettled) {
       const { writes } = writer.traceOf(transport.self, writer.name);
       this.#found = { count: log.count, writes, seq: log.last.seq, writer: writer.name };
     }

@@ -1,6 +1,6 @@
+import type { ReplicaStore } from '@quorate/replication-adapters';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { storeConformance } from '@quorate/replication-adapters/conformance';
-import { sqlStore } from '@quorate/replication-adapters/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { freshDatabase, service } from '@quorate/testing';
@@ -8,6 +8,7 @@ import Sqlite from 'better-sqlite3';
 import { Redis } from 'ioredis';
 import { createPool } from 'mysql2/promise';
 import { afterAll, describe, it } from 'vitest';
+import { storesIn } from './sql-history.js';
 
 const runner = { describe, it };
 let stores = 0;
@@ -29,23 +30,32 @@ afterAll(async () => {
   sqlite.close();
 });
 
-storeConformance({
-  name: 'a store in MariaDB or MySQL',
-  runner,
-  setup: () => sqlStore(mysql, { name: `node-${String(++stores)}` }),
-  reopen: () => sqlStore(mysql, { name: `node-${String(stores)}` }),
-});
+storeConformance({ name: 'a store in MariaDB or MySQL', runner, ...storesIn(mysql) });
+storeConformance({ name: 'a store in SQLite', runner, ...storesIn(embedded) });
 
-storeConformance({
-  name: 'a store in SQLite',
-  runner,
-  setup: () => sqlStore(embedded, { name: `node-${String(++stores)}` }),
-  reopen: () => sqlStore(embedded, { name: `node-${String(stores)}` }),
-});
+const PARTS = ['head', 'order', 'bodies', 'keys', 'before', 'newest'];
+const names = new Map<ReplicaStore, string>();
+const keyOf = (store: ReplicaStore, part: string) => `${prefix}{${String(names.get(store))}}:${part}`;
+function open(name = `node-${String(++stores)}`): Promise<ReplicaStore> {
+  const store = redisStore(redis, { prefix, name });
+  names.set(store, name);
+  return Promise.resolve(store);
+}
 
 storeConformance({
   name: 'a store in Redis',
   runner,
-  setup: () => Promise.resolve(redisStore(redis, { prefix, name: `node-${String(++stores)}` })),
-  reopen: () => Promise.resolve(redisStore(redis, { prefix, name: `node-${String(stores)}` })),
+  setup: () => open(),
+  reopen: (store) => open(names.get(store)),
+  history: {
+    empty: async (store) => void (await redis.del(PARTS.map((part) => keyOf(store, part)))),
+    async snapshot(store) {
+      const copy = await open();
+      const copyAll = async (from: ReplicaStore, to: ReplicaStore) => {
+        for (const part of PARTS) await redis.copy(keyOf(from, part), keyOf(to, part));
+      };
+      await copyAll(store, copy);
+      return (into) => copyAll(copy, into);
+    },
+  },
 });

@@ -92,4 +92,27 @@ describe('a user of read replicas sees their own writes', () => {
     const fresh = readYourWrites(pool(PRIMARY), [pool(SECOND)], { answerMs: 60_000 });
     expect(await fresh.reader(token)).toBe(pool(PRIMARY));
   });
+
+  it.each([false, true])(
+    'not from a replica that stayed on the old timeline (in tokens: %s)',
+    async (timelineInTokens) => {
+      // The second replica was promoted above. The first follows the old primary, whose log gets further.
+      const [promoted, stranded] = [pool(SECOND), pool(FIRST)];
+      const options = { answerMs: 60_000, timelineInTokens };
+      const db = readYourWrites(promoted, [stranded], options);
+      await promoted.query('insert into of_its_own values (1)');
+      const token = await db.token();
+      expect(token).toMatch(timelineInTokens ? /^\w+\/\w+@\d+\.2$/ : /^\w+\/\w+$/);
+      await pool(PRIMARY).query('select pg_switch_wal()');
+      await pool(PRIMARY).query('delete from orders where id = (select min(id) from orders)');
+      const old = readYourWrites(pool(PRIMARY), [stranded], options);
+      const ahead = await old.token();
+      while ((await old.reader(ahead)) !== stranded) await sleep(systemRuntime, 10);
+      const compared = await stranded.query('select pg_last_wal_replay_lsn() > $1 as is_ahead', [
+        token.split('@')[0],
+      ]);
+      expect(compared.rows).toEqual([{ is_ahead: true }]);
+      expect(await db.reader(token)).toBe(promoted);
+    },
+  );
 });

@@ -1,0 +1,19 @@
+import { checkSeeds } from '@quorate/simulator';
+import { describe, expect, it } from 'vitest';
+import { backupCounts } from './history-backups.js';
+import { counts } from './history-world.js';
+import { scenarios } from './history.scenario.js';
+
+describe('a group whose store is emptied, set back or swapped', () => {
+  it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
+    await checkSeeds(scenario, { from: 1, count: 24 });
+  });
+
+  it('met every fault at both moments, and both refusals', () => {
+    const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
+    expect(Object.keys(counts).sort()).toEqual(
+      [...faults, 'earlier copy refused', 'stranger refused'].sort(),
+    );
+    expect(Math.min(backupCounts.made, backupCounts.refused)).toBeGreaterThan(0);
+  });
+});
