@@ -127,6 +127,8 @@ export class Leadership {
       if (!leased && sinceMs > watchingMs && this.#progress.heardSince(sinceMs) <= members.length / 2) {
         this.stop('it hears no majority of the members');
       }
+      // A member that was out of reach at the election may say so only now.
+      if (this.log.lineage.behind === true) this.stop('its store is an earlier copy');
       await maintain();
       await this.#pause.wait(heartbeatMs, this.stopped);
     }

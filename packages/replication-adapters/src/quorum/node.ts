@@ -4,7 +4,9 @@ import {
   deadline,
   type Deadline,
   DeadlineError,
+  errorCode,
   identifierOption,
+  sleep,
 } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { TransportError } from '@quorate/transport';
@@ -38,6 +40,9 @@ import { AntiEntropy } from './anti-entropy.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
 import { Refill } from './refill.js';
+
+/** The pause before owners that are being refilled are asked again, in milliseconds. */
+const REFILL_POLL_MS = 100;
 
 /**
  * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
@@ -242,7 +247,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const isOwner = owners(key).includes(transport.self);
     if (isOwner && this.#refill.isFilled(key)) return fromStore(keys.get(key), limit.signal);
     // While this node is refilled, another one knows better. If none answers, the copy is taken as it is.
-    const answers = await this.#ask(key, 1, limit).catch((error: unknown) => {
+    const answers = await this.#ask(key, 1, limit, !isOwner).catch((error: unknown) => {
       if (isOwner && !limit.signal.aborted) return [];
       throw error;
     });
@@ -250,18 +255,29 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     return join([own, ...answers.map(({ versions }) => versions)]);
   }
 
-  /** The versions that `count` owners have. */
+  /** The versions that `count` owners have. If `patient`, it waits for owners that are being refilled. */
   async #ask(
     key: string,
     count: number,
     limit: Deadline,
+    patient = true,
   ): Promise<readonly { readonly versions: Versions }[]> {
-    const answers = this.#atOwners(key, async (owner) => ({
-      versions: await this.#copies.versionsAt(owner, key),
-    }));
+    const failures: unknown[] = [];
+    const answers = this.#atOwners(key, async (owner) => {
+      try {
+        return { versions: await this.#copies.versionsAt(owner, key) };
+      } catch (error) {
+        failures.push(errorCode(error));
+        throw error;
+      }
+    });
     try {
       return await abortable(atLeast(count, answers), limit.signal);
     } catch (error) {
+      if (patient && failures.includes('NOT_CAUGHT_UP')) {
+        await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch(() => undefined);
+        if (!limit.signal.aborted) return this.#ask(key, count, limit);
+      }
       if (limit.signal.aborted && !(limit.signal.reason instanceof DeadlineError)) throw error;
       throw new ReplicationError(
         'NOT_CONFIRMED',

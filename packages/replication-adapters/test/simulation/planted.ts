@@ -4,9 +4,12 @@ import { surveyAnswer } from '../../src/core/messages.js';
 
 /** A disk that reports writes as stored too early: after a crash, its last entries are gone. */
 export function lazyDisk(disk: ReplicaStore): ReplicaStore {
+  let isOpen = false;
   return {
     ...bound(disk),
     async load() {
+      if (isOpen) return disk.load();
+      isOpen = true;
       const { last, ...head } = await disk.load();
       const [third] = (await disk.read((last?.seq ?? 0) - 3, 1_000_000)).slice(0, 1);
       if (last !== undefined && third !== undefined) await disk.truncate(head, last.seq, third.seq);
