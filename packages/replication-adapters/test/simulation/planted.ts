@@ -1,5 +1,5 @@
 import type { ReplicaStore } from '@quorate/replication-adapters';
-import type { Transport } from '@quorate/transport';
+import { type Transport, TransportError } from '@quorate/transport';
 import { surveyAnswer } from '../../src/core/messages.js';
 
 /** A disk that reports writes as stored too early: after a crash, its last entries are gone. */
@@ -41,16 +41,17 @@ export function blindCandidate(transport: Transport): Transport {
   });
 }
 
-/** A node that forgets deletions without asking whether all others have them. */
+/** A node that forgets deletions without asking whether all others have them. Without cards, it announces no sweep either. */
 export function forgetfulNode(transport: Transport): Transport {
-  return withRequests(transport, (to, channel, body, options) =>
-    channel.endsWith('/forgettable')
-      ? Promise.resolve(new Uint8Array(1_000).fill(1))
-      : transport.request(to, channel, body, options).catch((error: unknown) => {
-          if (channel.endsWith('/forget')) return new Uint8Array(0);
-          throw error;
-        }),
-  );
+  return withRequests(transport, (to, channel, body, options) => {
+    if (channel.endsWith('/hello'))
+      return Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }));
+    if (channel.endsWith('/forgettable')) return Promise.resolve(new Uint8Array(1_000).fill(1));
+    return transport.request(to, channel, body, options).catch((error: unknown) => {
+      if (channel.endsWith('/forget')) return new Uint8Array(0);
+      throw error;
+    });
+  });
 }
 
 function withRequests(transport: Transport, request: Transport['request']): Transport {
