@@ -1,5 +1,5 @@
+import { validate } from '@quorate/runtime/internal';
 import { InvalidMessageError } from './errors.js';
-import { describeIssues, type SchemaIssue } from './schema-issues.js';
 
 /** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
 export interface PayloadSchema<Output = unknown> {
@@ -12,6 +12,11 @@ export interface PayloadSchema<Output = unknown> {
 
 type SchemaResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
+
+interface SchemaIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
 
 /**
  * Checks a payload before it is published. It stays as it is: a schema that also converts does so at the consumer, which gets
@@ -28,10 +33,10 @@ export async function checkPayload(
       'UNKNOWN_TOPIC',
       `${at}.topic is ${JSON.stringify(topic)}, which has no schema; there are: ${Object.keys(schemas).join(', ')}`,
     );
-  const { issues } = await schema['~standard'].validate(payload);
-  if (issues !== undefined)
+  const { problem } = await validate(schema, payload);
+  if (problem !== undefined)
     throw new InvalidMessageError(
       'SCHEMA_VIOLATION',
-      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${describeIssues(issues)}`,
+      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${problem}`,
     );
 }

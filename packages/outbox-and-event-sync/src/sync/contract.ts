@@ -1,10 +1,12 @@
 /** The types that connect the steps of a synchronisation. */
+import type { HealthSource } from '@quorate/runtime';
 
 /** A counter, or a hybrid time as `hlcToBigInt` of `@quorate/logical-clocks` makes it. */
 export type Version = number | bigint;
 
 /** A record as it was at one version. */
 export interface Change<Row> {
+  /** For a key of several columns, a JSON array of their texts. */
   readonly key: string;
   /** Rises with every change of the record. Without one, the change counts as the newest. */
   readonly version: Version | undefined;
@@ -12,6 +14,23 @@ export interface Change<Row> {
   readonly row: Row | undefined;
   /** Present when `row` lacks fields that did not change: the key of the stored record that has them. */
   readonly base?: string;
+  /** From a source of several tables: the `id` of its table. */
+  readonly table?: string;
+  /** From a log: the record is new. */
+  readonly inserted?: boolean;
+  /** From a log: the record had this key before. The next change deletes that key. */
+  readonly formerKey?: string;
+}
+
+/** A table of a source. A target checks it against its own before it writes. */
+export interface SourceTable {
+  /** Its name, after its schema and a dot unless that is `public`. */
+  readonly id: string;
+  readonly schema: string;
+  readonly name: string;
+  /** Empty for a table without a key. */
+  readonly key: readonly string[];
+  readonly columns: readonly string[];
 }
 
 /** Changes that travel together. */
@@ -21,6 +40,36 @@ export interface ChangeBatch<Row> {
   readonly position: string;
   /** Whether the target deletes all its records first, as after a TRUNCATE. */
   readonly reset?: boolean;
+  /** The `id`s of tables whose records the target deletes first. */
+  readonly truncated?: readonly string[];
+  /** The target refuses the batch if it has records: nothing says that they are an earlier copy of this source. */
+  readonly expectsEmpty?: boolean;
+  /** The next batch continues this one, and readers of the target should see both or neither. */
+  readonly more?: boolean;
+  /** The changes come from a log, each exactly once: `rows` of a full load, or `changes` in the order in which they were made. */
+  readonly log?: 'rows' | 'changes';
+  /** The source's tables, if it has any. */
+  readonly tables?: readonly SourceTable[];
+  /** The identity of the source's history, if `position` does not hold it. The target saves it with the position. */
+  readonly history?: string;
+}
+
+/** The limits of a call of a target. */
+export interface TargetCall {
+  /** Aborts when the run no longer waits for the call. */
+  readonly signal: AbortSignal;
+  /** The milliseconds after which that happens. */
+  readonly timeoutMs: number;
+}
+
+/** The run for which a source collects. */
+export interface SyncRun {
+  /** Asks the target for its position again, as after another run has ended. The next batch must follow that position. */
+  readonly position: () => Promise<string | undefined>;
+  /** The `history` that the target saved last. */
+  readonly history: () => Promise<string | undefined>;
+  /** Makes the health of the source's connection a part of the run's. */
+  readonly watch: (connection: HealthSource) => void;
 }
 
 /** A change that differs from the stored record and is not newer, or whose `base` is missing. */
@@ -37,13 +86,19 @@ export interface SyncSource<Row> {
    * Yields the batches after a position, from the beginning without one. The next batch is asked for when the target has the
    * last. A source that waits for changes ends the wait when `signal` aborts.
    */
-  readonly collect: (after: string | undefined, signal?: AbortSignal) => AsyncIterable<ChangeBatch<Row>>;
+  readonly collect: (
+    after: string | undefined,
+    signal?: AbortSignal,
+    run?: SyncRun,
+  ) => AsyncIterable<ChangeBatch<Row>>;
 }
 
 /** The destination of changes. */
 export interface SyncTarget<Row> {
   /** The position of the last batch that was received under this name. */
-  readonly position: (name: string) => Promise<string | undefined>;
+  readonly position: (name: string, call?: TargetCall) => Promise<string | undefined>;
+  /** The `history` of the last batch under this name. Without it, a source that needs one cannot check it. */
+  readonly history?: (name: string, call?: TargetCall) => Promise<string | undefined>;
   /**
    * Merges a batch into the records and saves its position, both or neither. Rejects unless the saved position is `after`, so
    * that a run that was overtaken changes nothing.
@@ -52,5 +107,13 @@ export interface SyncTarget<Row> {
     name: string,
     batch: ChangeBatch<Row>,
     after: string | undefined,
+    call?: TargetCall,
+  ) => Promise<readonly Conflict<Row>[]>;
+  /** Like `receive` for batches that belong together: stores all of them or none. Without it, each is stored alone. */
+  readonly receiveWhole?: (
+    name: string,
+    batches: AsyncIterable<ChangeBatch<Row>>,
+    after: string | undefined,
+    call?: TargetCall,
   ) => Promise<readonly Conflict<Row>[]>;
 }

@@ -41,6 +41,7 @@ function tagged(value: unknown): unknown {
   if (value === undefined) return ['undefined'];
   if (typeof value === 'bigint') return ['bigint', String(value)];
   if (typeof value === 'number' && !Number.isFinite(value)) return ['number', String(value)];
+  if (Object.is(value, -0)) return ['number', '-0'];
   if (value instanceof Date) return ['date', String(value.getTime())];
   if (value instanceof Uint8Array) return ['bytes', Buffer.from(value).toString('base64')];
   return Array.isArray(value) ? ['array', ...value.map(tagged)] : mapFields(value, tagged);

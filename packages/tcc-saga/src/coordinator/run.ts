@@ -1,0 +1,338 @@
+import {
+  backoffDelayMs,
+  DeadlineError,
+  deferred,
+  describeError,
+  QuorateError,
+  type BackoffOptions,
+  retry,
+  type Runtime,
+  sleep,
+  type Timer,
+  withSpan,
+} from '@quorate/runtime';
+import { Lease } from '@quorate/runtime/internal';
+import type { BarrierOp } from '../core/barrier.js';
+import type { Outcome } from '../definition/definition.js';
+import { LeaseLostError } from '../errors.js';
+import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
+import type { Failures } from './failures.js';
+import type { ClaimedInstance, EndHook, Store, Stored, StoreRow } from '../stores/store.js';
+
+/** Ids that coordinators make are trace ids, too; those that callers choose need not be. */
+const TRACE_ID = /^(?!0{16})[0-9a-f]{16}(?!0{16})[0-9a-f]{16}$/;
+
+/** The coordinator, as its runs see it. */
+export interface RunHost {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly owner: string;
+  readonly leaseMs: number;
+  readonly stuckAfter: number;
+}
+
+/** The way in which a run ended. */
+export type RunEnd =
+  | { readonly how: 'ended'; readonly outcome: () => Outcome }
+  /** Given up until its next attempt. */
+  | { readonly how: 'paused'; readonly delayMs: number }
+  /** The lease is gone, or was given back on closing. */
+  | { readonly how: 'stopped' };
+
+/** The result of a write: its effect, or why it has none. After `stopped` the run does nothing more. */
+export type Saved = Stored | 'stopped' | 'hook-failed';
+
+/** The pauses before a write is repeated: after a failure, and while another transaction has locked the row. */
+const AFTER_FAILURE = { minMs: 50, maxMs: 2_000 };
+const WHILE_LOCKED = { minMs: 5, maxMs: 250 };
+
+/**
+ * One instance in the hands of one coordinator, from claim to end, pause or loss of the lease. This is what TCCs and sagas have in
+ * common: the lease, and fenced writes.
+ */
+export abstract class Run {
+  readonly id: string;
+  readonly fence: number;
+  /** Resolves when this run does nothing more; never rejects. */
+  readonly finished: Promise<RunEnd>;
+
+  protected readonly host: RunHost;
+  protected readonly instance: ClaimedInstance;
+  /** Aborts when this run may not go on. */
+  readonly #stopped = new AbortController();
+  /** The attempts in flight, each with the function that ends the wait for it. */
+  readonly #attempts = new Map<AbortController, (reason: Error) => void>();
+  /** The last error of the instance as a whole, such as that of its hook. */
+  protected instanceError: string | undefined;
+  /** The write that is under way, or was last. */
+  protected writing: Promise<void> | undefined;
+  readonly #claimedAt: number;
+  #storing = false;
+  /** Whether it invokes nothing more. It may still be handing the instance over. */
+  #halted = false;
+  #lease: Lease;
+  #deadlineTimer: Timer | undefined;
+  readonly #outcome = deferred<RunEnd>();
+
+  /** `claimedAt` is the monotonic time before the claim was sent. */
+  constructor(host: RunHost, instance: ClaimedInstance, claimedAt: number) {
+    this.host = host;
+    this.instance = instance;
+    this.id = instance.id;
+    this.fence = instance.fence;
+    this.#claimedAt = claimedAt;
+    this.#lease = this.#hold(claimedAt);
+    this.finished = this.#outcome.promise;
+  }
+
+  abstract start(): void;
+
+  /** Messages came in since the last claim or write. */
+  abstract receive(mail: string): void;
+
+  /** The write with which the next coordinator goes on at once; undefined if this run has learned nothing. */
+  protected abstract handOverRow(): StoreRow | undefined;
+
+  /** Whether a renewal makes sense: a write under way renews the lease itself. */
+  get renewable(): boolean {
+    return !this.#storing && !this.#halted;
+  }
+
+  /** The number of messages that this run knows. */
+  get mailCount(): number {
+    return this.instance.mailCount;
+  }
+
+  /** The lease was renewed by a request that was sent at `sentAt`. */
+  renewed(sentAt: number): void {
+    this.#lease.renewed(sentAt);
+  }
+
+  /** Stops at once, and gives the instance back with all that is known of it. Never rejects. */
+  async handOver(reason: Error): Promise<void> {
+    if (this.#stopped.signal.aborted) return;
+    this.#stop(reason);
+    // A write in flight would otherwise take back the lease that is given up here.
+    await this.writing;
+    const row = this.handOverRow();
+    try {
+      // A renewal may hold the row for a moment.
+      for (let tries = 1; row !== undefined && tries <= 5; tries++) {
+        if ((await this.host.store.store(row))?.locked !== true) return;
+        await sleep(this.host.runtime, 10 * tries);
+      }
+    } catch (error) {
+      // The lease runs out by itself.
+      this.report('release', error);
+    }
+  }
+
+  /** Stops because somebody else holds the lease, or may. */
+  lose(): void {
+    if (this.#stopped.signal.aborted) return;
+    if (tccSagaEvents.leaseLost.active)
+      tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
+    this.#stop(new LeaseLostError(this.id));
+  }
+
+  /** Whether this run was stopped. A call, because that can change during every await. */
+  protected isStopped(): boolean {
+    return this.#halted;
+  }
+
+  /** The time in the database's clock. */
+  protected nowMs(): number {
+    return this.instance.nowMs + this.host.runtime.monotonic() - this.#claimedAt;
+  }
+
+  /** Milliseconds until the deadline; negative once it has passed. */
+  protected untilDeadlineMs(): number {
+    return this.instance.remainingMs - (this.host.runtime.monotonic() - this.#claimedAt);
+  }
+
+  protected onDeadline(run: () => void): void {
+    this.#deadlineTimer = this.host.runtime.setTimer(this.untilDeadlineMs(), run);
+  }
+
+  /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
+  protected async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
+    this.#storing = true;
+    const result = hook === undefined ? await this.#saveAlone(row) : await this.#saveWith(row, hook);
+    this.#storing = false;
+    if (result !== undefined) return result;
+    this.lose();
+    return 'stopped';
+  }
+
+  protected end(end: RunEnd): void {
+    this.#lease.release();
+    this.#deadlineTimer?.cancel();
+    this.#outcome.resolve(end);
+  }
+
+  protected endDeadline(): void {
+    this.#deadlineTimer?.cancel();
+  }
+
+  protected report(during: CoordinatorErrorEvent['during'], error: unknown): void {
+    this.host.failures.error(during, error, this.id);
+  }
+
+  protected retryMs(attempt: number, options: BackoffOptions): number {
+    return backoffDelayMs(this.host.runtime, attempt, options);
+  }
+
+  /** Makes one attempt at an operation. It rejects, and its signal aborts, when its time is over or the run stops. */
+  protected async attempt<T>(
+    op: BarrierOp,
+    branch: string,
+    timeoutMs: number,
+    call: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const controller = new AbortController();
+    const answer = deferred<T>();
+    const abandon = (reason: Error): void => {
+      answer.reject(reason);
+      controller.abort(reason);
+    };
+    const timer = this.host.runtime.setTimer(timeoutMs, () => {
+      const part = op === 'run' || op === 'compensate' ? 'step' : 'branch';
+      abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
+    });
+    this.#attempts.set(controller, abandon);
+    this.point('invoking', branch, op);
+    try {
+      this.#traced(op, branch, () => call(controller.signal)).then(answer.resolve, answer.reject);
+      return await answer.promise;
+    } finally {
+      timer.cancel();
+      this.#attempts.delete(controller);
+      this.point('returned', branch, op);
+    }
+  }
+
+  /** Aborts the signals of the attempts in flight, but not the wait for them. */
+  protected interrupt(why: string): void {
+    const reason = new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} ${why}`);
+    for (const controller of this.#attempts.keys()) controller.abort(reason);
+  }
+
+  /** Calls an operation within a span. The spans of one instance are one trace, whichever processes they are in. */
+  #traced<T>(op: BarrierOp, branch: string, call: () => Promise<T>): Promise<T> {
+    const { definition } = this.instance;
+    return withSpan(
+      () => ({
+        name: `${op} ${definition} ${branch}`,
+        kind: 'client',
+        attributes: {
+          'quorate.saga.id': this.id,
+          'quorate.saga.definition': definition,
+          'quorate.saga.step': branch,
+          'quorate.saga.operation': op,
+        },
+        ...(TRACE_ID.test(this.id) && { traceId: this.id }),
+      }),
+      call,
+    );
+  }
+
+  protected point(point: StepPoint, branch?: string, op?: BarrierOp): void {
+    if (!tccSagaEvents.step.active) return;
+    const event = { point, id: this.id, definition: this.instance.definition, owner: this.host.owner };
+    tccSagaEvents.step.publish(branch === undefined || op === undefined ? event : { ...event, branch, op });
+  }
+
+  #hold(sentAtMs: number): Lease {
+    const { runtime, leaseMs } = this.host;
+    const lease = new Lease({ runtime, what: 'the lease of a saga', leaseMs, sentAtMs });
+    lease.signal.addEventListener('abort', () => {
+      // Whether a write in flight still counts is decided by its fence.
+      if (!this.#storing) this.lose();
+    });
+    return lease;
+  }
+
+  /** Aborts the operations in flight, and no longer waits for them. */
+  #halt(reason: Error): void {
+    this.#halted = true;
+    for (const abandon of this.#attempts.values()) abandon(reason);
+  }
+
+  #stop(reason: Error): void {
+    this.#halt(reason);
+    this.#stopped.abort(reason);
+    this.end({ how: 'stopped' });
+  }
+
+  /**
+   * Writes until it is known whether the fence held; undefined if it did not.
+   *
+   * A write that got no answer may still arrive, at any time, and would undo later writes with the same fence. So it is
+   * this run's last: a decision becomes a hand-over, and the next claim goes on with a new fence.
+   */
+  async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
+    const { runtime, store } = this.host;
+    const write = (one: StoreRow) => this.#whenUnlocked(() => store.store(one));
+    try {
+      return await write(row);
+    } catch (error) {
+      if (this.#stopped.signal.aborted) return 'stopped';
+      this.report('store', error);
+    }
+    const isDecision = row.why === 'decision';
+    if (isDecision) this.#halt(new QuorateError('ATTEMPT_ABANDONED', `saga ${this.id} is handed over`));
+    const last = (isDecision ? this.handOverRow() : undefined) ?? row;
+    try {
+      const stored = await retry(runtime, () => write(last), {
+        ...AFTER_FAILURE,
+        attempts: Infinity,
+        signal: this.#stopped.signal,
+        onRetry: (error) => {
+          this.report('store', error);
+        },
+      });
+      if (stored === undefined || !isDecision) return stored;
+      this.end({ how: 'paused', delayMs: 0 });
+    } catch {
+      // The run was stopped meanwhile, and others decide what is stored.
+    }
+    return 'stopped';
+  }
+
+  /**
+   * The last write and the hook, in one transaction. The write comes first: its row lock keeps everybody else away
+   * for as long as the hook takes, and a lease that is gone is noticed before the hook runs.
+   */
+  async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved | undefined> {
+    try {
+      return await this.#whenUnlocked(() =>
+        this.host.store.storeWith(row, async (tx) => {
+          await hook(tx);
+          this.point('hooked');
+        }),
+      );
+    } catch (error) {
+      if (this.#stopped.signal.aborted) return 'stopped';
+      this.report('hook', error);
+      this.instanceError = describeError(error);
+      return 'hook-failed';
+    }
+  }
+
+  /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
+  async #whenUnlocked(write: () => Promise<Stored | undefined>): Promise<Stored | undefined> {
+    const { runtime } = this.host;
+    for (let tries = 1; ; tries++) {
+      const sentAt = runtime.monotonic();
+      const stored = await write();
+      if (stored?.locked !== true) {
+        if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
+        // The fence held, so nobody has taken the instance while the lease was out.
+        else if (stored !== undefined && !this.#halted) this.#lease = this.#hold(sentAt);
+        return stored;
+      }
+      await sleep(runtime, this.retryMs(tries, WHILE_LOCKED), { signal: this.#stopped.signal });
+    }
+  }
+}

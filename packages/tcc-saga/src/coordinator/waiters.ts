@@ -1,0 +1,133 @@
+import { abortable, deadline, type Deferred, deferred, errorCode, type Runtime } from '@quorate/runtime';
+import { type Loop, startLoop } from '@quorate/runtime/internal';
+import type { Outcome } from '../definition/definition.js';
+import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
+import type { Failures } from './failures.js';
+import { endOf } from '../operations/instance.js';
+import type { Store, StoredInstance } from '../stores/store.js';
+
+/** The parts and settings of {@link Waiters}, all checked. */
+export interface WaitersOptions {
+  readonly store: Store;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly pollMs: number;
+  readonly timeoutMs: number;
+  /** Whether this process would take the instance up. */
+  readonly runsHere: (instance: StoredInstance) => boolean;
+}
+
+/** An instance that is due for this long, and for three polls, seems to have no coordinator. */
+const UNCLAIMED_MS = 5_000;
+
+/** The calls of this process that wait for the end of an instance. One query polls for all of them. */
+export class Waiters {
+  readonly #options: WaitersOptions;
+  readonly #waiting = new Map<string, { readonly calls: Set<Deferred<Outcome>>; warned: boolean }>();
+  /** Runs while somebody waits, and keeps the process alive. */
+  #polls: Loop | undefined;
+
+  constructor(options: WaitersOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves when the instance has ended, as far as this process learns it or the poll finds it. */
+  async wait(
+    id: string,
+    { timeoutMs, signal }: { readonly timeoutMs?: number; readonly signal?: AbortSignal },
+  ): Promise<Outcome> {
+    const call = deferred<Outcome>();
+    // A caller that has given up does not handle the rejection on closing.
+    call.promise.catch(() => undefined);
+    const entry = this.#waiting.get(id) ?? { calls: new Set(), warned: false };
+    entry.calls.add(call);
+    this.#waiting.set(id, entry);
+    this.#polls ??= this.#startPolls();
+    const limit =
+      timeoutMs === undefined
+        ? undefined
+        : deadline(this.#options.runtime, timeoutMs, { signal, what: `waiting for saga ${id}` });
+    try {
+      return await abortable(call.promise, limit?.signal ?? signal);
+    } finally {
+      limit?.[Symbol.dispose]();
+      entry.calls.delete(call);
+      if (entry.calls.size === 0) this.#waiting.delete(id);
+      if (this.#waiting.size === 0) void this.stopPolls();
+    }
+  }
+
+  /** Polls once when a wait begins. Returns whether the instance is under way. Never rejects. */
+  async pollOne(id: string): Promise<boolean> {
+    try {
+      await this.#poll([id]);
+    } catch (error) {
+      // The next poll has a new connection.
+      if (errorCode(error) === 'DEADLINE_EXCEEDED') this.#options.failures.error('wait', error, id);
+      else this.#reject(id, error);
+    }
+    return this.#waiting.has(id);
+  }
+
+  /** Resolves the waits for an instance that has ended, each with a copy of its own. */
+  notify(id: string, outcome: () => Outcome): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.resolve(outcome());
+  }
+
+  /** Resolves when no poll is in flight. */
+  async stopPolls(): Promise<void> {
+    const polls = this.#polls;
+    this.#polls = undefined;
+    await polls?.stop(Infinity);
+  }
+
+  close(): void {
+    for (const id of this.#waiting.keys())
+      this.#reject(id, new CoordinatorClosedError('the wait was given up'));
+  }
+
+  #reject(id: string, error: unknown): void {
+    for (const call of this.#waiting.get(id)?.calls ?? []) call.reject(error);
+  }
+
+  #startPolls(): Loop {
+    const { runtime, pollMs, timeoutMs, failures } = this.#options;
+    return startLoop({
+      runtime,
+      what: 'asking for the end of sagas',
+      firstDelayMs: pollMs,
+      turnTimeoutMs: 2 * timeoutMs,
+      backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
+      report: (error) => {
+        failures.error('wait', error);
+      },
+      turn: () => this.#poll([...this.#waiting.keys()]).then(() => pollMs),
+    });
+  }
+
+  async #poll(ids: readonly string[]): Promise<void> {
+    const found = await this.#options.store.find({ ids, limit: ids.length });
+    const missing = new Set(ids);
+    for (const instance of found) {
+      missing.delete(instance.id);
+      if (instance.endedMs === undefined) this.#warnIfUnclaimed(instance);
+      else this.notify(instance.id, () => endOf(instance));
+    }
+    for (const id of missing) this.#reject(id, new SagaNotFoundError(id));
+  }
+
+  #warnIfUnclaimed(instance: StoredInstance): void {
+    const { pollMs, failures, runsHere } = this.#options;
+    const { id, definition, version, nextRunMs, nowMs = nextRunMs } = instance;
+    const entry = this.#waiting.get(id);
+    if (
+      entry?.warned !== false ||
+      nowMs - nextRunMs < Math.max(UNCLAIMED_MS, 3 * pollMs) ||
+      runsHere(instance)
+    )
+      return;
+    entry.warned = true;
+    const message = `no coordinator takes up sagas of ${definition} version ${version}, or all are busy; list the definition in one, and call its start()`;
+    failures.unclaimed(id, new TccSagaError('NO_COORDINATOR', message));
+  }
+}

@@ -1,0 +1,143 @@
+import {
+  connectionOption,
+  type Dialect,
+  pruneInBatches,
+  type PruneOptions,
+  type SqlConnection,
+  type SqlTransaction,
+  transactionOption,
+  withSchema,
+} from '@quorate/sql';
+import { DIALECTS } from '@quorate/sql/internal';
+import { type BarrierCall, callOption } from './barrier-call.js';
+import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
+import { SuspendedError } from '../errors.js';
+import { sql } from '../sql.gen.js';
+import { codec, MAX_JSON_BYTES } from '../values.js';
+
+/** The outcome of a guarded try or confirm. */
+export interface BarrierResult<T> {
+  /** `executed`: the work ran now. `duplicate`: it had run before. */
+  readonly outcome: 'executed' | 'duplicate';
+  /** The work's result; for a duplicate a copy of that of the first run. */
+  readonly result: T;
+}
+
+/** The outcome of a guarded call that may be a cancel. */
+export interface CancelBarrierResult<T> {
+  /** Besides those of {@link BarrierResult}, `empty`: no try has run and none ever will, so the work did not run. */
+  readonly outcome: 'executed' | 'duplicate' | 'empty';
+  readonly result: T | undefined;
+}
+
+/**
+ * Runs `work` inside the participant's transaction `tx` at most once per (gid, branch, op, seq), and in an order that
+ * TCC needs, however calls are repeated, reordered and run at once:
+ *
+ * - a call that arrives again does not run, and returns the answer of the first one;
+ * - a cancel whose try has not run does not run (empty compensation), and forbids the try;
+ * - a try after its cancel throws {@link SuspendedError} (suspension); roll back and answer with that refusal.
+ *
+ * For a step of a saga, read its run for the try and its compensation for the cancel.
+ *
+ * It costs one statement, plus one to keep a result that is not undefined. A call whose twin is still under way waits
+ * for the twin's commit or rollback. All holds as soon as `tx` commits, and nothing of it if `tx` rolls back: let
+ * errors of this function end the transaction. Under REPEATABLE READ and SERIALIZABLE a race may fail with 40001,
+ * in MySQL with a deadlock: run the transaction again, as `SqlDatabase.transaction` does by itself.
+ *
+ * It guards writes in the participant's database. An effect elsewhere, such as a mail or a request to a bank, is neither
+ * undone with `tx` nor kept from happening twice: give it an idempotency key of its own, `${gid}-${branch}-${op}`.
+ *
+ * @throws InvalidOptionError if `tx` is no transaction, such as a database: the row would be committed without the work
+ *
+ * After D. Y. Fu's sub-transaction barrier (dtm, "Subtransaction Barrier", 2021).
+ */
+export function barrier<T>(
+  tx: SqlTransaction<Dialect>,
+  call: BarrierCall<'try' | 'confirm' | 'run'>,
+  work: () => T | PromiseLike<T>,
+): Promise<BarrierResult<T>>;
+export function barrier<T>(
+  tx: SqlTransaction<Dialect>,
+  call: BarrierCall,
+  work: () => T | PromiseLike<T>,
+): Promise<CancelBarrierResult<T>>;
+export async function barrier<T>(
+  tx: SqlTransaction<Dialect>,
+  call: BarrierCall,
+  work: () => T | PromiseLike<T>,
+): Promise<CancelBarrierResult<T>> {
+  transactionOption('tx', tx, ...DIALECTS);
+  const key = callOption(call);
+  switch (barrierVerdict(await enter(tx, key))) {
+    case 'empty':
+      return { outcome: 'empty', result: undefined };
+    case 'occupied': {
+      const first = await readFirst(tx, key);
+      if (isSuspended(key.op, first.reason)) throw new SuspendedError(key.gid, key.branch);
+      return { outcome: 'duplicate', result: first.result as T | undefined };
+    }
+    case 'execute':
+      return { outcome: 'executed', result: await execute(tx, key, work) };
+  }
+}
+
+/**
+ * Deletes the rows of the barrier that are older than `olderThanMs`, and returns how many. A call that arrives after its
+ * rows are gone runs as if it were the first: choose the deadline of your sagas, plus how long they may be retried, plus the
+ * longest time in which a late call can still arrive. A week is a safe start.
+ */
+export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOptions): Promise<number> {
+  const { dialect } = connectionOption('db', db, ...DIALECTS);
+  return pruneInBatches(options, async (olderThanMs, batchSize) => {
+    const text = sql[`barrier-prune-${dialect}`].replace('{limit}', String(batchSize));
+    return (await db.query(text, [olderThanMs])).rowCount;
+  });
+}
+
+type Key = Required<BarrierCall>;
+
+/** Inserts those rows of the call that are missing, and returns how many. */
+async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key): Promise<number> {
+  const rows = barrierRows(op);
+  const values =
+    tx.dialect === 'postgres'
+      ? [gid, branch, rows, seq, op]
+      : rows.flatMap((row) => [gid, branch, row, seq, op]);
+  if (tx.dialect === 'postgres') {
+    const entered = await withSchema('barrierSchema', () => tx.query(sql['barrier-enter-postgres'], values));
+    return entered.rows.length;
+  }
+  const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}-${tx.dialect}`];
+  return (await withSchema('barrierSchema', () => tx.query(text, values))).rowCount;
+}
+
+async function readFirst(
+  tx: SqlConnection<Dialect>,
+  { gid, branch, op, seq }: Key,
+): Promise<{ readonly reason: string; readonly result: unknown }> {
+  const { rows } = await tx.query<{ reason: string; result: string | null }>(
+    sql[`barrier-read-${tx.dialect}`],
+    [gid, branch, op, seq],
+  );
+  const first = rows[0];
+  // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
+  if (first === undefined) return { reason: op, result: undefined };
+  return { reason: first.reason, result: first.result === null ? undefined : codec.parse(first.result) };
+}
+
+async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | PromiseLike<T>): Promise<T> {
+  const { gid, branch, op, seq } = key;
+  try {
+    const result = await work();
+    if (result !== undefined) {
+      const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
+      await tx.query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
+    }
+    return result;
+  } catch (error) {
+    // A caller that catches this and commits all the same must not leave a row that says the work was done.
+    await tx.query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq]).catch(() => undefined);
+    throw error;
+  }
+}
