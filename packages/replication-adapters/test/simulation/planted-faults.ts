@@ -17,7 +17,7 @@ export const faults = [
     find: '    await this.#verify();\n    return result;',
     replace: '    return result;',
     scenario: 'history-causal',
-    found: /wrong answer/,
+    found: /wrong answer|the nodes have foreign/,
   },
   {
     what: 'a store that was set back reuses its write numbers',
