@@ -1,5 +1,5 @@
 /** Tracks how far each replica is, as its primary knows it, and which writes are safe. */
-import type { Quorums } from './election.js';
+import { electionQuorum, type Quorums } from './election.js';
 
 interface MemberProgress {
   /** The replica has stored everything up to here. */
@@ -50,6 +50,18 @@ export class Progress {
       this.#commit,
       ...[...this.#members.values()].map((one) => (one.complete ? one.stored : 0)),
     );
+  }
+
+  /** The sum of the places that the replicas have reached. It changes whenever one makes progress. */
+  get copied(): number {
+    return [...this.#members.values()].reduce((sum, { stored }) => sum + stored, 0);
+  }
+
+  /** Whether the replicas could not choose a primary among themselves, because one that was heard since `sinceMs` is being filled. */
+  needsFilling(sinceMs: number): boolean {
+    const members = [...this.#members.values()];
+    const isFilling = members.some(({ complete, heardAtMs }) => !complete && heardAtMs >= sinceMs);
+    return isFilling && members.filter(({ complete }) => complete).length < electionQuorum(this.quorums);
   }
 
   /** Notes that `member` has stored everything up to `seq`. Returns whether `commit` rose. */
