@@ -1,15 +1,8 @@
 // Uses every browser-safe package, and returns results that must be the same on every platform.
 import { createRing, plan } from '@quorate/hash-ring';
 import { createHlc, createVectorClock, decodeHlc, encodeHlc } from '@quorate/logical-clocks';
-import {
-  coalesce,
-  describeError,
-  eventChannel,
-  isIdentifier,
-  randomId,
-  sleep,
-  systemRuntime,
-} from '@quorate/runtime';
+import { describeError, eventChannel, randomId, sleep, systemRuntime } from '@quorate/runtime';
+import { coalesce, isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { Cluster } from '../../docs/.vitepress/playground/cluster.js';

@@ -4,14 +4,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import {
-  type Dialect,
-  migrate,
-  type MigrationSet,
-  printMigrations,
-  splitStatements,
-  type SqlDatabase,
-} from '@quorate/sql';
+import { type Dialect, migrate, type MigrationSet, printMigrations, type SqlDatabase } from '@quorate/sql';
+import { splitStatements } from '@quorate/sql/internal';
 import { Redis } from 'ioredis';
 import { emptyDatabase, type Parsers } from '../stored/databases.js';
 import { restoreKeys, saveKeys, type SavedKey } from './redis-keys.js';

@@ -1,6 +1,7 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
-import { databaseOption, type SqlDatabase } from '@quorate/sql';
+import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import type { SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { endByHand, endForgotten, listPrepared } from './forgotten.js';
 

@@ -1,4 +1,5 @@
-import { describeError, describeValue, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { describeError, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 /** The base of this package's errors. */
 export class AtomicCommitError extends QuorateError {

@@ -2,8 +2,6 @@ import { AtomicCommitError } from '@quorate/atomic-commit';
 import {
   abortable,
   deferred,
-  describeValue,
-  drainOption,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
@@ -15,9 +13,9 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { type Loop, startLoop } from '@quorate/runtime/internal';
-import { databaseOption, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
-import { workLimits, type WorkLimits, workTransaction } from '@quorate/sql/internal';
+import { describeValue, drainOption, type Loop, startLoop } from '@quorate/runtime/internal';
+import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { databaseOption, workLimits, type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import type { LogMachine } from './log-machine.js';
 import { lockPosition, type LogPosition, savePosition } from './log-position.js';
 

@@ -1,7 +1,7 @@
 /** The position of a database in an ordered log, and the mark of the history that it belongs to. */
 
-import { type SqlTransaction, withSchema } from '@quorate/sql';
-import { textOf, withPlaceholders } from '@quorate/sql/internal';
+import type { SqlTransaction } from '@quorate/sql';
+import { textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { LogMark } from './core/log-state.js';
 
 /** A database holds the effects of all entries up to `index`. */

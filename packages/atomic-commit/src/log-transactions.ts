@@ -1,7 +1,6 @@
 import { AtomicCommitError } from '@quorate/atomic-commit';
 import type { ReplicatedLog, Session } from '@quorate/replicated-log';
 import {
-  drainOption,
   functionOption,
   identifierOption,
   integerOption,
@@ -11,7 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { drainOption, settleWithin } from '@quorate/runtime/internal';
 import { encodeIntention, MAX_KEY_BYTES } from './core/log-format.js';
 import { markKey } from './core/log-state.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';

@@ -11,8 +11,6 @@
  */
 
 import {
-  beginStatements,
-  checkOwnSession,
   isDefiniteCommitFailure,
   quoteIdentifier,
   type SqlConnection,
@@ -21,6 +19,7 @@ import {
   TransactionAbortedError,
   UnknownOutcomeError,
 } from '@quorate/sql';
+import { beginStatements, checkOwnSession } from '@quorate/sql/internal';
 import { BranchWork } from './branch-work.js';
 import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from './contract.js';
 import { idleLimitMs } from './core/idle-limit.js';

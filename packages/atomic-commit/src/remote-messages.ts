@@ -1,7 +1,7 @@
 /** The requests to a served participant, and its answers. Both are JSON; a field that a release does not know is ignored. */
 
 import { AtomicCommitError, type BranchOptions, type Outcome } from '@quorate/atomic-commit';
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 /** A request of a coordinator. */
 export type Request =

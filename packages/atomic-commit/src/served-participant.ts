@@ -13,8 +13,6 @@ import {
   type Deferred,
   deferred,
   describeError,
-  describeValue,
-  drainOption,
   errorCode,
   functionOption,
   type Health,
@@ -24,7 +22,14 @@ import {
   type Runtime,
   type Timer,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, HealthTracker, settleWithin, withDeadline } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  describeValue,
+  drainOption,
+  HealthTracker,
+  settleWithin,
+  withDeadline,
+} from '@quorate/runtime/internal';
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
 import { type Answer, channelOf, parseRequest, type Request } from './remote-messages.js';

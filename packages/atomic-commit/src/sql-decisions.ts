@@ -1,13 +1,6 @@
 import { optionNames } from '@quorate/runtime';
-import {
-  databaseOption,
-  pruneInBatches,
-  type PruneOptions,
-  type SqlDatabase,
-  type SqlTransaction,
-  withSchema,
-} from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
+import type { PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { databaseOption, pruneInBatches, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from './contract.js';
 import type { Outcome } from './core/two-phase.js';
 import { sql } from './sql.gen.js';

@@ -1,5 +1,6 @@
 import { optionNames } from '@quorate/runtime';
-import { databaseOption, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
+import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import type { Participant } from './contract.js';
 import { participantName } from './core/names.js';
 import { SessionQueue } from './held-session.js';

@@ -1,6 +1,5 @@
 import {
   deadline,
-  drainOption,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
@@ -17,7 +16,7 @@ import {
   systemRuntime,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, drainOption, settleWithin } from '@quorate/runtime/internal';
 import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
 import type { DecisionLog, Participant } from './contract.js';
 import { Coordinator } from './coordinator.js';

@@ -1,4 +1,5 @@
-import { abortable, backoffDelayMs, deadline, describeValue, onAbort, validUntilMs } from '@quorate/runtime';
+import { abortable, deadline, onAbort, validUntilMs } from '@quorate/runtime';
+import { backoffDelayMs, describeValue } from '@quorate/runtime/internal';
 import { adviceOf, attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
 import type { ClaimNews } from './claim-news.js';

@@ -1,12 +1,5 @@
-import {
-  backoffDelayMs,
-  DeadlineError,
-  type Deadlines,
-  describeError,
-  describeValue,
-  InvalidOptionError,
-  sleep,
-} from '@quorate/runtime';
+import { DeadlineError, describeError, InvalidOptionError, sleep } from '@quorate/runtime';
+import { backoffDelayMs, type Deadlines, describeValue } from '@quorate/runtime/internal';
 import type { BackendHealth } from './backend-health.js';
 import type { Cancellation } from './cancellation.js';
 import type { BackendCall, ClaimId, LockBackend, ReleaseResult } from './contract.js';

@@ -1,4 +1,5 @@
-import { Alarm, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
+import { Alarm } from '@quorate/runtime/internal';
 import type { Cancellation } from './cancellation.js';
 import type { ClaimGrant, ClaimWatch } from './contract.js';
 

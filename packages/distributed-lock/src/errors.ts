@@ -1,4 +1,5 @@
-import { describeValue, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 /** Codes of {@link LockError} and its subclasses. */
 export type LockErrorCode =

@@ -1,4 +1,5 @@
-import { describeValue, InvalidOptionError, type Timer, validUntilMs } from '@quorate/runtime';
+import { InvalidOptionError, type Timer, validUntilMs } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { acquire, type Granted, type WaitOptions } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';

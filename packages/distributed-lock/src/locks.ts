@@ -1,16 +1,19 @@
 import {
   abortable,
-  Deadlines,
   deadline,
-  describeValue,
-  drainOption,
   functionOption,
   type Health,
   integerOption,
   randomId,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  Deadlines,
+  describeValue,
+  drainOption,
+  settleWithin,
+} from '@quorate/runtime/internal';
 import { acquire } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
 import { BackendHealth } from './backend-health.js';

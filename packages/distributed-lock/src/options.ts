@@ -1,7 +1,6 @@
 import {
   backoff,
   type BackoffOptions,
-  backoffOptions,
   choiceOption,
   functionOption,
   identifierOption,
@@ -15,6 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { backoffOptions } from '@quorate/runtime/internal';
 import type { LockBackend } from './contract.js';
 import { LockUnsupportedError } from './errors.js';
 

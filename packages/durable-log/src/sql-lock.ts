@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import { deferred, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
-import { checkOwnSession, type ServerDialect, type SqlDatabase } from '@quorate/sql';
+import type { ServerDialect, SqlDatabase } from '@quorate/sql';
+import { checkOwnSession } from '@quorate/sql/internal';
 import { StorageLockedError } from './errors.js';
 
 /** The lock of one log. */

@@ -1,7 +1,5 @@
 import {
-  coalesce,
   DeadlineError,
-  drainOption,
   errorReporter,
   type ErrorReporter,
   type ErrorReportOptions,
@@ -14,6 +12,8 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  coalesce,
+  drainOption,
   HealthTracker,
   type Loop,
   settleWithin,

@@ -2,7 +2,6 @@
 // Inputs that cannot be kept leave a gap up to the next checkpoint; the node never waits.
 import type { ConsensusCore, CoreStatus } from '@quorate/replicated-log';
 import {
-  describeValue,
   errorReporter,
   type ErrorReportOptions,
   integerOption,
@@ -11,6 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { callInput, type InputName, INPUTS, RecordWriter, statusChecksum } from './core/records.js';
 import { RingFile } from './ring-file.js';
 

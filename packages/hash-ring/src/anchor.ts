@@ -1,21 +1,23 @@
 import { integerOption } from '@quorate/runtime';
 import type { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
-  changeMembers,
   type DecodeOptions,
   type Key,
-  mix32,
   type NodeSpec,
   type PlacementChange,
   type PlacementNode,
   type PlacementOptions,
   type PlacementState,
   PlacementTooLargeError,
+  TokenPlacement,
+} from '@quorate/hash-ring';
+import {
+  changeMembers,
+  mix32,
   readSnapshot,
   resolveNodes,
   resolveOptions,
-  TokenPlacement,
-} from '@quorate/hash-ring';
+} from '@quorate/hash-ring/internal';
 import { AnchorBuckets } from './core/anchor-buckets.js';
 
 /** Options of {@link createAnchor}. */

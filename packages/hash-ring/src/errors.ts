@@ -1,4 +1,5 @@
-import { describeValue, QuorateError } from '@quorate/runtime';
+import { QuorateError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 /** Two nodes have the same id. Nothing was changed. Code `DUPLICATE_NODE`. */
 export class DuplicateNodeError extends QuorateError {

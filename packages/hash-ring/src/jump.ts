@@ -1,18 +1,20 @@
 import {
-  changeMembers,
   type DecodeOptions,
   type Key,
-  mix32,
   type NodeSpec,
   type PlacementChange,
   type PlacementNode,
   type PlacementOptions,
   type PlacementState,
+  TokenPlacement,
+} from '@quorate/hash-ring';
+import {
+  changeMembers,
+  mix32,
   readSnapshot,
   resolveNodes,
   resolveOptions,
-  TokenPlacement,
-} from '@quorate/hash-ring';
+} from '@quorate/hash-ring/internal';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 
 /** Options of {@link createJump}. */

@@ -1,28 +1,30 @@
 import { choiceOption } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
-  buildPoints,
-  changeMembers,
   type DecodeOptions,
   type Key,
   md5,
-  md5Words,
   type NodeSpec,
   type PlacementChange,
   type PlacementNode,
   type PlacementOptions,
   type PlacementState,
   PlacementTooLargeError,
+  type RangedPlacement,
+  TokenPlacement,
+} from '@quorate/hash-ring';
+import {
+  buildPoints,
+  changeMembers,
+  md5Words,
   pointEnds,
   type Points,
-  type RangedPlacement,
   readSnapshot,
   resolveNodes,
   resolveOptions,
   slotAt,
-  TokenPlacement,
   walkSlots,
-} from '@quorate/hash-ring';
+} from '@quorate/hash-ring/internal';
 
 /** The client whose points a {@link Ketama} computes. */
 export type KetamaClient = 'libketama' | 'libmemcached';

@@ -1,10 +1,8 @@
 import { InvalidOptionError, integerOption } from '@quorate/runtime';
 import type { ByteWriter } from '@quorate/runtime/bytes';
 import {
-  changeMembers,
   type DecodeOptions,
   type Key,
-  mix32,
   type NodeSpec,
   type PlacementChange,
   type PlacementNode,
@@ -12,12 +10,16 @@ import {
   type PlacementState,
   PlacementTooLargeError,
   type RangedPlacement,
-  readSnapshot,
-  resolveNodes,
-  resolveOptions,
   TokenPlacement,
   TOKENS,
 } from '@quorate/hash-ring';
+import {
+  changeMembers,
+  mix32,
+  readSnapshot,
+  resolveNodes,
+  resolveOptions,
+} from '@quorate/hash-ring/internal';
 
 /** Options of {@link createMaglev}. */
 export interface MaglevOptions extends PlacementOptions {

@@ -1,11 +1,5 @@
-import {
-  abortable,
-  describeValue,
-  functionOption,
-  integerOption,
-  linkSignals,
-  QuorateError,
-} from '@quorate/runtime';
+import { abortable, functionOption, integerOption, linkSignals, QuorateError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { decodeCheckpoint, encodeCheckpoint } from './core/checkpoint.js';
 import type { Move, MovementPlan } from './plan.js';
 

@@ -1,16 +1,16 @@
-import { describeValue, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   type Key,
-  mix32,
   type Placement,
   type PlacementChange,
   type PlacementNode,
   type RangedPlacement,
-  readSnapshot,
   TokenPlacement,
   TOKENS,
 } from '@quorate/hash-ring';
+import { mix32, readSnapshot } from '@quorate/hash-ring/internal';
 
 /** Options of {@link createPartitioned}. */
 export interface PartitionedOptions {

@@ -1,19 +1,21 @@
 import {
-  changeMembers,
   type DecodeOptions,
   type HashFunction,
   type Key,
-  mix32,
   type NodeSpec,
   type PlacementChange,
   type PlacementNode,
   type PlacementOptions,
   type PlacementState,
+  TokenPlacement,
+} from '@quorate/hash-ring';
+import {
+  changeMembers,
+  mix32,
   readSnapshot,
   resolveNodes,
   resolveOptions,
-  TokenPlacement,
-} from '@quorate/hash-ring';
+} from '@quorate/hash-ring/internal';
 
 /** Options of {@link createRendezvous}. */
 export type RendezvousOptions = PlacementOptions;

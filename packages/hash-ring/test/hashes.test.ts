@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import { fnv1a, type HashFunction, md5, md5Words, mix32, murmur3, xxh32 } from '@quorate/hash-ring';
+import { fnv1a, type HashFunction, md5, murmur3, xxh32 } from '@quorate/hash-ring';
+import { md5Words, mix32 } from '@quorate/hash-ring/internal';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 

@@ -12,7 +12,7 @@ import {
   replayPublished,
 } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
+import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { NEVER, runPlain } from './plain-sql.js';
 import { syncCommand } from './sync-command.js';

@@ -1,5 +1,6 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
-import { connectionOption, type Dialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { connectionOption } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 

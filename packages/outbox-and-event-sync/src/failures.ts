@@ -1,4 +1,5 @@
-import { describeValue, type ErrorReporter } from '@quorate/runtime';
+import type { ErrorReporter } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { outboxEvents, type RelayErrorEvent, type RelayFailedEvent } from './events.js';
 
 const FAILED: Readonly<Record<RelayErrorEvent['during'], string>> = {

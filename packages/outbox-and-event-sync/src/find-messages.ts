@@ -1,5 +1,6 @@
 import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
-import { connectionOption, type Dialect, type SqlConnection } from '@quorate/sql';
+import type { Dialect, SqlConnection } from '@quorate/sql';
+import { connectionOption } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 

@@ -1,18 +1,23 @@
 import { identifierOption, optionNames } from '@quorate/runtime';
+import type {
+  Dialect,
+  PruneOptions,
+  SqlConnection,
+  SqlDatabase,
+  SqlTransaction,
+  TransactionOptions,
+} from '@quorate/sql';
 import {
   connectionOption,
   databaseOption,
-  type Dialect,
+  DIALECTS,
   pruneInBatches,
-  type PruneOptions,
-  type SqlConnection,
-  type SqlDatabase,
-  type SqlTransaction,
   transactionOption,
-  type TransactionOptions,
   withSchema,
-} from '@quorate/sql';
-import { DIALECTS, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
+  workLimits,
+  type WorkLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
 import { sql } from './sql.gen.js';

@@ -4,7 +4,8 @@
  * A numbered message has the header `key-sequence: <series>:<number>`. A series is a random name for the messages of one
  * outbox, topic, key and priority, so two services that publish the same key do not confuse a consumer.
  */
-import { describeValue, functionOption, identifierOption } from '@quorate/runtime';
+import { functionOption, identifierOption } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 export const SEQUENCE_HEADER = 'key-sequence';
 

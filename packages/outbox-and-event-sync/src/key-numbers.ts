@@ -1,6 +1,7 @@
 /** Consecutive numbers for the messages of each key, by which consumers notice gaps; see `key-gaps.ts`. */
 import { randomId, type Runtime } from '@quorate/runtime';
-import { type Dialect, type SqlTransaction, toSafeInteger, withSchema } from '@quorate/sql';
+import { type Dialect, type SqlTransaction, toSafeInteger } from '@quorate/sql';
+import { withSchema } from '@quorate/sql/internal';
 import { SEQUENCE_HEADER } from './key-gaps.js';
 import type { MessageRow } from './message.js';
 import { textOf } from './plain-sql.js';

@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import {
   choiceOption,
   describeError,
-  describeValue,
   identifierOption,
   InvalidOptionError,
   type Runtime,
 } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { InvalidMessageError } from './errors.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */

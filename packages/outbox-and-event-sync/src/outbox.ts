@@ -9,13 +9,8 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import {
-  connectionOption,
-  type Dialect,
-  type SqlConnection,
-  type SqlTransaction,
-  transactionOption,
-} from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
+import { connectionOption, transactionOption } from '@quorate/sql/internal';
 import { OutboxError } from './errors.js';
 import { insertMessages } from './insert-messages.js';
 import { numberMessages } from './key-numbers.js';

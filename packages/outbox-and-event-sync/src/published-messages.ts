@@ -8,14 +8,8 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
-import {
-  connectionOption,
-  databaseOption,
-  type Dialect,
-  type SqlConnection,
-  type SqlDatabase,
-  withSchema,
-} from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { connectionOption, databaseOption, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from './insert-messages.js';
 import { SEQUENCE_HEADER } from './key-gaps.js';
 import { hashKey, type MessageRow, timeOption, uuid7 } from './message.js';

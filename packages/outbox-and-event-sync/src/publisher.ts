@@ -1,4 +1,5 @@
-import { describeValue, withSpan } from '@quorate/runtime';
+import { withSpan } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { PublishOutcome } from './core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from './errors.js';
 import type { Message, TopicMessage, Topics } from './message.js';

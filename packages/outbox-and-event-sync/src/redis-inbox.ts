@@ -5,13 +5,8 @@ import {
   type OnceResult,
   OutboxError,
 } from '@quorate/outbox-and-event-sync';
-import {
-  describeValue,
-  identifierOption,
-  integerOption,
-  InvalidOptionError,
-  optionNames,
-} from '@quorate/runtime';
+import { identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify } from './key-gaps.js';

@@ -1,7 +1,5 @@
 import {
-  backoffDelayMs,
   type BackoffOptions,
-  backoffOptions,
   choiceOption,
   errorReporter,
   type ErrorReportOptions,
@@ -14,7 +12,9 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { databaseOption, type Dialect, type SqlDatabase } from '@quorate/sql';
+import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from './core/delivery.js';
 import { Failures } from './failures.js';
 import type { Topics } from './message.js';

@@ -1,6 +1,7 @@
-import { DeadlineError, drainOption, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
+import { DeadlineError, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   HealthTracker,
   type Loop,
   renewalSchedule,

@@ -17,9 +17,9 @@ import {
   randomId,
   systemRuntime,
 } from '@quorate/runtime';
-import type { CliCommand, CliOutput } from '@quorate/runtime/cli';
-import { databaseOption, isDataError, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
+import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
+import { isDataError, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 
 type Values = Readonly<Record<string, string>>;

@@ -1,6 +1,6 @@
 import { recoverLog } from '@quorate/replicated-log';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOutput, runCli } from '@quorate/runtime/cli';
+import { type CliCommand, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { type CliStorages, openDatabaseLogs, openDirectories } from './cli-storage.js';
 
 const recover: CliCommand = {

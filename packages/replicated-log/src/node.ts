@@ -1,13 +1,6 @@
 import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
-import {
-  describeValue,
-  drainOption,
-  type Health,
-  InvalidOptionError,
-  numberOption,
-  randomId,
-} from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
+import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type {
   ConsensusCore,

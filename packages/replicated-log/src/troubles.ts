@@ -1,4 +1,5 @@
-import { asError, describeValue, type ErrorReporter } from '@quorate/runtime';
+import { asError, type ErrorReporter } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import type { CoreStatus } from './contract.js';
 import { lostLog, otherQuorumsThan } from './errors.js';

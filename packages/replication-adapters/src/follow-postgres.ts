@@ -1,6 +1,5 @@
 import {
   deferred,
-  drainOption,
   errorCode,
   errorReporter,
   functionOption,
@@ -11,6 +10,7 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   settleWithin,
   startLoop,
   type Turn,

@@ -3,7 +3,8 @@
  *
  * @packageDocumentation
  */
-import { coalesce, identifierOption, optionNames } from '@quorate/runtime';
+import { identifierOption, optionNames } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import {
   openRedis,

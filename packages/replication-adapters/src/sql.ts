@@ -1,19 +1,13 @@
-import { coalesce, identifierOption, numberOption, optionNames } from '@quorate/runtime';
+import { identifierOption, numberOption, optionNames } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import {
   type Entry,
   type ReplicaStore,
   StaleWriterError,
   type StoredHead,
 } from '@quorate/replication-adapters';
-import {
-  databaseOption,
-  type Dialect,
-  migrate,
-  type MigrationSet,
-  type SqlDatabase,
-  sqlStateOf,
-} from '@quorate/sql';
-import { boundedDatabase, DIALECTS } from '@quorate/sql/internal';
+import { type Dialect, migrate, type MigrationSet, type SqlDatabase, sqlStateOf } from '@quorate/sql';
+import { boundedDatabase, databaseOption, DIALECTS } from '@quorate/sql/internal';
 import { COMPACTION_FACTOR, STORE_TIMEOUT_MS } from './bounded-store.js';
 import { SqlStoreBase } from './sql-store/base.js';
 import { entryOf, type EntryRow } from './sql-store/entry-row.js';

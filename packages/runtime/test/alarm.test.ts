@@ -1,6 +1,6 @@
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it } from 'vitest';
-import { Alarm } from '@quorate/runtime';
+import { Alarm } from '@quorate/runtime/internal';
 
 describe('an alarm', () => {
   it.each([

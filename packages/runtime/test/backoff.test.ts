@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { backoff, backoffOptions, InvalidOptionError, retry, seededRandom } from '@quorate/runtime';
+import { backoff, InvalidOptionError, retry, seededRandom } from '@quorate/runtime';
+import { backoffOptions } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 
 describe('backoff', () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { coalesce } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 
 /** Batches that are answered by hand. */
 function batches(maxItems = 100) {

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { DeadlineEntry, Deadlines, seededRandom } from '@quorate/runtime';
+import { seededRandom } from '@quorate/runtime';
+import { DeadlineEntry, Deadlines } from '@quorate/runtime/internal';
 import { describe, expect, it } from 'vitest';
 
 class Entry extends DeadlineEntry {

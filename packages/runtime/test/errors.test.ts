@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { DeadlineError, describeValue, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { DeadlineError, InvalidOptionError, QuorateError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 describe('QuorateError', () => {
   it('carries a code, begins its message with it, and keeps the cause', () => {

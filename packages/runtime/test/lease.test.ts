@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { DEFAULT_CLOCK_DRIFT, validUntilMs } from '@quorate/runtime';
+import { validUntilMs } from '@quorate/runtime';
+import { DEFAULT_CLOCK_DRIFT } from '@quorate/runtime/internal';
 
 it('ends a lease before it can expire on the server, within the given drift', () => {
   for (const leaseMs of [100, 3_000, 60_000]) {

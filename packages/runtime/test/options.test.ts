@@ -6,10 +6,10 @@ import {
   identifierOption,
   integerOption,
   InvalidOptionError,
-  isIdentifier,
   numberOption,
   optionNames,
 } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 
 describe('options', () => {
   it('returns what is allowed', () => {

@@ -1,4 +1,4 @@
-import { Places } from '@quorate/runtime';
+import { Places } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it } from 'vitest';
 

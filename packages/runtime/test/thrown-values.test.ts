@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { asError, describeError, describeValue, errorCode, QuorateError } from '@quorate/runtime';
+import { asError, describeError, errorCode, QuorateError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 const circular = new Error('first');
 circular.cause = new Error('second', { cause: circular });

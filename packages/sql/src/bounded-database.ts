@@ -1,4 +1,5 @@
-import { Deadlines, linkSignals, type Runtime, systemRuntime } from '@quorate/runtime';
+import { linkSignals, type Runtime, systemRuntime } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
 import { StatementLimit } from './statement-limit.js';
 

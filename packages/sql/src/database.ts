@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { abortable, Deadlines, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
+import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import type {
   Dialect,
   ServerDialect,

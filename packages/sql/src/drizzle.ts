@@ -1,11 +1,11 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import {
   adoptTransaction,
-  arraysAsText,
   type ServerDialect,
   type SqlTransaction,
   type StatementResult,
 } from '@quorate/sql';
+import { arraysAsText } from '@quorate/sql/internal';
 import { type SQL, sql } from 'drizzle-orm';
 
 /** A transaction of Drizzle on any of its drivers for PostgreSQL, MySQL or MariaDB. */

@@ -1,12 +1,6 @@
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import {
-  adoptTransaction,
-  arraysAsText,
-  type RunStatement,
-  type SqlTransaction,
-  type StatementResult,
-} from '@quorate/sql';
-import { LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
+import { adoptTransaction, type RunStatement, type SqlTransaction, type StatementResult } from '@quorate/sql';
+import { arraysAsText, LentMysqlClient, LentPgClient } from '@quorate/sql/internal';
 
 /** A transaction of Knex. */
 export interface KnexTransaction {

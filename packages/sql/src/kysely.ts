@@ -1,5 +1,6 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, arraysAsText, type ServerDialect, type SqlTransaction } from '@quorate/sql';
+import { adoptTransaction, type ServerDialect, type SqlTransaction } from '@quorate/sql';
+import { arraysAsText } from '@quorate/sql/internal';
 import type { CompiledQuery, Transaction } from 'kysely';
 
 /**

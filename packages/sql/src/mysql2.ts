@@ -2,8 +2,6 @@ import { asError, deferred, InvalidOptionError, type Runtime, systemRuntime } fr
 import { withDeadline } from '@quorate/runtime/internal';
 import {
   adoptTransaction,
-  beginStatements,
-  borrowConnection,
   createDatabase,
   type DatabaseOptions,
   isDeadlock,
@@ -13,20 +11,22 @@ import {
   type RunStatement,
   type Session,
   type SqlConnection,
-  sqlConnection,
   type SqlDatabase,
   type SqlResult,
   type SqlTransaction,
   type StatementResult,
-  tracedToCaller,
 } from '@quorate/sql';
 import {
+  beginStatements,
+  borrowConnection,
   checkedConnection,
   destroySocketSoon,
   driverCallOf,
   LentMysqlClient,
   LentPool,
   PING_TIMEOUT_MS,
+  sqlConnection,
+  tracedToCaller,
 } from '@quorate/sql/internal';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */

@@ -13,12 +13,12 @@ import {
   abortable,
   backoff,
   DeadlineError,
-  describeValue,
   errorCode,
   linkSignals,
   QuorateError,
   sleep,
 } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
 import {
   type Checkpoint,

@@ -1,7 +1,8 @@
 /** A listener's use of the user's pool: it must leave a connection to others, and must not wait for a silent one. */
 import type { Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
-import { borrowConnection, SqlError } from '@quorate/sql';
+import { SqlError } from '@quorate/sql';
+import { borrowConnection } from '@quorate/sql/internal';
 import type { PgPool, PgPoolClient } from './pg-client.js';
 import { destroySocketSoon, dropSilentConnections } from './silent-connections.js';
 import { CONNECTING } from './statement-limit.js';

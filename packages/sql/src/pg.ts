@@ -1,22 +1,22 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import {
   adoptTransaction,
-  beginStatements,
-  borrowConnection,
   createDatabase,
   type DatabaseOptions,
   type RunStatement,
   type Session,
-  sqlConnection,
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
 import {
+  beginStatements,
+  borrowConnection,
   checkedConnection,
   destroySocketSoon,
   driverCallOf,
   LentPgClient,
   LentPool,
+  sqlConnection,
 } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
 import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';

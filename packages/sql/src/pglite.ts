@@ -4,9 +4,9 @@ import {
   type DatabaseOptions,
   type RunStatement,
   type Session,
-  sqlConnection,
   type SqlDatabase,
 } from '@quorate/sql';
+import { sqlConnection } from '@quorate/sql/internal';
 
 /** The result of a statement in PGlite. */
 interface PgliteResult {

@@ -2,18 +2,20 @@ import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtim
 import { settleWithin } from '@quorate/runtime/internal';
 import {
   adoptTransaction,
-  arraysAsText,
-  beginStatements,
-  borrowConnection,
   createDatabase,
   type DatabaseOptions,
   type RunStatement,
   type Session,
-  sqlConnection,
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
-import { PING_TIMEOUT_MS } from '@quorate/sql/internal';
+import {
+  arraysAsText,
+  beginStatements,
+  borrowConnection,
+  PING_TIMEOUT_MS,
+  sqlConnection,
+} from '@quorate/sql/internal';
 
 /** The `sql` of `postgres` (Porsager's), as far as statements go. */
 export interface PostgresQueryable {

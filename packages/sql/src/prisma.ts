@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, arraysAsText, type ServerDialect, type SqlTransaction } from '@quorate/sql';
-import { LentPgClient } from '@quorate/sql/internal';
+import { adoptTransaction, type ServerDialect, type SqlTransaction } from '@quorate/sql';
+import { arraysAsText, LentPgClient } from '@quorate/sql/internal';
 
 /** The client of an interactive transaction of Prisma. */
 export interface PrismaTransaction {

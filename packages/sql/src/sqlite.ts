@@ -11,13 +11,11 @@ import {
   type DatabaseOptions,
   isLockTimeout,
   type Session,
-  splitStatements,
   type SqlDatabase,
-  sqlConnection,
   SqlError,
   type StatementResult,
-  tracedToCaller,
 } from '@quorate/sql';
+import { splitStatements, sqlConnection, tracedToCaller } from '@quorate/sql/internal';
 
 /** A `Database` of `better-sqlite3`, or a `DatabaseSync` of `node:sqlite`. */
 export interface SqliteClient {

@@ -1,12 +1,12 @@
 import {
   abortable,
   DeadlineError,
-  type Deadlines,
   type LinkedSignal,
   linkSignals,
   numberOption,
   type Runtime,
 } from '@quorate/runtime';
+import type { Deadlines } from '@quorate/runtime/internal';
 
 /** The timers of one database, and its reaction to a server that does not answer. */
 export interface Watchdog {

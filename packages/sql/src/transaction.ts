@@ -1,7 +1,6 @@
 import {
   abortable,
   asError,
-  backoffOptions,
   choiceOption,
   functionOption,
   integerOption,
@@ -11,7 +10,7 @@ import {
   type SpanOptions,
   withSpan,
 } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { backoffOptions, withDeadline } from '@quorate/runtime/internal';
 import type { Dialect, SqlResult, SqlTransaction, TransactionOptions } from './contract.js';
 import { isDefiniteCommitFailure, isReadOnlyServer, isRetryable } from './core/classify.js';
 import { endedError, TransactionAbortedError, UnknownOutcomeError } from './errors.js';

@@ -1,5 +1,6 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, arraysAsText, type SqlTransaction } from '@quorate/sql';
+import { adoptTransaction, type SqlTransaction } from '@quorate/sql';
+import { arraysAsText } from '@quorate/sql/internal';
 
 /** The `EntityManager` of a TypeORM transaction. */
 export interface TypeormManager {

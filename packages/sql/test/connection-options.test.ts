@@ -1,4 +1,4 @@
-import { connectionOption, databaseOption, transactionOption } from '@quorate/sql';
+import { connectionOption, databaseOption, transactionOption } from '@quorate/sql/internal';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { Kysely, PostgresDialect } from 'kysely';
 import { createPool } from 'mysql2/promise';

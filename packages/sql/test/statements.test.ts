@@ -1,4 +1,5 @@
-import { type Dialect, splitStatements } from '@quorate/sql';
+import type { Dialect } from '@quorate/sql';
+import { splitStatements } from '@quorate/sql/internal';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
+import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import {

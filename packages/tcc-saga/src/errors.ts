@@ -1,4 +1,5 @@
-import { describeValue, QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { QuorateError, type QuorateErrorOptions } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 
 /** The base of this package's errors. */
 export class TccSagaError extends QuorateError {

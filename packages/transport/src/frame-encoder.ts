@@ -1,4 +1,5 @@
-import { InvalidOptionError, isIdentifier } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import * as envelope from './core/envelope.js';
 
 /** Larger frames get a buffer of their own, so that one large message does not occupy memory forever. */

@@ -1,11 +1,5 @@
-import {
-  drainOption,
-  functionOption,
-  type Health,
-  identifierOption,
-  linkSignals,
-  type Runtime,
-} from '@quorate/runtime';
+import { functionOption, type Health, identifierOption, linkSignals, type Runtime } from '@quorate/runtime';
+import { drainOption } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   Message,

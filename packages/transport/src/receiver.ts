@@ -1,4 +1,5 @@
-import { type Deadlines, describeError, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { describeError, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import type { Deadlines } from '@quorate/runtime/internal';
 import type { Message, NodeId, SendOutcome } from './contract.js';
 import { type ChannelTable, decodeName } from './core/channels.js';
 import * as envelope from './core/envelope.js';

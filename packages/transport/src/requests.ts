@@ -1,4 +1,5 @@
-import { DeadlineEntry, type Deadlines, type Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
+import { DeadlineEntry, type Deadlines } from '@quorate/runtime/internal';
 import type { NodeId, RequestContext } from './contract.js';
 import type { Responder } from './core/channels.js';
 import { SlotTable } from './core/slot-table.js';

@@ -6,12 +6,11 @@ import {
   identifierOption,
   integerOption,
   InvalidOptionError,
-  isIdentifier,
-  MAX_IDENTIFIER_BYTES,
   numberOption,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { FRAME_OVERHEAD_BYTES, type Link, type NodeId } from './contract.js';
 import { FRAME_HEADER_BYTES } from './core/frame.js';
 import { namesNode } from './core/subject-names.js';

@@ -1,7 +1,5 @@
 import {
   abortable,
-  Deadlines,
-  drainOption,
   functionOption,
   type Health,
   type HealthSource,
@@ -15,6 +13,7 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
+import { Deadlines, drainOption } from '@quorate/runtime/internal';
 import type {
   Capabilities,
   DownReason,

@@ -10,14 +10,8 @@ import type {
   WatchEvent,
 } from '@quorate/config-and-naming';
 import { InvalidOptionError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import {
-  databaseOption,
-  type SqlDatabase,
-  type SqlTransaction,
-  toSafeInteger,
-  withSchema,
-} from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { type SqlDatabase, type SqlTransaction, toSafeInteger } from '@quorate/sql';
+import { boundedDatabase, databaseOption, withSchema } from '@quorate/sql/internal';
 import { timeoutOption } from '../mirror/bounded-backend.js';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';

@@ -1,5 +1,5 @@
-import { deferred, drainOption, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
-import { type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
+import { deferred, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
+import { drainOption, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
 import { ConfigError } from '../errors.js';

@@ -1,5 +1,4 @@
 import {
-  drainOption,
   type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
@@ -11,7 +10,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { worstHealth } from '@quorate/runtime/internal';
+import { drainOption, worstHealth } from '@quorate/runtime/internal';
 import { boundedBackend, timeoutOption } from '../mirror/bounded-backend.js';
 import type { Backend, WatchEvent } from '../contract.js';
 import { checkTtl } from '../core/checked-writes.js';

@@ -1,6 +1,7 @@
-import { drainOption, type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
+import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   HealthTracker,
   Lease,
   type Loop,

@@ -1,4 +1,5 @@
-import { InvalidOptionError, isIdentifier, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { InvalidOptionError, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import { auditWrite } from './audit.js';
 import { entryOf } from '../mirror/bounded-backend.js';
 import type { Backend } from '../contract.js';

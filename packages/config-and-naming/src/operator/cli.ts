@@ -9,7 +9,7 @@ import {
 } from '@quorate/config-and-naming';
 import { readValues } from '@quorate/config-and-naming/file';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/cli';
+import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { call, type Given, lines } from './cli-client.js';
 import { diffValues, noteText } from '../core/releases.js';
 import { newestValues, rolloutOf } from '../core/rollout.js';

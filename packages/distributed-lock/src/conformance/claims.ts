@@ -1,5 +1,5 @@
 import { createLocks, type LockBackend, type LockStatus } from '@quorate/distributed-lock';
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { strict as assert } from 'node:assert';
 import { type Check, rejects } from './harness.js';
 

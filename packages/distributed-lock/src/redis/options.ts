@@ -1,4 +1,5 @@
-import { InvalidOptionError, isIdentifier } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 
 /** Checks the prefix of key names. A brace in it would make a cluster keep all locks in the same slot. */
 export function prefixOption(value: unknown): string {

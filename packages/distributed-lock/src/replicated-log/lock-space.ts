@@ -10,7 +10,8 @@ import type {
 } from '@quorate/distributed-lock';
 import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
 import type { ReplicatedLog } from '@quorate/replicated-log';
-import { describeError, describeValue, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { describeError, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { encodeLockCommand, type LockCommand, MAX_LEASE_MS } from '../core/lock-format.js';
 import { claimKey } from '../core/lock-table.js';
 import { keepLeases, type LeaseKeeper } from './lease-keeper.js';

@@ -1,6 +1,7 @@
 import { StaleFenceError } from '@quorate/distributed-lock';
 import { integerOption } from '@quorate/runtime';
-import { type SqlTransaction, toSafeInteger, transactionOption } from '@quorate/sql';
+import { type SqlTransaction, toSafeInteger } from '@quorate/sql';
+import { transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError, keyBytes, sqlKeyOption } from './lock-sql.js';
 import { sql } from '../sql.gen.js';
 

@@ -1,5 +1,6 @@
 /** Keeps fences rising when the tables go back to an earlier state, as after a restore. */
-import { databaseOption, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import type { SqlConnection, SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 
 const NOW_US = {
   postgres: '(extract(epoch from clock_timestamp()) * 1000000)::bigint',

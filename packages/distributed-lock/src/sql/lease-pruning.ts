@@ -1,12 +1,6 @@
 import { integerOption } from '@quorate/runtime';
-import {
-  databaseOption,
-  pruneInBatches,
-  type PruneOptions,
-  type SqlConnection,
-  type SqlDatabase,
-  toSafeInteger,
-} from '@quorate/sql';
+import { type PruneOptions, type SqlConnection, type SqlDatabase, toSafeInteger } from '@quorate/sql';
+import { databaseOption, pruneInBatches } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import type { PruneLeasesOptions } from './deprecated.js';
 

@@ -23,13 +23,8 @@ import {
   systemRuntime,
   type Timer,
 } from '@quorate/runtime';
-import {
-  databaseOption,
-  isRetryable,
-  type ServerDialect,
-  type SqlConnection,
-  type SqlDatabase,
-} from '@quorate/sql';
+import { isRetryable, type ServerDialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
 import { raiseFloor, warnOfSetback } from './fence-history.js';

@@ -1,5 +1,6 @@
 import { DeadlockError, LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
-import { describeValue, InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { isDeadlock, isLockTimeout, isUndefinedTable, type MigrationSet } from '@quorate/sql';
 import { sql } from '../sql.gen.js';
 

@@ -1,6 +1,7 @@
 import type { LockBackend, LockCapabilities } from '@quorate/distributed-lock';
 import { LockBackendError } from '@quorate/distributed-lock';
-import { describeValue, identifierOption } from '@quorate/runtime';
+import { identifierOption } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
 import { namedLockId } from '../core/advisory-id.js';
 import type { SessionDialect, SessionOperation } from './pinned-session.js';

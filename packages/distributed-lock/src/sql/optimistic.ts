@@ -3,8 +3,6 @@ import { VersionConflictError } from '@quorate/distributed-lock';
 import {
   type BackoffOptions,
   backoff,
-  backoffOptions,
-  describeValue,
   functionOption,
   integerOption,
   InvalidOptionError,
@@ -12,8 +10,8 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
+import { backoffOptions, describeValue } from '@quorate/runtime/internal';
 import {
-  databaseOption,
   isRetryable,
   quoteIdentifier,
   type SqlConnection,
@@ -22,6 +20,7 @@ import {
   type SqlTransaction,
   toSafeInteger,
 } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import { RowHeat } from '../core/row-heat.js';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 import { lockRows, placeholder, type RowFilter, tableName, type TableName, whereClause } from './row-lock.js';

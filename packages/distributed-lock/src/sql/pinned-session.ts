@@ -2,13 +2,13 @@ import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
 import {
   abortable,
   asError,
-  coalesce,
   deadline,
   type Deferred,
   deferred,
   onAbort,
   type Runtime,
 } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
 import { warnOfSetback } from './fence-history.js';
 

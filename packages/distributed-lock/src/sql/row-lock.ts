@@ -7,8 +7,8 @@ import {
   type SqlConnection,
   type SqlRow,
   type SqlTransaction,
-  transactionOption,
 } from '@quorate/sql';
+import { transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError } from './lock-sql.js';
 
 /** A table: its name, or a path such as `['schema', 'table']`. Quoted, and taken literally. */

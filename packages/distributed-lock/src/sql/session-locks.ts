@@ -11,7 +11,8 @@ import type {
 } from '@quorate/distributed-lock';
 import { LockClosedError } from '@quorate/distributed-lock';
 import { numberOption, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
-import { databaseOption, type ServerDialect, type SqlDatabase } from '@quorate/sql';
+import type { ServerDialect, SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import { asSqlLockError } from './lock-sql.js';
 import { PinnedSession, type SessionDialect } from './pinned-session.js';
 

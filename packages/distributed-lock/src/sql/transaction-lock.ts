@@ -1,6 +1,7 @@
 import { LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption } from '@quorate/runtime';
-import { type SqlTransaction, transactionOption } from '@quorate/sql';
+import type { SqlTransaction } from '@quorate/sql';
+import { transactionOption } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
 import { asTransactionLockError, sqlKeyOption } from './lock-sql.js';
 

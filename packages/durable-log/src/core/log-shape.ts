@@ -1,4 +1,4 @@
-import { describeValue, isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime';
+import { describeValue, isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import type { Entry, Index, PersistBatch, Term } from '../contract.js';
 import { CompactedError, InvalidBatchError } from '../errors.js';
 

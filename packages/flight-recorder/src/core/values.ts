@@ -1,6 +1,7 @@
 // Values as bytes: inputs of a core, and the core itself with its classes and cycles. A core never looks into a command, so
 // only its length is kept: recordings are small, and hold no data of the application.
-import { describeValue, QuorateError } from '@quorate/runtime';
+import { QuorateError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { CLASS_NAMES, PROTOTYPES } from './classes.js';
 

@@ -1,4 +1,4 @@
-import { mix32 } from '@quorate/hash-ring';
+import { mix32 } from '@quorate/hash-ring/internal';
 
 /**
  * The buckets of AnchorHash: algorithm 3 of the paper, with its names. `A[b]` is 0 while b works, and otherwise the

@@ -1,4 +1,5 @@
-import { describeValue, identifierOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { DuplicateNodeError, UnknownNodeError } from '../errors.js';
 import type { NodeSpec, PlacementChange, PlacementNode } from '../placement.js';
 

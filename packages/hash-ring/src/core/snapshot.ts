@@ -1,4 +1,5 @@
-import { isIdentifier, InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { PlacementNode } from '../placement.js';
 import { compareIds, isWeight } from './members.js';

@@ -1,4 +1,5 @@
-import { describeValue, InvalidOptionError, isIdentifier } from '@quorate/runtime';
+import { InvalidOptionError } from '@quorate/runtime';
+import { describeValue, isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { type Hlc, hlcOption, MAX_HLC_LOGICAL } from './hlc.js';
 import { header, type NodeId, nodeOption, readHeader, readNode } from './node-id.js';

@@ -1,4 +1,5 @@
-import { identifierOption, isIdentifier } from '@quorate/runtime';
+import { identifierOption } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import type { ByteReader } from '@quorate/runtime/bytes';
 
 /** The name of a process or replica: 1 to 255 bytes of UTF-8 without control characters, unique in its system. */

@@ -1,5 +1,4 @@
 import {
-  drainOption,
   errorCode,
   errorReporter,
   type ErrorReportOptions,
@@ -9,7 +8,13 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, HealthTracker, withDeadline, worstHealth } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  drainOption,
+  HealthTracker,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';

@@ -1,11 +1,5 @@
-import {
-  abortable,
-  coalesce,
-  DeadlineError,
-  type Deadlines,
-  deferred,
-  describeError,
-} from '@quorate/runtime';
+import { abortable, DeadlineError, deferred, describeError } from '@quorate/runtime';
+import { coalesce, type Deadlines } from '@quorate/runtime/internal';
 import { BrokerError } from '@quorate/outbox-and-event-sync';
 
 /** A message that a client of `mqtt` has received. */

@@ -5,7 +5,6 @@
  */
 import {
   booleanOption,
-  Deadlines,
   deferred,
   identifierOption,
   integerOption,
@@ -16,6 +15,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,

@@ -3,15 +3,8 @@
  *
  * @packageDocumentation
  */
-import {
-  Alarm,
-  coalesce,
-  numberOption,
-  onAbort,
-  optionNames,
-  randomId,
-  systemRuntime,
-} from '@quorate/runtime';
+import { numberOption, onAbort, optionNames, randomId, systemRuntime } from '@quorate/runtime';
+import { Alarm, coalesce } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -24,8 +17,8 @@ import {
   type NotificationListener,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
-import { databaseOption, type MigrationSet, type SqlDatabase } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import type { MigrationSet, SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { headersOf } from './headers.js';
 import { timeoutOption } from './timeout.js';

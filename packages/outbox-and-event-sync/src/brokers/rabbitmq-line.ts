@@ -1,4 +1,5 @@
-import { abortable, DeadlineError, type Deadlines, onAbort } from '@quorate/runtime';
+import { abortable, DeadlineError, onAbort } from '@quorate/runtime';
+import type { Deadlines } from '@quorate/runtime/internal';
 import { BrokerError } from '@quorate/outbox-and-event-sync';
 import { unavailable } from './unavailable.js';
 

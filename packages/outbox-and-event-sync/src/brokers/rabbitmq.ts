@@ -6,7 +6,6 @@
 import {
   abortable,
   choiceOption,
-  Deadlines,
   deferred,
   describeError,
   type Health,
@@ -17,7 +16,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
+import { Deadlines, type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,

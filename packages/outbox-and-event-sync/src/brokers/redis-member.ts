@@ -1,4 +1,5 @@
-import { coalesce, onAbort, randomId, type Runtime } from '@quorate/runtime';
+import { onAbort, randomId, type Runtime } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import { type Redis, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
 import type { BrokerRecord, ConsumeRequest, MemberPort } from '@quorate/outbox-and-event-sync';
 import { headersOf } from './headers.js';

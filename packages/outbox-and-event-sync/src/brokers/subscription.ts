@@ -1,15 +1,11 @@
 import {
   abortable,
-  backoffDelayMs,
   type BackoffOptions,
-  backoffOptions,
   choiceOption,
   deadline,
   type Deferred,
   deferred,
   describeError,
-  describeValue,
-  drainOption,
   errorReporter,
   type ErrorReporter,
   type ErrorReportOptions,
@@ -26,7 +22,11 @@ import {
   withSpan,
 } from '@quorate/runtime';
 import {
+  backoffDelayMs,
+  backoffOptions,
   CLOSE_GRACE_MS,
+  describeValue,
+  drainOption,
   FairShare,
   HealthTracker,
   type Slot,

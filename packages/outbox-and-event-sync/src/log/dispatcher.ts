@@ -8,7 +8,8 @@
  * ```
  */
 import { setMaxListeners } from 'node:events';
-import { abortable, Alarm, describeValue, type Health, sleep } from '@quorate/runtime';
+import { abortable, type Health, sleep } from '@quorate/runtime';
+import { Alarm, describeValue } from '@quorate/runtime/internal';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';

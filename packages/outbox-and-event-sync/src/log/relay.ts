@@ -1,6 +1,5 @@
 /** A relay that reads PostgreSQL's write-ahead log instead of a table. */
 import {
-  drainOption,
   errorCode,
   errorReporter,
   functionOption,
@@ -10,6 +9,7 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   HealthTracker,
   type Loop,
   settleWithin,
@@ -17,8 +17,8 @@ import {
   type Turn,
   worstHealth,
 } from '@quorate/runtime/internal';
-import { databaseOption, type SqlDatabase, sqlStateOf } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { type SqlDatabase, sqlStateOf } from '@quorate/sql';
+import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
 import { pgChanges, type PgChangeStream, type PgReplicationClient } from '@quorate/sql/pg-changes';
 import { LeaseLostError, RelayStateError } from '../errors.js';
 import { Failures } from '../failures.js';

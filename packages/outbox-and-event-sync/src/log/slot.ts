@@ -1,13 +1,7 @@
 /** The replication slot that keeps messages in PostgreSQL's write-ahead log until a relay has published them. */
 import { errorCode, InvalidOptionError, retry, systemRuntime } from '@quorate/runtime';
-import {
-  connectionOption,
-  databaseOption,
-  isUniqueViolation,
-  type SqlConnection,
-  type SqlDatabase,
-  sqlStateOf,
-} from '@quorate/sql';
+import { isUniqueViolation, type SqlConnection, type SqlDatabase, sqlStateOf } from '@quorate/sql';
+import { connectionOption, databaseOption } from '@quorate/sql/internal';
 import { OutboxError } from '../errors.js';
 
 /** PostgreSQL streams nothing without a publication. This one has no tables. */

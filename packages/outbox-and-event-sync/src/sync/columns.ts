@@ -3,7 +3,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { OutboxError } from '@quorate/outbox-and-event-sync';
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { ServerDialect } from '@quorate/sql';
 import { exactText } from './exact-values.js';
 

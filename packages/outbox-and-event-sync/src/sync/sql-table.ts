@@ -1,14 +1,13 @@
 /** A table as the source or the target of a synchronisation. */
 import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
 import {
-  databaseOption,
   quoteIdentifier,
   type SqlConnection,
   type SqlDatabase,
   type SqlRow,
   type SqlTransaction,
-  transactionOption,
 } from '@quorate/sql';
+import { databaseOption, transactionOption } from '@quorate/sql/internal';
 import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
 import { mergeRows, type Rule } from './merge-rows.js';
 import type { Merge } from './merge.js';

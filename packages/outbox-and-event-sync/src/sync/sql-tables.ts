@@ -1,8 +1,8 @@
 /** Several tables as the target of one log. */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
-import { databaseOption, type SqlConnection, type SqlDatabase, type SqlRow } from '@quorate/sql';
-import { parentsFirst } from '@quorate/sql/internal';
+import type { SqlConnection, SqlDatabase, SqlRow } from '@quorate/sql';
+import { databaseOption, parentsFirst } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from './contract.js';
 import { type Copy, loadRows, replayChanges } from './replay-log.js';
 import { clearTables, sqlTarget, TIMEOUT_MS } from './sql-target.js';

@@ -1,7 +1,7 @@
 /** The receive step in SQL: rows and position in one transaction. */
 import { createHash } from 'node:crypto';
 import { OutboxError } from '@quorate/outbox-and-event-sync';
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import {
   isUniqueViolation,
   type SqlConnection,
@@ -9,9 +9,8 @@ import {
   type SqlRow,
   type SqlTransaction,
   type TransactionOptions,
-  withSchema,
 } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
+import { withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { useExactText, verb } from './statements.js';
 import { historyToSave, savedHistory } from './table-history.js';

@@ -1,13 +1,12 @@
 /** A synchronisation in the background of a service. */
 import {
-  drainOption,
   errorReporter,
   type ErrorReportOptions,
   type HealthSource,
   numberOption,
   systemRuntime,
 } from '@quorate/runtime';
-import { startLoop, worstHealth } from '@quorate/runtime/internal';
+import { drainOption, startLoop, worstHealth } from '@quorate/runtime/internal';
 import { Run, type SynchronizeOptions } from './synchronize.js';
 
 /** Options of {@link startSync}. */

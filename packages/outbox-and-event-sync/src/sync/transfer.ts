@@ -1,5 +1,6 @@
 /** The transfer step: a target in another process, over anything that answers bytes with bytes. */
-import { functionOption, isIdentifier } from '@quorate/runtime';
+import { functionOption } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import type { ChangeBatch, Conflict, SyncTarget } from './contract.js';
 import { exactText, remember } from './exact-values.js';
 import { decodeFrame, encodeFrame } from './frame.js';

@@ -18,7 +18,8 @@ import {
   syncSchema,
   type Version,
 } from '@quorate/outbox-and-event-sync/sync';
-import { databaseOption, migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
+import { migrate, type SqlDatabase, type SqlRow } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
 import { postgresDatabase } from '@quorate/sql/postgres';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';

@@ -1,4 +1,4 @@
-import { isIdentifier } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import type { NodeId } from '@quorate/transport';
 import type { Membership } from '../contract.js';

@@ -1,5 +1,5 @@
 /** The messages between the members of a group with a primary; docs/formats.md has their layout. */
-import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime';
+import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { ReplicationError, type ReplicationErrorCode } from '../errors.js';
 import type { Entry } from '../store.js';

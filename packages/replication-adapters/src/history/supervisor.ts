@@ -9,9 +9,10 @@
  *
  * So a change under a running node takes the same path as one between two processes, with more knowledge.
  */
-import { asError, drainOption, type Health, type Runtime } from '@quorate/runtime';
+import { asError, type Health, type Runtime } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  drainOption,
   HealthTracker,
   type Loop,
   settleWithin,

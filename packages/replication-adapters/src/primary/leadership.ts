@@ -1,4 +1,4 @@
-import { DeadlineEntry, Deadlines } from '@quorate/runtime';
+import { DeadlineEntry, Deadlines } from '@quorate/runtime/internal';
 import { Condition } from '../condition.js';
 import {
   announcement,

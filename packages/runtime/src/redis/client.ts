@@ -1,11 +1,6 @@
 /** The user's client: its checks, its commands, and the connections that we open like it. */
-import {
-  describeValue,
-  InvalidOptionError,
-  numberOption,
-  type Runtime,
-  systemRuntime,
-} from '@quorate/runtime';
+import { InvalidOptionError, numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { type Call, RedisCommands } from './commands.js';
 import type { Driver } from './driver.js';
 import { RedisError } from './error.js';

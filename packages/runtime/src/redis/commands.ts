@@ -1,5 +1,6 @@
 /** Commands and scripts with a deadline, on the user's client or on a connection of our own. */
-import { asError, Deadlines, onAbort, type Runtime } from '@quorate/runtime';
+import { asError, onAbort, type Runtime } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import { createHash } from 'node:crypto';
 import type { RedisArgument, RedisCommand, RedisResult, Sender } from './driver.js';
 

@@ -1,4 +1,4 @@
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import type { Dialect } from '../contract.js';
 import { SqlError } from '../errors.js';
 

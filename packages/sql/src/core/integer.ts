@@ -1,4 +1,4 @@
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { SqlError } from '../errors.js';
 
 /** A number from the database that JavaScript cannot hold exactly. Code `UNSAFE_INTEGER`. */

@@ -3,10 +3,10 @@ import {
   migrate,
   type Migration,
   printMigrations,
-  splitStatements,
   type SqlDatabase,
   sqlStateOf,
 } from '@quorate/sql';
+import { splitStatements } from '@quorate/sql/internal';
 import { describe, expect, test } from 'vitest';
 
 /** A script whose statements use each other's tables. Names are the test's own, as the database is shared. */

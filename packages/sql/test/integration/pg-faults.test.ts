@@ -1,4 +1,5 @@
-import { adoptTransaction, migrate, sqlConnection } from '@quorate/sql';
+import { adoptTransaction, migrate } from '@quorate/sql';
+import { sqlConnection } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase } from '@quorate/testing';
 import pg from 'pg';

@@ -2,8 +2,6 @@
 import { createHash } from 'node:crypto';
 import {
   choiceOption,
-  describeValue,
-  drainOption,
   errorReporter,
   type Health,
   identifierOption,
@@ -15,16 +13,9 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  databaseOption,
-  type Dialect,
-  pruneInBatches,
-  type PruneOptions,
-  type SqlDatabase,
-  type SqlTransaction,
-  transactionOption,
-} from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { describeValue, drainOption } from '@quorate/runtime/internal';
+import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
 import type {
   BeginOptions,
   BeginResult,

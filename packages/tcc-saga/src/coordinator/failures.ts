@@ -1,4 +1,5 @@
-import { type ErrorReporter, describeValue, errorCode } from '@quorate/runtime';
+import { type ErrorReporter, errorCode } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import {
   type AttemptFailedEvent,
   type CoordinatorErrorEvent,

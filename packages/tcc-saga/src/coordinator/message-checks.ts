@@ -1,5 +1,5 @@
 /** Refuses signals and orders that can have no effect, so that their sender learns of it. */
-import { describeValue } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
 import { graphOf } from '../core/rerun.js';
 import type { SagaRecord } from '../core/saga.js';
 import type { AnyDefinition } from '../definition/definition.js';

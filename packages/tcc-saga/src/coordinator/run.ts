@@ -1,5 +1,4 @@
 import {
-  backoffDelayMs,
   DeadlineError,
   deferred,
   describeError,
@@ -11,7 +10,7 @@ import {
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { Lease } from '@quorate/runtime/internal';
+import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
 import type { BarrierOp } from '../core/barrier.js';
 import type { Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';

@@ -1,7 +1,6 @@
 import type { SqlTransaction } from '@quorate/sql';
 import {
   type BackoffOptions,
-  backoffDelayMs,
   functionOption,
   identifierOption,
   integerOption,
@@ -9,6 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
+import { backoffDelayMs } from '@quorate/runtime/internal';
 import type { CancelReason, TccOp } from '../core/tcc.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
 import { MAX_MS } from '../stores/store.js';

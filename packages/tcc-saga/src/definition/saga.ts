@@ -1,7 +1,6 @@
 import type { SqlTransaction } from '@quorate/sql';
 import {
   type BackoffOptions,
-  backoffOptions,
   functionOption,
   identifierOption,
   integerOption,
@@ -9,6 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
+import { backoffOptions } from '@quorate/runtime/internal';
 import type { SagaReason, StepPlan } from '../core/saga.js';
 import type { CompensationContext, StepContext, StepOptions, WaitForOptions } from './step.js';
 import { MAX_MS } from '../stores/store.js';

@@ -11,21 +11,10 @@
  *
  * The local transaction and the check compete for one row, so exactly one of them wins. After dtm's "two-phase message" (2021).
  */
-import {
-  describeValue,
-  functionOption,
-  InvalidOptionError,
-  numberOption,
-  optionNames,
-} from '@quorate/runtime';
-import {
-  databaseOption,
-  type Dialect,
-  type ServerDialect,
-  type SqlDatabase,
-  type SqlTransaction,
-} from '@quorate/sql';
-import { DIALECTS, workLimits, workTransaction } from '@quorate/sql/internal';
+import { functionOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import type { Dialect, ServerDialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { databaseOption, DIALECTS, workLimits, workTransaction } from '@quorate/sql/internal';
 import { barrier } from '../participant/barrier.js';
 import type { Coordinator } from '../coordinator/contract.js';
 import { BranchRefused, TccSagaError } from '../errors.js';

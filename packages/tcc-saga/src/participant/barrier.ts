@@ -1,14 +1,11 @@
+import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
 import {
   connectionOption,
-  type Dialect,
+  DIALECTS,
   pruneInBatches,
-  type PruneOptions,
-  type SqlConnection,
-  type SqlTransaction,
   transactionOption,
   withSchema,
-} from '@quorate/sql';
-import { DIALECTS } from '@quorate/sql/internal';
+} from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
 import { SuspendedError } from '../errors.js';

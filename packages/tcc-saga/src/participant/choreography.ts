@@ -16,14 +16,8 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import {
-  databaseOption,
-  type Dialect,
-  type ServerDialect,
-  type SqlDatabase,
-  type SqlTransaction,
-} from '@quorate/sql';
-import { DIALECTS, workLimits } from '@quorate/sql/internal';
+import type { Dialect, ServerDialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { databaseOption, DIALECTS, workLimits } from '@quorate/sql/internal';
 import { BranchRefused } from '../errors.js';
 import { decideOnce } from './participant.js';
 import { decodeFields, encodeFields, isObject } from '../values.js';

@@ -3,14 +3,14 @@
  * definition does not depend on where its participants run.
  */
 import { choiceOption, describeError, functionOption, optionNames } from '@quorate/runtime';
+import type { Dialect, ServerDialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import {
   databaseOption,
-  type Dialect,
-  type ServerDialect,
-  type SqlDatabase,
-  type SqlTransaction,
-} from '@quorate/sql';
-import { DIALECTS, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
+  DIALECTS,
+  workLimits,
+  type WorkLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
 import type { BarrierCall } from './barrier-call.js';
 import { barrier } from './barrier.js';
 import { type BarrierOp, undoOf } from '../core/barrier.js';

@@ -2,7 +2,7 @@
  * The last write of an instance and its hook, in one transaction, which instances that end at the same time may share.
  * `bench/tcc.ts` measures what sharing gains.
  */
-import { coalesce } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { workTransaction } from '@quorate/sql/internal';
 import type { EndHook, Store, Stored, StoreOptions, StoreRow } from './store.js';

@@ -1,6 +1,6 @@
-import { coalesce } from '@quorate/runtime';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
-import { NOW_MS, textOf } from '@quorate/sql/internal';
+import { coalesce } from '@quorate/runtime/internal';
+import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,

@@ -1,5 +1,6 @@
-import { coalesce } from '@quorate/runtime';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase, withSchema } from '@quorate/sql';
+import { coalesce } from '@quorate/runtime/internal';
+import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { withSchema } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
 import {

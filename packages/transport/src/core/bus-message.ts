@@ -1,6 +1,6 @@
 /** The messages of links over a broker; docs/formats.md has their layout. */
 import { createHash } from 'node:crypto';
-import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime';
+import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { FIFO_OVERHEAD } from './fifo.js';
 

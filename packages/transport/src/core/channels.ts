@@ -1,4 +1,5 @@
-import { identifierOption, isIdentifier } from '@quorate/runtime';
+import { identifierOption } from '@quorate/runtime';
+import { isIdentifier } from '@quorate/runtime/internal';
 import type { Message, RequestContext } from '../contract.js';
 import { encodeName } from './envelope.js';
 

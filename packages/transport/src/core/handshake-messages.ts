@@ -1,4 +1,5 @@
-import { isIdentifier, MAX_IDENTIFIER_BYTES, type QuorateError } from '@quorate/runtime';
+import type { QuorateError } from '@quorate/runtime';
+import { isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import type { NodeId } from '../contract.js';
 import { encodeFrame, FrameKind } from './frame.js';

@@ -1,5 +1,5 @@
 /** The packets of gossip; docs/formats.md has their layout. */
-import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime';
+import { MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { type GossipRecord, STATES } from './records.js';
 

@@ -5,7 +5,6 @@
 // commits also renew a lease on this member's own clock. Without a valid lease the member hands nothing to its handlers.
 import {
   abortable,
-  coalesce,
   deferred,
   describeError,
   type Health,
@@ -13,7 +12,14 @@ import {
   retry,
   type Runtime,
 } from '@quorate/runtime';
-import { HealthTracker, Lease, type Loop, settleWithin, startLoop } from '@quorate/runtime/internal';
+import {
+  coalesce,
+  HealthTracker,
+  Lease,
+  type Loop,
+  settleWithin,
+  startLoop,
+} from '@quorate/runtime/internal';
 import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
 import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
 import { fromKafka } from './records.js';
