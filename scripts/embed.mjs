@@ -99,7 +99,13 @@ for (const name of readdirSync(join(root, 'examples'))) {
 }
 
 // Tables that are generated from sources need the loader of TypeScript.
-for (const table of ['lock-backends.mjs', 'replication-modes.mjs', 'links.mjs', 'config-backends.mjs']) {
+for (const table of [
+  'lock-backends.mjs',
+  'replication-modes.mjs',
+  'links.mjs',
+  'config-backends.mjs',
+  'headline-figures.mjs',
+]) {
   const script = join(import.meta.dirname, table);
   const { status } = spawnSync(
     process.execPath,

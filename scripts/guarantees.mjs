@@ -1,4 +1,4 @@
-// Lists every row of the guarantee tables in the READMEs with the tests that fail if the row becomes false:
+// Lists every row of the guarantee tables in the READMEs and in docs/<package>/ with the tests that fail if it becomes false:
 // `npm run guarantees`. Fails if a row has no test. A package lists its tests in `test/guarantees.json`, by the first
 // cell of the row, as "file below packages: a part of the title".
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -22,7 +22,9 @@ const fail = (text) => {
 
 for (const name of readdirSync(join(root, 'packages'))) {
   const folder = join(root, 'packages', name);
-  const rows = guaranteesOf(read(join(folder, 'README.md')));
+  const manual = join(root, 'docs', name);
+  const topics = existsSync(manual) ? readdirSync(manual).map((topic) => join(manual, topic)) : [];
+  const rows = [join(folder, 'README.md'), ...topics].flatMap((page) => guaranteesOf(read(page)));
   if (rows.length === 0) continue;
   console.log(`\n@quorate/${name}`);
   const named = JSON.parse(read(join(folder, 'test/guarantees.json')) || '{}');
@@ -37,7 +39,7 @@ for (const name of readdirSync(join(root, 'packages'))) {
     }
   }
   for (const row of Object.keys(named)) {
-    if (!rows.includes(row)) fail(`the README has no row ${JSON.stringify(row)} any more`);
+    if (!rows.includes(row)) fail(`no page has the row ${JSON.stringify(row)} any more`);
   }
 }
 console.log(failures === 0 ? '\nEvery guarantee has a test.' : `\n${failures} failures`);

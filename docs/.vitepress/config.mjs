@@ -13,8 +13,9 @@ const sections = {
   Packages: below('packages/').filter(isPublished),
   ...Object.fromEntries(manuals.map((folder) => [folder.slice('docs/'.length), below(`${folder}/`)])),
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
+  Benchmarks: ['BENCHMARKS.md', ...docs('benchmarks')],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [...docs('operations', 'upgrading'), 'SECURITY.md'],
+  'Run it': [...docs('operations', 'positions', 'upgrading'), 'SECURITY.md'],
   Examples: below('examples/'),
 };
 sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));

@@ -15,6 +15,7 @@ afterAll(() => {
 const pages = [
   'README.md',
   'docs/start.md',
+  'docs/operations.md',
   ...readdirSync(join(root, 'docs/guides')).map((name) => `docs/guides/${name}`),
   ...readdirSync(join(root, 'packages')).flatMap((name) => [
     `packages/${name}/README.md`,

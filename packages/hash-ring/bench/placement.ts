@@ -1,9 +1,7 @@
 // Measures every placement in a process of its own, so that none is compiled for the call sites of another, and
 // prints what they do relative to each other. The subjects take turns, and the best of each one's passes counts: what else
 // runs on the machine only ever slows one down. CPU time counts, not time on the clock.
-// `--write` puts the tables into docs/choosing-a-placement.md.
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { type Subject, subjects } from './subjects.js';
 
@@ -274,14 +272,5 @@ if (flag === '--rates' || flag === '--costs') {
   process.stdout.write(JSON.stringify(measure(entry.create)));
   if (sink < 0) process.exitCode = 1;
 } else {
-  const results = measureAll();
-  const text = report(results);
-  console.log(text);
-  if (flag === '--write') {
-    const page = new URL('../../../docs/choosing-a-placement.md', import.meta.url);
-    const begin = '<!-- measured: npm run bench -w @quorate/hash-ring -- --write -->';
-    const [before = '', rest = ''] = readFileSync(page, 'utf8').split(begin);
-    const end = '<!-- end of measured -->';
-    writeFileSync(page, `${before}${begin}\n\n${text}\n\n${end}${rest.split(end)[1] ?? ''}`);
-  }
+  console.log(report(measureAll()));
 }
