@@ -1,19 +1,20 @@
 /** The collect step over PostgreSQL's logical replication: a full load, then every change, without a gap. */
-import { identifierOption, InvalidOptionError } from '@quorate/runtime';
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { errorReporter, identifierOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import type { SqlRow } from '@quorate/sql';
 import {
+  type PgChangeBatch,
   pgChanges,
   type PgChangesOptions,
-  type PgRow,
-  type PgTable,
-  UNCHANGED,
+  type PgPublishedTable,
 } from '@quorate/sql/pg-changes';
-import type { Change, SyncSource } from './contract.js';
-import { fromJsonText, JSON_TYPE_OIDS } from './json-columns.js';
-import { versionOf } from './version.js';
+import type { ChangeBatch, SyncSource } from './contract.js';
+import { LogTable, pickTable } from './log-table.js';
+
+type StreamOptions = Omit<PgChangesOptions, 'signal' | 'checkpoint' | 'tables' | 'timeZone' | 'combine'>;
 
 /** Options of {@link pgChangesSource}: those of `pgChanges`, and the table. */
-export interface PgChangesSourceOptions extends Omit<PgChangesOptions, 'signal'> {
+export interface PgChangesSourceOptions extends StreamOptions {
   /** A table of the publication, as `name` or `schema.name`. Its other tables are ignored. */
   readonly table: string;
   /** The column with the primary key. */
@@ -22,64 +23,121 @@ export interface PgChangesSourceOptions extends Omit<PgChangesOptions, 'signal'>
   readonly version: string;
 }
 
+/** Options of {@link pgTablesSource}: those of `pgChanges`, and the tables. */
+export interface PgTablesSourceOptions extends StreamOptions {
+  /**
+   * Tables of the publication, each as `name` or `schema.name`.
+   * @defaultValue all of them
+   */
+  readonly tables?: readonly string[];
+}
+
 /**
- * A source that never ends: all rows of a table, then each transaction as a batch, acknowledged when the target has it. After a
- * crash the last transactions may come again, in their order.
+ * A source that never ends: all rows of a table, then its transactions, each exactly once. Small ones share a batch. When the
+ * target or the server has gone back in time, the load begins anew.
  *
  * The target has to hold nothing but this copy: a TRUNCATE empties it, and so does a full load that begins anew. Updates lack
  * large values that did not change; set `replica identity full` if the validation needs them.
  */
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
   const { table, key, version, ...stream } = options;
-  const { types } = stream;
-  if (types !== undefined)
-    stream.types = {
-      getTypeParser(oid) {
-        const parse = types.getTypeParser(oid);
-        return JSON_TYPE_OIDS.includes(oid) ? (text) => fromJsonText(text, parse) : parse;
-      },
-    };
   for (const [option, name] of Object.entries({ table, key, version })) identifierOption(option, name);
-  const isOurs = ({ schema, name }: PgTable): boolean => table === name || table === `${schema}.${name}`;
-  const keyOf = (row: PgRow): string => {
-    if (!Object.hasOwn(row, key))
-      throw new InvalidOptionError('key', key, `the replica identity of ${table}`);
-    return String(row[key]);
-  };
-  const deletion = (old: PgRow): Change<SqlRow> => ({ key: keyOf(old), version: undefined, row: undefined });
-  const upsert = (row: PgRow, old: PgRow = row): Change<SqlRow>[] => {
-    // With `replica identity full` the former row has the values that were not sent again.
-    const sent = Object.entries(row)
-      .map(([name, value]) => [name, value === UNCHANGED ? (old[name] ?? value) : value] as const)
-      .filter(([, value]) => value !== UNCHANGED);
-    const change = {
-      key: keyOf(row),
-      version: versionOf(version, row[version]),
-      row: Object.fromEntries(sent),
-      ...(sent.length < Object.keys(row).length && { base: keyOf(old) }),
-    };
-    return keyOf(old) === change.key ? [change] : [change, deletion(old)];
-  };
+  return logSource(stream, 'one', (published) => [
+    new LogTable(pickTable(published, table), stream.types, { key, version }),
+  ]);
+}
+
+/**
+ * Like {@link pgChangesSource} for any number of tables on one slot, with any primary key or none, and without versions. Each
+ * change names its `table`. The target is `sqlTables`, or `sqlTable` for a single one, and must be empty at first.
+ */
+export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRow> {
+  const { tables, ...stream } = options;
+  if (tables !== undefined && (!Array.isArray(tables) || tables.length === 0))
+    throw new InvalidOptionError('tables', tables, 'an array of at least one name');
+  return logSource({ maxChanges: 5_000, ...stream }, 'many', (published) => {
+    const picked = options.tables?.map((name) => pickTable(published, name)) ?? published;
+    if (picked.length === 0)
+      throw new OutboxError(
+        'TABLE_NOT_PUBLISHED',
+        `publication ${stream.publication} has no tables; add them with \`alter publication\``,
+      );
+    return [...new Set(picked)].map((table) => new LogTable(table, stream.types));
+  });
+}
+
+function logSource(
+  options: StreamOptions,
+  form: 'one' | 'many',
+  pick: (published: readonly PgPublishedTable[]) => readonly LogTable[],
+): SyncSource<SqlRow> {
+  // The parsers are applied later, where the text is kept beside their values.
+  const stream = { ...options };
+  delete stream.types;
+  const report = errorReporter(options.runtime ?? systemRuntime, options);
   return {
-    async *collect(after, signal) {
+    async *collect(after, signal, run) {
       let position = after;
-      // The slot decides where to begin: a saved position could skip changes after a fail-over.
-      for await (const batch of pgChanges({ ...stream, ...(signal && { signal }) })) {
-        // Rows of an earlier load may have been deleted since, and no change will say so.
-        let reset = batch.snapshot && batch.first && position !== undefined;
-        let changes: Change<SqlRow>[] = [];
-        for (const change of batch.changes) {
-          if (change.kind === 'truncate' && change.tables.some(isOurs)) [reset, changes] = [true, []];
-          if (!('table' in change) || !isOurs(change.table)) continue;
-          if (change.kind === 'delete') changes.push(deletion(change.old));
-          else changes.push(...upsert(change.row, change.kind === 'update' ? change.old : undefined));
-        }
-        if (reset || changes.length > 0) {
-          position = batch.position?.toString() ?? position ?? '0';
-          yield { changes, position, reset };
-        }
+      let tables: readonly LogTable[] = [];
+      let isReload = false;
+      const batches = pgChanges({
+        ...stream,
+        ...(signal && { signal }),
+        timeZone: 'UTC',
+        combine: true,
+        checkpoint: async () => (position = run === undefined ? position : await run.position()),
+        tables(published) {
+          const isFirst = tables.length === 0;
+          tables = pick(published);
+          const unpublished = tables[0]?.published.unpublished ?? [];
+          if (isFirst && unpublished.length > 0)
+            report(
+              new OutboxError(
+                'PUBLICATION_PARTIAL',
+                `publication ${stream.publication} leaves out ${unpublished.join(', ')}`,
+              ),
+              'the copy will not equal the source',
+            );
+          return tables.map((table) => table.published);
+        },
+      });
+      run?.watch(batches);
+      for await (const batch of batches) {
+        const begins = batch.snapshot && batch.first;
+        // A whole copy stays readable until the next one is whole. A first load is stored batch by batch.
+        if (begins) isReload = position !== undefined && !position.includes(' copying ');
+        yield {
+          ...changesOf(batch, tables, form),
+          // Rows of an earlier load may have been deleted since, and no change will say so.
+          ...(begins && position !== undefined && { reset: true }),
+          ...(begins &&
+            position === undefined &&
+            (form === 'many' || batch.again === true) && { expectsEmpty: true }),
+          more: batch.position === undefined && (isReload || !batch.snapshot),
+          log: batch.snapshot ? 'rows' : 'changes',
+          tables: tables.map((table) => table.describe()),
+          position: (position = batch.checkpoint ?? ''),
+        };
         batch.acknowledge();
       }
     },
   };
+}
+
+function changesOf(
+  batch: PgChangeBatch,
+  tables: readonly LogTable[],
+  form: 'one' | 'many',
+): Pick<ChangeBatch<SqlRow>, 'changes' | 'reset' | 'truncated'> {
+  let changes: ChangeBatch<SqlRow>['changes'][number][] = [];
+  const truncated = new Set<string>();
+  for (const change of batch.changes) {
+    if (change.kind === 'truncate') {
+      const ids = tables.filter((table) => change.tables.some((one) => table.is(one))).map(({ id }) => id);
+      for (const id of ids) truncated.add(id);
+      changes = changes.filter(({ table }) => table !== undefined && !ids.includes(table));
+    } else if (change.kind !== 'message')
+      tables.find((table) => table.is(change.table))?.convert(change, changes);
+  }
+  return form === 'one' ? { changes, reset: truncated.size > 0 } : { changes, truncated: [...truncated] };
 }
