@@ -19,6 +19,7 @@ async function beside(script) {
   return code === 0 ? [] : [`scripts/docs/${script} failed; see above`];
 }
 
+await import('./error-codes.mjs');
 const api = beside('api.mjs');
 const blocks = api.then(() => beside('code-blocks.mjs'));
 await drawTraces(generated);

@@ -23,13 +23,17 @@ function declared(file: string): ReadonlySet<string> {
 }
 
 describe('docs/journeys.md', () => {
-  it('follows a lock, a proposal, an event, a TCC branch, a transaction over two databases, a request and a seed', () => {
+  it('follows the main operations', () => {
     expect(journeys.map(({ title }) => title)).toEqual([
       'A lock',
       'A proposal',
       'An event',
+      'A subscription',
       'A TCC branch',
+      'A saga step',
       'A transaction over two databases',
+      'A replicated write',
+      'A configuration change',
       'A request',
       'A seed',
     ]);

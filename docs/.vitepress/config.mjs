@@ -15,7 +15,7 @@ const sections = {
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
   Benchmarks: ['BENCHMARKS.md', ...docs('benchmarks')],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [...docs('operations', 'positions', 'upgrading'), 'SECURITY.md'],
+  'Run it': [...docs('operations', 'errors', 'positions', 'upgrading'), 'SECURITY.md'],
   Examples: below('examples/'),
 };
 sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));
