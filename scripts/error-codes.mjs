@@ -54,10 +54,10 @@ function codesOf(name) {
         CREATES.test(node.expression.getText())
       ) {
         const [code, message] = node.arguments ?? [];
-        if (isCode(code) && message !== undefined)
+        if (isCode(code) && (message !== undefined || ts.isNewExpression(node)))
           note(code.text, {
             meaning: commentOfClass(node),
-            message: isHelper(node) ? undefined : messageOf(message),
+            message: message === undefined || isHelper(node) ? undefined : messageOf(message),
           });
         else if (code !== undefined && ts.isConditionalExpression(code))
           for (const one of [code.whenTrue, code.whenFalse].filter(isCode)) note(one.text, {});
