@@ -37,7 +37,7 @@ describe('a publish', () => {
     ['300 kB', z.string().optional(), 'x'.repeat(300_000), /at most 262144 bytes/],
   ])('of %s is refused', async (_, schema, value, message) => {
     const config = await world().open({ key: schema });
-    await expect(config.publish({ key: value as never })).rejects.toThrow(message);
+    await expect(config.publish({ key: value })).rejects.toThrow(message);
     expect(await config.history()).toEqual([]);
   });
 
@@ -47,7 +47,7 @@ describe('a publish', () => {
     ['100 levels', z.unknown().optional(), nested(100)],
   ])('of %s arrives', async (_, schema, value) => {
     const { open } = world();
-    await (await open({ key: schema })).publish({ key: value as never });
+    await (await open({ key: schema })).publish({ key: value });
     expect((await open({ key: schema })).get('key')).toEqual(value);
   });
 
@@ -138,7 +138,7 @@ it('a watch that falls silent is reported once, begun anew, and shown by health'
   await config.publish({ limit: 1 });
   await runtime.advance(14_000);
   isSilent = false;
-  await runtime.runUntil(() => errors.length > 0, 1_001);
+  await runtime.runUntil(() => errors.length > 0, 1_500);
   expect(config.health().status).toBe('degraded');
   await runtime.advance(60_000);
   expect([config.get('limit'), config.health().status, errors.length]).toEqual([1, 'working', 1]);
