@@ -42,14 +42,23 @@ export class SuspendedError extends TccSagaError {
   }
 }
 
-/** No instance has this id: it was never begun, its transaction has not committed, or it was pruned. Code `SAGA_NOT_FOUND`. */
+/**
+ * No instance has this id: it was never begun, its transaction has not committed, or it was pruned. For a signal or an order,
+ * also one that has ended. Code `SAGA_NOT_FOUND`.
+ */
 export class SagaNotFoundError extends TccSagaError {
   static override readonly brand: string = '@quorate/tcc-saga#SagaNotFoundError';
 
   readonly id: string;
 
-  constructor(id: string) {
-    super('SAGA_NOT_FOUND', `no saga has the id ${describeValue(id)}; was its transaction committed?`);
+  /** `instead` tells of a saga that exists, but takes no message. */
+  constructor(id: string, instead?: string) {
+    super(
+      'SAGA_NOT_FOUND',
+      instead === undefined
+        ? `no saga has the id ${describeValue(id)}; was its transaction committed?`
+        : `saga ${describeValue(id)} ${instead}`,
+    );
     this.id = id;
   }
 }

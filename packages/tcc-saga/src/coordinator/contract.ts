@@ -138,7 +138,7 @@ export interface Coordinator extends AsyncDisposable {
    * A coordinator that was not started can still begin instances, look and wait.
    *
    * Awaiting the result is optional. It settles after the first poll, and rejects only with `SCHEMA_MISSING`, if the tables are
-   * missing. The coordinator goes on trying in any case.
+   * missing. The coordinator goes on trying in any case, and another start then waits for the next poll.
    */
   start(): PromiseLike<void>;
   /**

@@ -341,14 +341,18 @@ class TccCoordinator implements Coordinator {
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     if (by !== undefined) identifierOption('by', by);
     identifierOption('id', id);
+    const refusal = async (): Promise<SagaNotFoundError> => {
+      const [found] = await this.#store.find({ ids: [id], limit: 1 }, tx);
+      return new SagaNotFoundError(id, found && whyNoMessage(found));
+    };
     if (check !== undefined) {
       const [found] = await this.#store.find({ ids: [id], unfinished: true, limit: 1 }, tx);
-      if (found === undefined) throw new SagaNotFoundError(id);
+      if (found === undefined) throw await refusal();
       check(found);
     }
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
     const posted = await this.#store.post(tx, id, JSON.stringify(message));
-    if (!posted) throw new SagaNotFoundError(id);
+    if (!posted) throw await refusal();
     if (tx === undefined) void this.#worker.deliver(id);
     else this.#worker.expect();
   }
@@ -413,4 +417,10 @@ function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance
   const input = JSON.parse(row.input) as unknown;
   const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
   return { id, definition, version, shape, record, input, ...claim };
+}
+
+function whyNoMessage({ record, endedMs }: StoredInstance): string {
+  return endedMs === undefined
+    ? 'took no signal or order: it has too many, or it ended or began at this moment; look at its status'
+    : `has ended as ${record.status}, and takes no signal or order`;
 }

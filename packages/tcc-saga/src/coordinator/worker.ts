@@ -43,7 +43,9 @@ export class Worker {
   readonly #slots: FairShare;
   readonly #claims: FairClaims;
   readonly #notStarted: HealthTracker;
-  readonly #firstPoll = deferred();
+  #firstPoll = optionalWait();
+  /** Whether `#firstPoll` found no tables, so that another start asks again. */
+  #lackedTables = false;
   /** Slots kept for claims in flight, and for inserts in flight that come with a lease. */
   #reserved = 0;
   #draining = false;
@@ -66,13 +68,15 @@ export class Worker {
     this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
-    // Nobody has to wait for the start.
-    this.#firstPoll.promise.catch(() => undefined);
   }
 
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
   start(): Promise<void> {
     const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    if (this.#lackedTables) this.#firstPoll = optionalWait();
+    this.#lackedTables = false;
+    // A poll answers only the starts that came before it.
+    let asked = this.#firstPoll;
     this.#renewals ??= this.#startRenewals();
     this.#polls ??= startLoop({
       runtime,
@@ -82,12 +86,15 @@ export class Worker {
       backoff: { minMs: Math.min(100, pollMs), maxMs: pollMs },
       report: (error) => {
         failures.error('claim', error);
-        if (errorCode(error) === 'SCHEMA_MISSING') this.#firstPoll.reject(error);
-        else this.#firstPoll.resolve();
+        const lacksTables = errorCode(error) === 'SCHEMA_MISSING';
+        if (lacksTables) asked.reject(error);
+        else asked.resolve();
+        if (lacksTables && asked === this.#firstPoll) this.#lackedTables = true;
       },
       turn: async (turn) => {
+        asked = this.#firstPoll;
         const claimed = await this.#claimDue(turn);
-        this.#firstPoll.resolve();
+        asked.resolve();
         // More may have become due meanwhile.
         if (claimed > 0) return 0;
         const delayMs = Math.min(this.#expectMs, pollMs);
@@ -306,4 +313,11 @@ export class Worker {
       else if (lost && run?.renewable === true) run.lose();
     }
   }
+}
+
+/** A promise that nobody has to wait for. */
+function optionalWait(): Deferred<void> {
+  const wait = deferred();
+  wait.promise.catch(() => undefined);
+  return wait;
 }

@@ -31,8 +31,10 @@ export function describeInstance(instance: Instance): string {
         ...(by === undefined ? [] : [`by ${by}`]),
       ].join(' '),
     })),
-    ...(endedAt === undefined ? [] : [{ atMs: endedAt.getTime(), what: status }]),
   ];
+  // The times of steps are estimates of the database's clock, and may lie after the end.
+  if (endedAt !== undefined)
+    moments.push({ atMs: Math.max(endedAt.getTime(), ...moments.map(({ atMs }) => atMs)), what: status });
   const lines = moments
     .toSorted((a, b) => a.atMs - b.atMs)
     .map(({ atMs, what }) => `  ${`+${((atMs - startMs) / 1000).toFixed(3)} s`.padStart(12)}  ${what}`);

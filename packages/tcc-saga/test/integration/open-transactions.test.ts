@@ -1,6 +1,7 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
+import { migrate } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { createCoordinator, participant, saga, tccSagaEvents } from '@quorate/tcc-saga';
+import { createCoordinator, participant, saga, tccSagaEvents, tccSagaSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { deferred, nextEvent, sagaServer } from './support.js';
@@ -79,7 +80,7 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
     expect(await slow({ gid: 'slow', branch: 'b', op: 'run', input: null, outputs: {} })).toBe('done');
   });
 
-  it('a start without tables says which migration to run', async () => {
+  it('a start without tables says which migration to run, and succeeds after it', async () => {
     const empty = await freshDatabase(kind);
     {
       await using opened = await openDatabase(empty.url);
@@ -94,6 +95,9 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
         status: 'degraded',
         lastError: { code: 'SCHEMA_MISSING' },
       });
+      await expect(coordinator.start()).rejects.toThrow(/^SCHEMA_MISSING/);
+      await migrate(opened.database, tccSagaSchema);
+      await expect(coordinator.start()).resolves.toBeUndefined();
     }
     await empty.drop();
   });

@@ -146,6 +146,9 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     const found = await coordinator.status(id);
     expect(found?.messages).toMatchObject([{ signal: { name: 'approval' } }, { by: 'bob' }]);
     await expect(coordinator.cancel(id)).rejects.toMatchObject({ code: 'SAGA_NOT_FOUND' });
+    for (const late of [() => coordinator.cancel(id), () => coordinator.signal(id, 'delivery')])
+      await expect(late()).rejects.toThrow(/^SAGA_NOT_FOUND: .* has ended as compensated/);
+    await expect(coordinator.signal('other', 'delivery')).rejects.toThrow('no saga has the id "other"');
   });
 
   it('are taken over when their coordinator falls silent, and its writes are refused', async () => {

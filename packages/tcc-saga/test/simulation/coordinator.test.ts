@@ -44,6 +44,11 @@ async function begun(definition: AnyDefinition, options: { readonly delayMs?: nu
 }
 
 describe('a saga', () => {
+  it('is described with its end last, although the clocks differ', async () => {
+    const ended = await (await begun(saga('order').step('pay', done))).after(100);
+    expect(describeInstance({ ...ended, endedAt: ended.createdAt })).toMatch(/pay done.*\n.* completed$/);
+  });
+
   it('rests while it waits after its pivot, although its deadline has passed', async () => {
     const order = saga('order', { deadlineMs: 500 }).step('pay', { run: () => 1, pivot: true });
     const { after, counts, coordinator } = await begun(order.waitFor('delivery'));
