@@ -24,6 +24,8 @@ export class BranchWork {
   /** A mistake that the server has not seen, and for which the branch must not commit. */
   #misuse: TransactionMisuseError | undefined;
   #closed = false;
+  /** Whether the work ended by itself, so that the branch may have committed. */
+  #sealed = false;
   readonly #inFlight = new Set<Promise<unknown>>();
   /** The open savepoints, each with the failure at its time. */
   readonly #savepoints: { readonly name: string; readonly failure: unknown }[] = [];
@@ -57,6 +59,7 @@ export class BranchWork {
 
   /** Ends the work before a vote or a commit, and throws if only a part of it would be committed. */
   async seal(): Promise<void> {
+    this.#sealed = true;
     this.close();
     await this.drain();
     if (!this.isMisused) return;
@@ -66,6 +69,11 @@ export class BranchWork {
   }
 
   async #run(text: string, values: readonly unknown[] | undefined): Promise<SqlResult<unknown>> {
+    if (this.#sealed)
+      throw new TransactionMisuseError(
+        'TRANSACTION_ENDED',
+        'a statement came after the end of its work and was not run; is an await missing?',
+      );
     if (this.#closed)
       throw new TransactionAbortedError(new Error('a statement came after the end of its work'));
     const controls = transactionControl(this.connection.dialect, text);

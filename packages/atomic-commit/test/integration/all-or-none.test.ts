@@ -47,6 +47,19 @@ function managerOf(participants: readonly Participant[], options: Partial<Transa
 const as = (url: string, user: string) =>
   Object.assign(new URL(url), { username: user, password: user }).href;
 
+it('refuses a statement after the commit, and does not say that nothing took effect', async () => {
+  const sides = [bank.orders, bank.stock] as const;
+  const branches = await managerOf(sides).atomic(sides, async (both) => {
+    for (const tx of both) await tx.query('update account set balance = 1 where id = 1');
+    return both;
+  });
+  for (const tx of branches)
+    await expect(tx.query('update account set balance = 2')).rejects.toMatchObject({
+      code: 'TRANSACTION_ENDED',
+    });
+  expect(await bank.balances()).toEqual([1, 1]);
+});
+
 describe('roles of PostgreSQL', () => {
   async function login(user: string) {
     await bank.postgres.query(
