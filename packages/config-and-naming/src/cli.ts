@@ -48,12 +48,7 @@ const trialCommands: Readonly<Record<string, CliCommand>> = {
     summary: 'Lists the keys that are on trial.',
     options: { namespace, ...connection },
     async run(given) {
-      const trials = await call<readonly Trial[]>(given, path(given, '/trials'));
-      return Object.fromEntries(
-        trials.flatMap(({ values, to }) =>
-          Object.entries(shown(values)).map(([name, value]) => [name, `${value} for ${JSON.stringify(to)}`]),
-        ),
-      );
+      return Object.fromEntries(shownTrials(await call<readonly Trial[]>(given, path(given, '/trials'))));
     },
   },
   widen: {
@@ -82,15 +77,14 @@ const trialCommands: Readonly<Record<string, CliCommand>> = {
 function configCommands(print: (line: string) => void): Readonly<Record<string, CliCommand>> {
   return {
     get: {
-      summary: 'Prints the values in force, or one of them.',
+      summary: 'Prints the values for everybody and those on trial, or those of one key.',
       options: { namespace, key: { ...key, required: false }, ...connection },
       async run(given) {
         const release = await call<Release | null>(given, path(given));
-        const values = shown(release?.values ?? {});
-        if (given['key'] === undefined) return values;
-        const value = values[given['key']];
-        if (value === undefined) throw new InvalidOptionError('--key', given['key'], 'published');
-        return { [given['key']]: value };
+        const values = shownRelease(release ?? { values: {} }, given['key']);
+        if (given['key'] !== undefined && Object.keys(values).length === 0)
+          throw new InvalidOptionError('--key', given['key'], 'published');
+        return values;
       },
     },
     set: {
@@ -265,7 +259,7 @@ async function change(given: Given, detail: string, body: object): Output {
     to: part === undefined ? undefined : { share: part },
     ...body,
   });
-  return { version: release.version, ...shown(release.values) };
+  return { version: release.version, ...shownRelease(release) };
 }
 
 async function apply(
@@ -335,6 +329,26 @@ function jsonOf(option: string, text = ''): unknown {
 
 function shown(values: Release['values']): Record<string, string> {
   return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, JSON.stringify(value)]));
+}
+
+function shownTrials(trials: readonly Trial[]): (readonly [key: string, text: string])[] {
+  return trials.flatMap(({ values, to }) =>
+    Object.entries(shown(values)).map(
+      ([name, value]) => [name, `${value} for ${JSON.stringify(to)}`] as const,
+    ),
+  );
+}
+
+/** The values for everybody, and apart from them those on trial: of all keys, or `only` of one. */
+function shownRelease(release: Parameters<typeof rolloutOf>[0], only?: string): Record<string, string> {
+  const { stable, trials } = rolloutOf(release);
+  const isAsked = ([name]: readonly [string, string]): boolean => only === undefined || name === only;
+  return Object.fromEntries([
+    ...Object.entries(shown(stable)).filter(isAsked),
+    ...shownTrials(trials)
+      .filter(isAsked)
+      .map(([name, text]) => [`${name} (trial)`, text] as const),
+  ]);
 }
 
 function describe(release: Release): string {

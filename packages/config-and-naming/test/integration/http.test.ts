@@ -18,7 +18,7 @@ const secrets = { names: ['banner'] as const, keys: [new Uint8Array(32)] };
 const configs = await Promise.all([
   openConfig({ backend, namespace: 'shop', schemas }),
   openConfig({ backend, namespace: 'bank', schemas, secrets }),
-  ...['trials', 'files', 'guards'].map((namespace) => openConfig({ backend, namespace, schemas })),
+  ...['trials', 'shown', 'files', 'guards'].map((namespace) => openConfig({ backend, namespace, schemas })),
 ]);
 afterAll(() => Promise.all(configs.map((one) => one.close())));
 let server: Server;
@@ -196,6 +196,22 @@ describe('an operator', () => {
     expect(await config('abort', '--key', 'banner')).toMatchObject({ code: 'CONFIG_NO_TRIAL' });
     for (const option of ['--from', '--to'])
       expect(await config('diff', option, '999')).toMatchObject({ code: 'CONFIG_NO_VERSION' });
+  });
+
+  it('never sees the value of a trial as the one for everybody', async () => {
+    const { config } = await operator('shown');
+    await config('set', '--key', 'limit', '--value', '7');
+    const limit = { limit: '7', 'limit (trial)': '20 for {"share":0.1}' };
+    const banner = { 'banner (trial)': '"Sale!" for {"share":0.2}' };
+    await config('set', '--key', 'banner', '--value', '"Sale!"', '--share', '0.2');
+    expect(await config('set', '--key', 'limit', '--value', '20', '--share', '0.1')).toEqual({
+      version: 3,
+      ...limit,
+      ...banner,
+    });
+    expect(await config('get')).toEqual({ ...limit, ...banner });
+    expect(await config('get', '--key', 'limit')).toEqual(limit);
+    expect(await config('get', '--key', 'banner')).toEqual(banner);
   });
 
   it('sees what a file would change, publishes that, and unsets a key', async () => {
