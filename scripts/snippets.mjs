@@ -42,7 +42,7 @@ export function toModule(code) {
 export function toCommonJs(code) {
   const requires = [];
   const body = toModule(code).replace(
-    /^import\s+(?:([\w$]+)\s*,?\s*)?(?:\*\s+as\s+([\w$]+)|\{([^}]*)\})?\s*(?:from\s*)?(['"][^'"]+['"]);?$/gm,
+    /^import\s+(?:([\w$]+)\s*,?\s*)?(?:\*\s+as\s+([\w$]+)|\{([^}]*)\})?\s*(?:from\s*)?(['"][^'"]+['"]);?(?: *\/\/.*)?$/gm,
     (_, byDefault, namespace, names, path) => {
       const source = `require(${path})`;
       if (byDefault) requires.push(`const ${byDefault} = ((m) => m.default ?? m)(${source});`);
