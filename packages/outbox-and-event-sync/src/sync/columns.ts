@@ -35,8 +35,12 @@ export interface Column {
   readonly type: string;
   /** The digits after the point that it keeps; for `bits` in MySQL, their number. */
   readonly scale: number | undefined;
+  /** The characters that a `varchar` keeps. */
+  readonly length: number | undefined;
   /** The server computes it. */
   readonly generated: boolean;
+  /** `generated always as identity`: an insert may set it, and an update may not. */
+  readonly isIdentity: boolean;
 }
 
 const TIMES: readonly Kind[] = ['instant', 'datetime', 'time'];
@@ -149,6 +153,11 @@ export function toParameter(column: Column, value: unknown, table: string): unkn
   if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
   if (dialect === 'mysql' && value instanceof Uint8Array && exactText(value) === undefined) return value;
   const text = toText(column, value);
+  if (text !== null && losesSpaces(column, text))
+    throw new OutboxError(
+      'VALUE_DOES_NOT_FIT',
+      `column ${column.name} of ${table} would cut ${describeValue(text)}; make it as long as the source's`,
+    );
   if (text === null || kind === 'text') return text;
   if (!isOwnDate && !fits(column, text))
     throw new OutboxError(
@@ -156,6 +165,11 @@ export function toParameter(column: Column, value: unknown, table: string): unkn
       `column ${column.name} of ${table} would round ${describeValue(text)}; give it a type with as many digits as the source's`,
     );
   return dialect === 'postgres' ? text : forMysql(column, text, typeof value === 'string');
+}
+
+/** Both servers refuse a text that is too long, unless the excess is spaces. */
+function losesSpaces({ length = Infinity }: Column, text: string): boolean {
+  return text.length > length && /\s/.test(text.slice(-1)) && Array.from(text).length > length;
 }
 
 function fits({ kind, scale, dialect }: Column, text: string): boolean {

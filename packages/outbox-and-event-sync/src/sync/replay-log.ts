@@ -72,7 +72,7 @@ export async function replayChanges(
     const isDone = change.row === undefined && change.key === moved;
     moved = change.formerKey;
     if (isDone) continue;
-    const conflict = await alone(tx, table, change).catch((error: unknown) => {
+    const conflict = await inOrder(tx, table, change).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
     if (conflict !== undefined) conflicts.push(conflict);
@@ -110,17 +110,37 @@ async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: 
     );
 }
 
+/**
+ * One statement of the source may insert a row before its parent in the same table, or delete the parent first. MySQL checks
+ * each row by itself, so such a change is repeated without the check, which the source has made.
+ */
+async function inOrder(
+  tx: SqlTransaction,
+  table: Table,
+  change: Change<SqlRow>,
+): Promise<Conflict<SqlRow> | undefined> {
+  const { dialect, layout } = table;
+  if (dialect === 'postgres' || !layout.parents.includes(layout.id)) return alone(tx, table, change);
+  try {
+    return await tx.savepoint((inner) => alone(inner, table, change));
+  } catch (error) {
+    if (!isForeignKeyViolation(error)) throw error;
+    return alone(tx, table, change, ['foreign_key_checks = 0']);
+  }
+}
+
 async function alone(
   tx: SqlTransaction,
   table: Table,
   incoming: Change<SqlRow>,
+  settings?: readonly string[],
 ): Promise<Conflict<SqlRow> | undefined> {
   const { key, row, formerKey, base, inserted } = incoming;
   const missing = { stored: undefined, incoming, kept: undefined };
   if (table.key.length === 0 && row === undefined)
     return (await deleteOne(tx, table, JSON.parse(key) as SqlRow)) ? undefined : missing;
   if (table.key.length === 0) await insertRows(tx, table, [incoming]);
-  else if (row === undefined) await deleteRows(tx, table, [key]);
+  else if (row === undefined) await deleteRows(tx, table, [key], settings);
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
     // A collation may find the row of another key.
@@ -128,7 +148,8 @@ async function alone(
       (stored) => stored.key === table.normalKey(key),
     );
     if (!exists && base !== undefined) return missing;
-    await (exists ? updateRows : insertRows)(tx, table, [incoming]);
+    if (exists) await updateRows(tx, table, [incoming]);
+    else await insertRows(tx, table, [incoming], settings);
     if (!exists && inserted !== true) return { ...missing, kept: incoming };
   }
   return undefined;

@@ -1,6 +1,6 @@
 /** Several tables as the target of one log. */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
-import { functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { booleanOption, functionOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { databaseOption, type SqlConnection, type SqlDatabase, type SqlRow } from '@quorate/sql';
 import { parentsFirst } from '@quorate/sql/internal';
 import type { SourceTable, SyncTarget } from './contract.js';
@@ -21,6 +21,12 @@ export interface SqlTablesOptions {
     readonly schema?: string;
     readonly columns?: readonly string[];
   };
+  /**
+   * Accepts copies that have triggers. The rows already show what the source's triggers did, so the same triggers in the
+   * copy would do it twice.
+   * @defaultValue false: such a copy is refused with `TABLE_HAS_TRIGGERS`
+   */
+  readonly allowTriggers?: boolean;
 }
 
 /**
@@ -28,7 +34,7 @@ export interface SqlTablesOptions {
  * tables must exist with the source's primary keys, be empty at first, and be written by nobody else.
  */
 export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
-  optionNames('options', options, { db: true, copyOf: true });
+  optionNames('options', options, { db: true, copyOf: true, allowTriggers: true });
   const db = databaseOption('db', options.db);
   const copyOf = functionOption(
     'copyOf',
@@ -38,6 +44,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
         ...(db.dialect === 'postgres' && schema !== 'public' && { schema }),
       })),
   );
+  const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
   let known:
     | { readonly sources: string; readonly byId: ReadonlyMap<string | undefined, Table>; readonly copy: Copy }
     | undefined;
@@ -48,8 +55,9 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   ): Promise<NonNullable<typeof known>> {
     const byId = new Map<string | undefined, Table>();
     for (const source of sources) {
-      const table = await Table.read(tx, copyOf(source));
+      const table = await Table.read(tx, { ...copyOf(source), only: true });
       table.checkSource(source);
+      if (!allowTriggers) refuseTriggers(table);
       if ([...byId.values()].some(({ path }) => path === table.path))
         throw new InvalidOptionError(
           'copyOf',
@@ -85,4 +93,13 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     known = current;
     return conflicts;
   });
+}
+
+function refuseTriggers({ path, layout: { triggers } }: Table): void {
+  if (triggers.length === 0) return;
+  throw new OutboxError(
+    'TABLE_HAS_TRIGGERS',
+    `the triggers of ${path} (${triggers.join(', ')}) could make the copy differ from the source; ` +
+      'drop or disable them, or pass `allowTriggers: true` to sqlTables',
+  );
 }

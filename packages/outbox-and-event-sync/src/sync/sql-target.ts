@@ -114,8 +114,8 @@ export async function clearTables(
   isTruncated: (table: Table) => boolean = () => false,
 ): Promise<void> {
   for (const table of tables.toReversed()) {
-    const { path, layout, dialect } = table;
-    if (expectsEmpty === true && (await tx.query(`select 1 from ${path} limit 1`)).rowCount > 0)
+    const { path, scope, layout, dialect } = table;
+    if (expectsEmpty === true && (await tx.query(`select 1 from ${scope} limit 1`)).rowCount > 0)
       throw new OutboxError(
         'TARGET_NOT_EMPTY',
         `${path} has rows, but no position says that they are a copy of this source. Check the address and the run's name; ` +
@@ -124,6 +124,6 @@ export async function clearTables(
     // MySQL checks foreign keys row by row, so it cannot empty a table that refers to itself.
     const settings = layout.parents.includes(layout.id) ? ['foreign_key_checks = 0'] : [];
     if (reset === true || isTruncated(table))
-      await tx.query(`${verb(dialect, 'delete', settings)} from ${path}`);
+      await tx.query(`${verb(dialect, 'delete', settings)} from ${scope}`);
   }
 }

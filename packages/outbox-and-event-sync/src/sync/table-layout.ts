@@ -37,6 +37,10 @@ export interface Layout {
   readonly isReferenced: boolean;
   /** Whether row-level security hides rows from this role. */
   readonly isFiltered: boolean;
+  /** Whether other tables inherit from it. Partitions do not count. */
+  readonly isInherited: boolean;
+  /** The names of the triggers that a write fires, without those of foreign keys. */
+  readonly triggers: readonly string[];
 }
 
 const KINDS: Readonly<Record<ServerDialect, readonly (readonly [RegExp, Kind])[]>> = {
@@ -74,15 +78,24 @@ const KINDS: Readonly<Record<ServerDialect, readonly (readonly [RegExp, Kind])[]
 const kindOf = (dialect: ServerDialect, type: string): Kind =>
   KINDS[dialect].find(([pattern]) => pattern.test(type))?.[1] ?? 'other';
 
+function lengthOf(type: string): number | undefined {
+  const length = /^(?:varchar|character varying)\((\d+)\)$/.exec(type)?.[1];
+  return length === undefined ? undefined : Number(length);
+}
+
 const POSTGRES = `
   select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
     'isReferenced', exists (select from pg_constraint where confrelid = c.oid),
+    'isInherited', c.relkind = 'r' and c.relhassubclass,
+    'triggers', array(select distinct tgname from pg_trigger where not tgisinternal and tgenabled in ('O', 'A')
+      and c.relkind <> 'v' and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
     'keys', array(select json_build_object('isPrimary', i.indisprimary, 'columns', array(
         select a.attname from unnest(i.indkey::int2[]) with ordinality as u (number, place)
         join pg_attribute a on a.attrelid = c.oid and a.attnum = u.number where u.place <= i.indnkeyatts order by u.place))
       from pg_index i where i.indrelid = c.oid and i.indisunique and i.indpred is null and i.indexprs is null),
     'columns', array(select json_build_object('name', a.attname, 'generated', a.attgenerated <> '',
+        'isIdentity', a.attidentity = 'a',
         'type', format_type(coalesce(nullif(t.typbasetype, 0), t.oid), -1),
         'declared', format_type(coalesce(nullif(t.typbasetype, 0), t.oid), greatest(a.atttypmod, t.typtypmod)))
       from pg_attribute a join pg_type t on t.oid = a.atttypid
@@ -91,7 +104,9 @@ const POSTGRES = `
 
 interface PostgresLayout extends Omit<Layout, 'columns' | 'primaryKey' | 'uniqueKeys'> {
   readonly keys: readonly { readonly isPrimary: boolean; readonly columns: readonly string[] }[];
-  readonly columns: readonly (Pick<Column, 'name' | 'generated' | 'type'> & { readonly declared: string })[];
+  readonly columns: readonly (Pick<Column, 'name' | 'generated' | 'isIdentity' | 'type'> & {
+    readonly declared: string;
+  })[];
 }
 
 /** Reads the layout of a table. Throws `TABLE_MISSING`. */
@@ -134,6 +149,7 @@ async function postgresLayout(db: SqlConnection, path: string): Promise<Layout |
         dialect: 'postgres',
         kind,
         scale,
+        length: lengthOf(declared),
       };
     }),
   };
@@ -171,6 +187,11 @@ async function mysqlLayout(
     'referential_constraints',
     'constraint_schema = coalesce(?, database()) and ? in (table_name, referenced_table_name)',
   );
+  const triggers = await select(
+    'trigger_name',
+    'triggers',
+    'event_object_schema = coalesce(?, database()) and event_object_table = ?',
+  );
   // JSON is a type in MySQL and a constraint in MariaDB; only the definition shows that.
   const { rows } = await db.query<{ 'Create Table'?: string }>(
     `show create table ${tablePath('mysql', table, schema)}`,
@@ -183,6 +204,8 @@ async function mysqlLayout(
     parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
     isReferenced: references.some(([, parent]) => parent === table),
     isFiltered: false,
+    isInherited: false,
+    triggers: triggers.flat(),
     columns: columns.map(([name = '', type = '', extra = '']) => {
       const quoted = quoteIdentifier('mysql', name);
       const kind = definition.includes(`json_valid(${quoted})`) ? 'json' : kindOf('mysql', type);
@@ -198,7 +221,9 @@ async function mysqlLayout(
         kind,
         type,
         scale: scale === undefined ? undefined : Number(scale),
+        length: lengthOf(type),
         generated,
+        isIdentity: false,
       };
     }),
   };

@@ -27,7 +27,7 @@ function selectSql(table: Table, more = ''): string {
     `${textSql(column)} as sync_t${index}`,
     ...(FROM_TEXT.includes(column.kind) ? [] : [`${column.quoted} as sync_v${index}`]),
   ]);
-  return `${verb(table.dialect, 'select')} ${keySql(table)}, ${values.join(', ')}${more} from ${table.path}`;
+  return `${verb(table.dialect, 'select')} ${keySql(table)}, ${values.join(', ')}${more} from ${table.scope}`;
 }
 
 function toChange(table: Table, found: SqlRow): Change<SqlRow> {
@@ -118,9 +118,14 @@ export async function readRows(
   return rows.map((row) => toChange(table, row));
 }
 
-/** Deletes the rows of some keys. */
-export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<void> {
-  const start = `${verb(table.dialect, 'delete')} from ${table.path} where (${listOf(table.key)})`;
+/** Deletes the rows of some keys. `settings` are for MySQL. */
+export async function deleteRows(
+  tx: SqlConnection,
+  table: Table,
+  keys: readonly string[],
+  settings?: readonly string[],
+): Promise<void> {
+  const start = `${verb(table.dialect, 'delete', settings)} from ${table.scope} where (${listOf(table.key)})`;
   await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`);
 }
 
@@ -130,19 +135,22 @@ export async function deleteOne(tx: SqlConnection, table: Table, row: SqlRow): P
   const conditions = table.writable
     .filter(({ name }) => row[name] !== undefined)
     .map((column) => {
-      const { kind, quoted } = column;
+      const { kind, quoted, scale, type } = column;
       const value = bind(table, column, row[column.name], values);
       if (table.dialect === 'postgres')
-        return kind === 'decimal'
+        return kind === 'decimal' && scale !== undefined
           ? `${quoted} is not distinct from ${value}`
           : `${quoted}::text is not distinct from ${value}::text`;
+      // Even the binary collation ignores spaces at the end. Only the other types of text drop them.
+      if (/^(?:varchar|\w*text)\b/.test(type))
+        return `cast(${textSql(column)} as binary) <=> cast(convert(${value} using utf8mb4) as binary)`;
       if (kind === 'text') return `${textSql(column)} collate utf8mb4_bin <=> ${value}`;
       return kind === 'float4' ? `${quoted} <=> cast(${value} as float)` : `${quoted} <=> ${value}`;
     });
-  const one = `from ${table.path} where ${conditions.join(' and ')} limit 1`;
+  const one = `from ${table.scope} where ${conditions.join(' and ')} limit 1`;
   const statement =
     table.dialect === 'postgres'
-      ? `delete from ${table.path} where (tableoid, ctid) = (select tableoid, ctid ${one})`
+      ? `delete from ${table.scope} where (tableoid, ctid) = (select tableoid, ctid ${one})`
       : `${verb('mysql', 'delete')} ${one}`;
   return (await tx.query(statement, values)).rowCount === 1;
 }
@@ -208,19 +216,8 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
     const isKey = ({ name }: Column): boolean => table.key.some((column) => column.name === name);
     const others = columns.filter((column) => !isKey(column));
     if (others.length === 0) count += group.rows.length;
-    else if (table.dialect === 'postgres') {
-      const equal = (column: Column): string => `${column.quoted} = v.c${columns.indexOf(column)}`;
-      const where = columns.filter(isKey).map((column) => `t.${equal(column)}`);
-      const start = `update ${table.path} as t set ${others.map(equal).join(', ')}`;
-      count += (
-        await overRows(
-          tx,
-          table,
-          group,
-          (rows) => `${start} from (${rows}) as v where ${where.join(' and ')}`,
-        )
-      ).rowCount;
-    } else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
+    else if (table.dialect === 'postgres') count += await updateInPostgres(tx, table, group, others);
+    else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
       // For a missing row, `on duplicate key` could change another one that has one of its unique values.
       const found = await overRows(
         tx,
@@ -241,6 +238,31 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
     } else count += await updateInMysql(tx, table, group, others);
   }
   return count === changes.length;
+}
+
+/** An identity is left out while it stays the same, because the server refuses to set it to any value. */
+async function updateInPostgres(
+  tx: SqlConnection,
+  table: Table,
+  group: Group,
+  others: readonly Column[],
+): Promise<number> {
+  const equal = (column: Column): string => `${column.quoted} = v.c${group.columns.indexOf(column)}`;
+  const allEqual = (columns: readonly Column[]): string =>
+    columns.map((column) => `t.${equal(column)}`).join(' and ');
+  const where = allEqual(group.columns.filter((column) => !others.includes(column)));
+  const count = async (statement: (rows: string) => string): Promise<number> =>
+    (await overRows(tx, table, group, statement)).rowCount;
+  const found = (rows: string): string => `select from ${table.scope} as t, (${rows}) as v where ${where}`;
+
+  const identities = others.filter(({ isIdentity }) => isIdentity);
+  const identityChanges =
+    identities.length > 0 && (await count((rows) => `${found(rows)} and not (${allEqual(identities)})`)) > 0;
+  const set = others.filter(({ isIdentity }) => identityChanges || !isIdentity).map(equal);
+  if (set.length === 0) return count(found);
+  return count(
+    (rows) => `update ${table.scope} as t set ${set.join(', ')} from (${rows}) as v where ${where}`,
+  );
 }
 
 /** Updates some of the columns. An insert would need values for the others. */
@@ -269,7 +291,7 @@ export async function moveRow(tx: SqlConnection, table: Table, from: string, to:
     (column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`,
   );
   await tx.query(
-    `${verb(table.dialect, 'update')} ${table.path} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
+    `${verb(table.dialect, 'update')} ${table.scope} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
     values,
   );
 }

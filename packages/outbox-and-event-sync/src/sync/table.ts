@@ -13,6 +13,8 @@ export interface Naming {
   readonly key?: string | readonly string[] | undefined;
   readonly version?: string | undefined;
   readonly columns?: readonly string[] | undefined;
+  /** Leaves out the rows of tables that inherit from it, as a log does. */
+  readonly only?: boolean;
 }
 
 /** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
@@ -43,6 +45,8 @@ export function unsuitableKey(
 export class Table {
   readonly dialect: ServerDialect;
   readonly path: string;
+  /** The table in a statement that reads, updates or deletes rows. */
+  readonly scope: string;
   /** Empty for a table without a key. */
   readonly key: readonly Column[];
   readonly version: Column | undefined;
@@ -58,6 +62,7 @@ export class Table {
   ) {
     this.dialect = dialect;
     this.path = tablePath(dialect, naming.table, naming.schema);
+    this.scope = naming.only === true && layout.isInherited ? `only ${this.path}` : this.path;
     this.key = keyColumns(naming.key, layout.primaryKey).map((name) => this.column(name));
     this.version = naming.version === undefined ? undefined : this.column(naming.version);
     const others = naming.columns?.map((name) => this.column(name)) ?? layout.columns;

@@ -12,7 +12,7 @@ import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, it } from 'vitest';
 import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';
 
-const server = await isolated('postgres', { settings: { max_replication_slots: '40' } });
+const server = await isolated('postgres', { settings: { max_replication_slots: '60' } });
 afterAll(() => server.stop());
 
 const ITEM = 'create table item (id int primary key, name varchar(20) unique, version int)';
@@ -77,6 +77,53 @@ describe.each([
     );
     await run.caughtUp();
     await expectEqual(source, copy, 'shop', 'history');
+  });
+
+  it('rows that refer to each other may come and go in one statement', async () => {
+    const [source, copy] = await both(
+      'create table node (id int primary key, parent int, foreign key (parent) references node (id))',
+    );
+    await source.sql('create publication p for table node');
+    const run = follow(source, sqlTables({ db: copy.db }));
+    await run.caughtUp();
+    for (const statement of [
+      'insert into node values (2, 1), (1, null), (3, 2), (4, null)',
+      'delete from node where id < 4',
+    ]) {
+      await source.sql(statement);
+      await run.caughtUp();
+      await expectEqual(source, copy, 'node');
+    }
+  });
+
+  it('spaces at the end tell rows without a key apart, and are never cut', async () => {
+    const [source, copy] = await both('create table word (spelling varchar(3), code char(3))');
+    await source.sql(`alter table word replica identity full, alter spelling type text; create publication p for table word;
+      insert into word values ('a', 'x'), ('a ', 'x'), ('ä😀 ', 'x')`);
+    const run = follow(source, sqlTables({ db: copy.db }));
+    await run.caughtUp();
+    await source.sql(`delete from word where spelling in ('a ', 'ä😀 ')`);
+    await run.caughtUp();
+    await source.sql(`insert into word values ('abc ', 'x')`);
+    await expect(run.caughtUp()).rejects.toMatchObject({ code: 'VALUE_DOES_NOT_FIT' });
+    expect(await copy.sql('select spelling from word')).toEqual([['a']]);
+  });
+
+  it('a copy with triggers is refused, unless they are allowed', async () => {
+    const [source, copy] = await both(ITEM);
+    await source.sql(`create publication p for table item; insert into item values (1, 'a', 1)`);
+    await copy.sql(
+      copy.db.dialect === 'mysql'
+        ? 'create trigger bump before insert on item for each row set new.version = 2'
+        : `create function bump() returns trigger language plpgsql as 'begin new.version = 2; return new; end';
+           create trigger bump before insert on item for each row execute function bump()`,
+    );
+    await expect(follow(source, sqlTables({ db: copy.db })).caughtUp()).rejects.toMatchObject({
+      code: 'TABLE_HAS_TRIGGERS',
+    });
+    expect(await copy.sql('select version from item')).toEqual([]);
+    await follow(source, sqlTables({ db: copy.db, allowTriggers: true })).caughtUp();
+    expect(await copy.sql('select version from item')).toEqual([[2]]);
   });
 
   it('a column may be added and dropped while the stream runs', async () => {
@@ -233,6 +280,43 @@ describe.each([
     await source.sql('alter table item add note text; update item set version = 2');
     expect(await ended).toEqual(saying(1, /loading: \[.*COLUMN_MISSING/s));
   });
+});
+
+it.each([
+  [
+    'a change of a table leaves the tables that inherit from it alone',
+    `create table t (id int primary key, n int); create table heir (primary key (id)) inherits (t)`,
+    'insert into t values (1, 1), (2, 1); insert into heir values (1, 2), (2, 2)',
+    [
+      'update only t set n = 9',
+      'update only t set id = 3 where id = 2',
+      'delete from only t where id = 1',
+      'truncate only t',
+    ],
+  ],
+  [
+    'rows with an identity beside their key can be updated',
+    'create table t (id text primary key, place int generated always as identity (start 5), n int)',
+    `insert into t (id) values ('a'), ('b')`,
+    ['update t set n = 1', `update t set id = 'c' where id = 'a'`],
+  ],
+  [
+    'zeros at the end tell numbers without a key apart',
+    'create table t (n numeric); alter table t replica identity full',
+    'insert into t values (1.0), (1.00)',
+    [`delete from t where n::text = '1.00'`],
+  ],
+])('in PostgreSQL %s', async (_, schema, rows, changes) => {
+  const [source, copy] = await Promise.all([postgresOn(server), postgresOn(server)]);
+  await copy.sql(schema);
+  await source.sql(`${schema}; ${rows}; create publication p for table t`);
+  const run = follow(source, sqlTables({ db: copy.db }));
+  await run.caughtUp();
+  for (const change of changes) {
+    await source.sql(change);
+    await run.caughtUp();
+    await expectEqual(source, copy, 't');
+  }
 });
 
 it('a backlog of small transactions shares commits of the target', async () => {
