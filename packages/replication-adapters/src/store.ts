@@ -23,6 +23,12 @@ export interface StoredHead {
   readonly epoch: number;
   /** Notes of the node, opaque to the store; at most 64 KiB of text. */
   readonly notes: string;
+  /**
+   * Only in a write, and not stored: the notes that the writer expects to find. If the store has others, it should
+   * reject the write with `StaleWriterError`, because it was emptied, set back or replaced. A store that ignores this is
+   * still found out by the next read, unless a write to a log of the same length comes first.
+   */
+  readonly replaces?: string | undefined;
 }
 
 /**
@@ -42,6 +48,11 @@ export interface StoredLog extends StoredHead {
  */
 export interface ReplicaStore {
   load(): Promise<StoredLog>;
+  /**
+   * The notes and the place of the last entry (0: there is none), without its value. A node asks after each read, to find
+   * out whether the store is still its own. Without this function it calls `load`.
+   */
+  peek?(): Promise<{ readonly notes: string; readonly last: number }>;
   /**
    * In one atomic step replaces the head and appends `entries`, which may be none. Rejects with `StaleWriterError`, and
    * changes nothing, unless the stored epoch is at most `head.epoch` and the last entry is at `after` (0: there is none).

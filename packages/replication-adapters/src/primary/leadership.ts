@@ -18,6 +18,7 @@ import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../replica-log.js';
+import { sharedCall } from '../shared-call.js';
 import { stretchOf } from '../stretch.js';
 
 /** The most bytes that are stored in one step. */
@@ -55,6 +56,8 @@ export class Leadership {
   /** Bytes of the writes that are not settled yet. */
   #waitingBytes = 0;
   #storing = false;
+  /** How many hand-overs are in progress. No write is taken meanwhile. */
+  #handOvers = 0;
   /** The batches that were stored last, which replicas ask for next. */
   readonly #recent: (readonly Entry[])[] = [];
   /** Writes that are stored but not yet on enough replicas, in the order of the log. */
@@ -69,8 +72,8 @@ export class Leadership {
    * others wait again.
    */
   #probe: { readonly seq: number; readonly atMs: number } | undefined;
-  #round: Promise<void> = Promise.resolve();
-  #nextRound: Promise<void> | undefined;
+  /** A round of questions that began before a read proves nothing for it. */
+  readonly #confirm = sharedCall(() => this.#askWhetherPrimary());
 
   private constructor(
     private readonly group: Group,
@@ -124,6 +127,8 @@ export class Leadership {
       if (!leased && sinceMs > watchingMs && this.#progress.heardSince(sinceMs) <= members.length / 2) {
         this.stop('it hears no majority of the members');
       }
+      // A member that was out of reach at the election may say so only now.
+      if (this.log.lineage.behind === true) this.stop('its store is an earlier copy');
       await maintain();
       await this.#pause.wait(heartbeatMs, this.stopped);
     }
@@ -149,7 +154,8 @@ export class Leadership {
     const bytes = ENTRY_OVERHEAD_BYTES + change.key.length + (change.value?.length ?? 0);
     return new Promise((resolve, reject) => {
       this.stopped.throwIfAborted();
-      const { maxQueueBytes } = this.group;
+      const { maxQueueBytes, self } = this.group;
+      if (this.#handOvers > 0) throw new ReplicationError('NO_PRIMARY', `${self} is handing over its role`);
       if (this.#waitingBytes > 0 && this.#waitingBytes + bytes > maxQueueBytes) {
         throw new ReplicationError(
           'OVERLOADED',
@@ -187,6 +193,7 @@ export class Leadership {
       }
     }
     this.#storing = false;
+    this.#moved.notifyAll();
   }
 
   #nextBatch(): QueuedWrite[] {
@@ -335,16 +342,6 @@ export class Leadership {
     return { entry, position: this.log.last };
   }
 
-  /** Joins the next round of questions. The current round began before this call, so it proves nothing here. */
-  #confirm(): Promise<void> {
-    return (this.#nextRound ??= this.#round
-      .catch(() => undefined)
-      .then(() => {
-        this.#nextRound = undefined;
-        return (this.#round = this.#askWhetherPrimary());
-      }));
-  }
-
   async #askWhetherPrimary(): Promise<void> {
     const { transport, others, quorums, suspectMs } = this.group;
     const needed = readQuorum(quorums) - 1;
@@ -380,12 +377,35 @@ export class Leadership {
     });
   }
 
-  /** Waits until no fail-over can take back any earlier write. */
-  async settle(signal: AbortSignal): Promise<void> {
-    const { seq } = this.log.last;
-    while (this.#progress.commit < seq && !signal.aborted && !this.stopped.aborted) {
-      await this.#moved.wait(this.group.heartbeatMs, signal);
+  /**
+   * Takes no more writes, and stops once no fail-over can take back any earlier one. Returns false, and takes writes
+   * again, if the signal aborts first or the replicas make no progress for `suspectMs` while this node is `leaving`.
+   * A node that leaves also waits until enough replicas are complete to choose its successor.
+   */
+  async handOver(signal: AbortSignal, { leaving = false } = {}): Promise<boolean> {
+    const { runtime, heartbeatMs, suspectMs } = this.group;
+    const patienceMs = leaving ? suspectMs : Infinity;
+    const isNeeded = (): boolean => leaving && this.#progress.needsFilling(runtime.monotonic() - suspectMs);
+    let [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
+    this.#handOvers++;
+    try {
+      while (this.#storing || this.commit < this.log.last.seq || isNeeded()) {
+        if (this.#progress.copied !== copied)
+          [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
+        if (signal.aborted || this.stopped.aborted || runtime.monotonic() - movedMs >= patienceMs)
+          return false;
+        await this.#moved.wait(heartbeatMs, signal);
+      }
+      this.stop('it stepped down');
+      return true;
+    } finally {
+      this.#handOvers--;
     }
+  }
+
+  /** Whether it has stored writes that too few replicas have. */
+  get hasUncopiedWrites(): boolean {
+    return this.#recent.length > 0 && this.commit < this.log.last.seq;
   }
 
   /** Every member has everything up to here. */

@@ -1,12 +1,15 @@
 import type { ReplicaStore } from '@quorate/replication-adapters';
-import type { Transport } from '@quorate/transport';
+import { type Transport, TransportError } from '@quorate/transport';
 import { surveyAnswer } from '../../src/core/messages.js';
 
 /** A disk that reports writes as stored too early: after a crash, its last entries are gone. */
 export function lazyDisk(disk: ReplicaStore): ReplicaStore {
+  let isOpen = false;
   return {
     ...bound(disk),
     async load() {
+      if (isOpen) return disk.load();
+      isOpen = true;
       const { last, ...head } = await disk.load();
       const [third] = (await disk.read((last?.seq ?? 0) - 3, 1_000_000)).slice(0, 1);
       if (last !== undefined && third !== undefined) await disk.truncate(head, last.seq, third.seq);
@@ -38,16 +41,17 @@ export function blindCandidate(transport: Transport): Transport {
   });
 }
 
-/** A node that forgets deletions without asking whether all others have them. */
+/** A node that forgets deletions without asking whether all others have them. Without cards, it announces no sweep either. */
 export function forgetfulNode(transport: Transport): Transport {
-  return withRequests(transport, (to, channel, body, options) =>
-    channel.endsWith('/forgettable')
-      ? Promise.resolve(new Uint8Array(1_000).fill(1))
-      : transport.request(to, channel, body, options).catch((error: unknown) => {
-          if (channel.endsWith('/forget')) return new Uint8Array(0);
-          throw error;
-        }),
-  );
+  return withRequests(transport, (to, channel, body, options) => {
+    if (channel.endsWith('/hello'))
+      return Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }));
+    if (channel.endsWith('/forgettable')) return Promise.resolve(new Uint8Array(1_000).fill(1));
+    return transport.request(to, channel, body, options).catch((error: unknown) => {
+      if (channel.endsWith('/forget')) return new Uint8Array(0);
+      throw error;
+    });
+  });
 }
 
 function withRequests(transport: Transport, request: Transport['request']): Transport {
