@@ -3,6 +3,7 @@ import { OutboxError } from '@quorate/outbox-and-event-sync';
 import {
   pgTablesSource,
   reconcile,
+  type ReconcileOptions,
   sqlTable,
   sqlTables,
   startSync,
@@ -18,9 +19,17 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/cli';
-import { databaseOption, isDataError, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import {
+  databaseOption,
+  isDataError,
+  isForeignKeyViolation,
+  migrate,
+  quoteIdentifier,
+  type SqlDatabase,
+} from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
+import { Table } from './sync/table.js';
 
 type Values = Readonly<Record<string, string>>;
 type Show = (line: string) => void;
@@ -98,6 +107,8 @@ async function copyTables(
   const dryRun = values['compare'] !== undefined;
   const share = values['max-removed-share'];
   const results: Record<string, Record<string, number>> = {};
+  /** Removals that had to wait for the tables that refer to their rows, children first. */
+  const postponed: (() => Promise<void>)[] = [];
   for (const id of values['tables']?.split(',') ?? []) {
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
@@ -110,6 +121,7 @@ async function copyTables(
     const from = sqlTable({ db: source, ...names(source), batchSize: 2_000 });
     const to = sqlTable({ db: copy, ...names(copy) });
     show(`${id}: comparing`);
+    if (!dryRun) (await copy.transaction((tx) => Table.read(tx, names(copy)))).checkNoTriggers();
     let copied = 0;
     if (!dryRun && (await copy.query(`select 1 from ${path(copy)} limit 1`)).rowCount === 0) {
       const total = Number(
@@ -127,14 +139,24 @@ async function copyTables(
       }));
       await copy.query(withPlaceholders(copy.dialect, 'delete from sync_position where name = ?'), [name]);
     }
-    const { repaired, removed } = await reconcile({
+    const options: ReconcileOptions = {
       from,
       to,
       dryRun,
       ...(share !== undefined && { maxRemovedShare: Number(share) }),
+    };
+    const { repaired, removed } = await reconcile(options).catch(async (error: unknown) => {
+      if (!isForeignKeyViolation(error)) throw error;
+      const first = await reconcile({ ...options, keepExtra: true });
+      postponed.unshift(async () => {
+        const rest = await reconcile(options);
+        results[id] = { copied, repaired: first.repaired + rest.repaired, removed: rest.removed };
+      });
+      return first;
     });
     results[id] = dryRun ? { different: repaired, extra: removed } : { copied, repaired, removed };
   }
+  for (const remove of postponed) await remove();
   const differing = Object.entries(results).filter(
     ([, { different = 0, extra = 0 }]) => different + extra > 0,
   );

@@ -22,6 +22,11 @@ export interface ReconcileOptions extends ValidationOptions<SqlRow> {
    */
   readonly dryRun?: boolean;
   /**
+   * Leaves the rows that the source lacks. With foreign keys, repair parents first with this, and then children first without.
+   * @defaultValue false
+   */
+  readonly keepExtra?: boolean;
+  /**
    * The share of the copy's rows that may be removed, from 0 to 1. Above it nothing is changed: `TOO_MANY_REMOVALS`.
    * @defaultValue half of them, or ten rows if that is more
    */
@@ -56,6 +61,7 @@ const OPTIONS = {
   to: true,
   compare: true,
   dryRun: true,
+  keepExtra: true,
   maxRemovedShare: true,
   timeoutMs: true,
   signal: true,
@@ -72,6 +78,7 @@ export async function reconcile(options: ReconcileOptions): Promise<Reconciliati
   optionNames('options', options, OPTIONS);
   const { from, to, compare, maxRemovedShare, signal } = options;
   const dryRun = booleanOption('dryRun', options.dryRun ?? false);
+  const keepExtra = booleanOption('keepExtra', options.keepExtra ?? false);
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? SCAN_TIMEOUT_MS, { min: 1 });
   if (compare !== undefined) choiceOption('compare', compare, ['values', 'versions']);
   if (maxRemovedShare !== undefined) numberOption('maxRemovedShare', maxRemovedShare, { min: 0, max: 1 });
@@ -79,7 +86,7 @@ export async function reconcile(options: ReconcileOptions): Promise<Reconciliati
   const overwrite = contentsOf(to)?.overwrite ?? to.repair;
 
   const found = await findDifferences({ from, to, compare, timeoutMs, signal });
-  if (!dryRun) checkRemovals(found, maxRemovedShare);
+  if (!dryRun && !keepExtra) checkRemovals(found, maxRemovedShare);
   const result = { repaired: 0, removed: 0, conflicts: [] as string[] };
 
   async function repair(changes: Changes): Promise<void> {
@@ -101,7 +108,7 @@ export async function reconcile(options: ReconcileOptions): Promise<Reconciliati
 
   // Removals come first, because they free unique values. Rows that swap such values are repaired together at the end.
   const entangled: Change<SqlRow>[] = [];
-  for (const keys of parts([...found.extra, ...found.stale], ROWS_AT_A_TIME, signal)) {
+  for (const keys of parts([...(keepExtra ? [] : found.extra), ...found.stale], ROWS_AT_A_TIME, signal)) {
     const changes = await valid(await repairsOf(options, found, keys, result.conflicts));
     await repair(changes).catch((error: unknown) => {
       if (errorCode(error) !== 'UNIQUE_CONFLICT') throw error;
@@ -114,7 +121,7 @@ export async function reconcile(options: ReconcileOptions): Promise<Reconciliati
 
 /** Reads rows of both tables, and returns the changes that make them equal. Adds keys that are ahead to `conflicts`. */
 async function repairsOf(
-  { from, to }: ReconcileOptions,
+  { from, to, keepExtra }: ReconcileOptions,
   { sameRow }: Differences,
   keys: readonly string[],
   conflicts: string[],
@@ -126,7 +133,7 @@ async function repairsOf(
   return keys.flatMap((key) => {
     const [original, copy] = [originals.get(key), copies.get(key)];
     if (original === undefined)
-      return copy === undefined ? [] : [{ key, version: copy.version, row: undefined }];
+      return copy === undefined || keepExtra === true ? [] : [{ key, version: copy.version, row: undefined }];
     if (copy === undefined || (copy.version ?? Infinity) < (original.version ?? -Infinity)) return [original];
     if ((copy.version ?? -Infinity) > (original.version ?? Infinity)) conflicts.push(key);
     else if (!sameRow(original.row ?? {}, copy.row ?? {})) return [original];

@@ -57,7 +57,7 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     for (const source of sources) {
       const table = await Table.read(tx, { ...copyOf(source), only: true });
       table.checkSource(source);
-      if (!allowTriggers) refuseTriggers(table);
+      if (!allowTriggers) table.checkNoTriggers();
       if ([...byId.values()].some(({ path }) => path === table.path))
         throw new InvalidOptionError(
           'copyOf',
@@ -93,13 +93,4 @@ export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
     known = current;
     return conflicts;
   });
-}
-
-function refuseTriggers({ path, layout: { triggers } }: Table): void {
-  if (triggers.length === 0) return;
-  throw new OutboxError(
-    'TABLE_HAS_TRIGGERS',
-    `the triggers of ${path} (${triggers.join(', ')}) could make the copy differ from the source; ` +
-      'drop or disable them, or pass `allowTriggers: true` to sqlTables',
-  );
 }

@@ -139,6 +139,17 @@ export class Table {
     );
   }
 
+  /** Refuses a copy whose triggers would do again what those of the source have done. */
+  checkNoTriggers(): void {
+    const { triggers } = this.layout;
+    if (triggers.length === 0) return;
+    throw new OutboxError(
+      'TABLE_HAS_TRIGGERS',
+      `the triggers of ${this.path} (${triggers.join(', ')}) could make the copy differ from the source; ` +
+        'drop or disable them, or in code pass `allowTriggers: true` to sqlTables',
+    );
+  }
+
   /** The texts of the key's columns. */
   splitKey(key: string): readonly string[] {
     if (this.key.length === 1) return [key];

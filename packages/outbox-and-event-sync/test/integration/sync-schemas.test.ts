@@ -25,6 +25,17 @@ async function expectEqual(source: Place, copy: Place, ...tables: string[]): Pro
   for (const table of tables) expect(await all(copy, table), table).toEqual(await all(source, table));
 }
 
+async function sync(source: Place, copy: Place, ...args: string[]) {
+  const lines: string[] = [];
+  const add = (line: string) => void lines.push(line);
+  return [
+    await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
+    lines.join('\n'),
+  ];
+}
+
+const saying = (code: number, text: RegExp) => [code, expect.stringMatching(text)];
+
 describe.each([
   ['PostgreSQL', () => postgresOn(server)],
   ['MySQL', mysql],
@@ -121,6 +132,7 @@ describe.each([
     await expect(follow(source, sqlTables({ db: copy.db })).caughtUp()).rejects.toMatchObject({
       code: 'TABLE_HAS_TRIGGERS',
     });
+    expect(await sync(source, copy, '--tables', 'item')).toEqual(saying(1, /TABLE_HAS_TRIGGERS/));
     expect(await copy.sql('select version from item')).toEqual([]);
     await follow(source, sqlTables({ db: copy.db, allowTriggers: true })).caughtUp();
     expect(await copy.sql('select version from item')).toEqual([[2]]);
@@ -248,18 +260,22 @@ describe.each([
     expect(String(await copy.sql('select count(*) from line'))).toBe('12000');
   });
 
+  it('the command removes children before their parents, and adds them after', async () => {
+    const [source, copy] = await both(`create table a (id int primary key);
+      create table b (id int primary key, a int, foreign key (a) references a (id));
+      create table c (id int primary key, b int, foreign key (b) references b (id))`);
+    await source.sql('insert into a values (2); insert into b values (2, 2); insert into c values (2, 2)');
+    await copy.sql('insert into a values (1); insert into b values (1, 1); insert into c values (1, 1)');
+    expect(await sync(source, copy, '--tables', 'a,b,c')).toEqual(
+      saying(0, /a: copied=0 repaired=1 removed=1/),
+    );
+    await expectEqual(source, copy, 'a', 'b', 'c');
+  });
+
   it('the command copies, compares, and follows until the source is refused', async () => {
     const [source, copy] = await both(ITEM);
     await source.sql(`insert into item values (1, 'a', 1), (2, 'b', 1); create publication p for table item`);
-    const command = async (...args: string[]) => {
-      const lines: string[] = [];
-      const add = (line: string) => void lines.push(line);
-      return [
-        await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
-        lines.join('\n'),
-      ];
-    };
-    const saying = (code: number, text: RegExp) => [code, expect.stringMatching(text)];
+    const command = (...args: string[]) => sync(source, copy, ...args);
     expect(await command('--tables', 'item')).toEqual(
       saying(0, /\[#{30}\] 2\/2.*item: copied=2 repaired=0 removed=0/s),
     );
