@@ -31,7 +31,7 @@ export async function mergeRows(
   const together = (inner: SqlTransaction): Promise<Conflicts> => store(inner, table, changes, rule);
   const ways = Array.from({ length: ATTEMPTS }, () => together);
   if (rule !== 'repair') ways.push((inner) => oneByOne(inner, table, changes, rule));
-  if (!table.layout.isReferenced) ways.push((inner) => store(inner, table, changes, rule, 'rewrite'));
+  if (table.layout.children.length === 0) ways.push((inner) => store(inner, table, changes, rule, 'rewrite'));
   let cause: unknown;
   for (const way of ways) {
     try {

@@ -41,7 +41,7 @@ export async function loadRows(
       where name = 'session_replication_role' and current_setting('is_superuser')::bool`);
   for (const table of tables) {
     const rows = tables.length === 1 ? changes : changes.filter((change) => tableOf(change) === table);
-    await insertRows(tx, table, rows, hasCycle ? ['foreign_key_checks = 0'] : []).catch((error: unknown) => {
+    await insertRows(tx, hasCycle ? table.unchecked() : table, rows).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
   }
@@ -65,14 +65,35 @@ export async function replayChanges(
         throw error;
     }
   }
+  if (tx.dialect === 'postgres') return inOrder(tx, copy.tableOf, changes);
+  try {
+    return await tx.savepoint((inner) => inOrder(inner, copy.tableOf, changes));
+  } catch (error) {
+    // MySQL checks foreign keys after each row; the source has checked them after a statement or at its commit.
+    if (!isForeignKeyViolation(error) || !isClosed(copy)) throw error;
+    return inOrder(tx, (change) => copy.tableOf(change).unchecked(), changes);
+  }
+}
+
+/** Whether all foreign keys stay among the tables of the copy, so that the log has every change that they cause. */
+function isClosed({ tables }: Copy): boolean {
+  const ids = new Set(tables.map(({ layout }) => layout.id));
+  return tables.every(({ layout }) => [...layout.parents, ...layout.children].every((id) => ids.has(id)));
+}
+
+async function inOrder(
+  tx: SqlTransaction,
+  tableOf: Copy['tableOf'],
+  changes: Changes,
+): Promise<readonly Conflict<SqlRow>[]> {
   const conflicts: Conflict<SqlRow>[] = [];
   let moved: string | undefined;
   for (const change of changes) {
-    const table = copy.tableOf(change);
+    const table = tableOf(change);
     const isDone = change.row === undefined && change.key === moved;
     moved = change.formerKey;
     if (isDone) continue;
-    const conflict = await inOrder(tx, table, change).catch((error: unknown) => {
+    const conflict = await alone(tx, table, change).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
     if (conflict !== undefined) conflicts.push(conflict);
@@ -110,37 +131,17 @@ async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: 
     );
 }
 
-/**
- * One statement of the source may insert a row before its parent in the same table, or delete the parent first. MySQL checks
- * each row by itself, so such a change is repeated without the check, which the source has made.
- */
-async function inOrder(
-  tx: SqlTransaction,
-  table: Table,
-  change: Change<SqlRow>,
-): Promise<Conflict<SqlRow> | undefined> {
-  const { dialect, layout } = table;
-  if (dialect === 'postgres' || !layout.parents.includes(layout.id)) return alone(tx, table, change);
-  try {
-    return await tx.savepoint((inner) => alone(inner, table, change));
-  } catch (error) {
-    if (!isForeignKeyViolation(error)) throw error;
-    return alone(tx, table, change, ['foreign_key_checks = 0']);
-  }
-}
-
 async function alone(
   tx: SqlTransaction,
   table: Table,
   incoming: Change<SqlRow>,
-  settings?: readonly string[],
 ): Promise<Conflict<SqlRow> | undefined> {
   const { key, row, formerKey, base, inserted } = incoming;
   const missing = { stored: undefined, incoming, kept: undefined };
   if (table.key.length === 0 && row === undefined)
     return (await deleteOne(tx, table, JSON.parse(key) as SqlRow)) ? undefined : missing;
   if (table.key.length === 0) await insertRows(tx, table, [incoming]);
-  else if (row === undefined) await deleteRows(tx, table, [key], settings);
+  else if (row === undefined) await deleteRows(tx, table, [key]);
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
     // A collation may find the row of another key.
@@ -148,8 +149,7 @@ async function alone(
       (stored) => stored.key === table.normalKey(key),
     );
     if (!exists && base !== undefined) return missing;
-    if (exists) await updateRows(tx, table, [incoming]);
-    else await insertRows(tx, table, [incoming], settings);
+    await (exists ? updateRows : insertRows)(tx, table, [incoming]);
     if (!exists && inserted !== true) return { ...missing, kept: incoming };
   }
   return undefined;

@@ -33,8 +33,8 @@ export interface Layout {
   readonly uniqueKeys: readonly (readonly string[])[];
   /** The `id`s of the tables that its foreign keys refer to. */
   readonly parents: readonly string[];
-  /** Whether a foreign key refers to it. */
-  readonly isReferenced: boolean;
+  /** The `id`s of the tables whose foreign keys refer to it. */
+  readonly children: readonly string[];
   /** Whether row-level security hides rows from this role. */
   readonly isFiltered: boolean;
   /** Whether other tables inherit from it. Partitions do not count. */
@@ -85,7 +85,7 @@ function lengthOf(type: string): number | undefined {
 
 const POSTGRES = `
   select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
-    'isReferenced', exists (select from pg_constraint where confrelid = c.oid),
+    'children', array(select conrelid::text from pg_constraint where confrelid = c.oid),
     'isInherited', c.relkind = 'r' and c.relhassubclass,
     'triggers', array(select distinct tgname from pg_trigger where not tgisinternal and tgenabled in ('O', 'A')
       and c.relkind <> 'v' and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))),
@@ -202,7 +202,7 @@ async function mysqlLayout(
     primaryKey: keyOf('PRIMARY'),
     uniqueKeys: [...new Set(indexed.map(([name]) => name))].map(keyOf),
     parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
-    isReferenced: references.some(([, parent]) => parent === table),
+    children: references.flatMap(([child = '', parent]) => (parent === table ? [child] : [])),
     isFiltered: false,
     isInherited: false,
     triggers: triggers.flat(),

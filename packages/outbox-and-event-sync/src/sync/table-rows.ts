@@ -118,14 +118,9 @@ export async function readRows(
   return rows.map((row) => toChange(table, row));
 }
 
-/** Deletes the rows of some keys. `settings` are for MySQL. */
-export async function deleteRows(
-  tx: SqlConnection,
-  table: Table,
-  keys: readonly string[],
-  settings?: readonly string[],
-): Promise<void> {
-  const start = `${verb(table.dialect, 'delete', settings)} from ${table.scope} where (${listOf(table.key)})`;
+/** Deletes the rows of some keys. */
+export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<void> {
+  const start = `${table.verb('delete')} from ${table.scope} where (${listOf(table.key)})`;
   await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`);
 }
 
@@ -151,7 +146,7 @@ export async function deleteOne(tx: SqlConnection, table: Table, row: SqlRow): P
   const statement =
     table.dialect === 'postgres'
       ? `delete from ${table.scope} where (tableoid, ctid) = (select tableoid, ctid ${one})`
-      : `${verb('mysql', 'delete')} ${one}`;
+      : `${table.verb('delete')} ${one}`;
   return (await tx.query(statement, values)).rowCount === 1;
 }
 
@@ -187,25 +182,15 @@ function groupsOf(table: Table, changes: Changes): Group[] {
   return [...groups.values()];
 }
 
-function insertSql(
-  table: Table,
-  columns: readonly Column[],
-  rows: string,
-  settings?: readonly string[],
-): string {
+function insertSql(table: Table, columns: readonly Column[], rows: string): string {
   const source = table.dialect === 'postgres' ? 'overriding system value' : 'values';
-  return `${verb(table.dialect, 'insert', settings)} into ${table.path} (${listOf(columns)}) ${source} ${rows}`;
+  return `${table.verb('insert')} into ${table.path} (${listOf(columns)}) ${source} ${rows}`;
 }
 
-/** Inserts rows, and fails with a unique violation if one of them exists. `settings` are for MySQL. */
-export async function insertRows(
-  tx: SqlConnection,
-  table: Table,
-  changes: Changes,
-  settings?: readonly string[],
-): Promise<void> {
+/** Inserts rows, and fails with a unique violation if one of them exists. */
+export async function insertRows(tx: SqlConnection, table: Table, changes: Changes): Promise<void> {
   for (const group of groupsOf(table, changes))
-    await overRows(tx, table, group, (rows) => insertSql(table, group.columns, rows, settings));
+    await overRows(tx, table, group, (rows) => insertSql(table, group.columns, rows));
 }
 
 /** Updates rows that are known to exist. Resolves with false if one did not. */
@@ -276,7 +261,7 @@ async function updateInMysql(
     const values = others.map((column) => toParameter(column, row[columns.indexOf(column)], table.path));
     const set = others.map(({ quoted }) => `${quoted} = ?`).join(', ');
     await tx.query(
-      `${verb('mysql', 'update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`,
+      `${table.verb('update')} ${table.path} set ${set} where ${keyIs(table, keys[index] ?? '', values)}`,
       values,
     );
   }
@@ -291,7 +276,7 @@ export async function moveRow(tx: SqlConnection, table: Table, from: string, to:
     (column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`,
   );
   await tx.query(
-    `${verb(table.dialect, 'update')} ${table.scope} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
+    `${table.verb('update')} ${table.scope} set ${set.join(', ')} where ${keyIs(table, from, values)}`,
     values,
   );
 }

@@ -4,6 +4,7 @@ import { InvalidOptionError } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection } from '@quorate/sql';
 import { type Column, comparableText } from './columns.js';
 import type { SourceTable } from './contract.js';
+import { verb } from './statements.js';
 import { type Layout, readLayout, tablePath } from './table-layout.js';
 
 /** The names of a table and its columns, as far as they were given. */
@@ -15,6 +16,8 @@ export interface Naming {
   readonly columns?: readonly string[] | undefined;
   /** Leaves out the rows of tables that inherit from it, as a log does. */
   readonly only?: boolean;
+  /** Writes to MySQL without checking or following foreign keys. */
+  readonly unchecked?: boolean;
 }
 
 /** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
@@ -86,6 +89,16 @@ export class Table {
   /** The same table with the columns that are not synchronised, too. */
   withAllColumns(): Table {
     return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);
+  }
+
+  /** The same table, written without MySQL's checks of foreign keys. */
+  unchecked(): Table {
+    return new Table(this.dialect, { ...this.naming, unchecked: true }, this.layout);
+  }
+
+  /** The first word of a statement that writes. */
+  verb(word: 'insert' | 'update' | 'delete'): string {
+    return verb(this.dialect, word, this.naming.unchecked === true ? ['foreign_key_checks = 0'] : []);
   }
 
   column(name: string): Column {

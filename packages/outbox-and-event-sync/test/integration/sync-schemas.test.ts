@@ -335,6 +335,32 @@ it.each([
   }
 });
 
+it('MySQL takes changes in an order that the source allowed by deferring a foreign key', async () => {
+  const [source, copy] = await Promise.all([postgresOn(server), mysql()]);
+  const schema =
+    'create table p (id int primary key); create table c (id int primary key, p int, foreign key (p) references p (id)';
+  await copy.sql(`${schema})`);
+  await source.sql(`${schema} initially deferred); create publication p for table p, c`);
+  const run = follow(source, sqlTables({ db: copy.db }));
+  await run.caughtUp();
+  for (const transaction of [
+    'insert into c values (1, 1); insert into p values (7); update p set id = 1',
+    'update c set p = 2; update p set id = 2',
+  ]) {
+    await source.sql(transaction);
+    await run.caughtUp();
+    await expectEqual(source, copy, 'p', 'c');
+  }
+  // A table that the log knows nothing of keeps its protection.
+  await run.stop();
+  await copy.sql('delete from c; delete from p; create table own (p int, foreign key (p) references p (id))');
+  const next = follow(source, sqlTables({ db: copy.db }));
+  await next.caughtUp();
+  await copy.sql('insert into own values (2)');
+  await source.sql('delete from p; delete from c');
+  await expect(next.caughtUp()).rejects.toThrow(/foreign key/);
+});
+
 it('a backlog of small transactions shares commits of the target', async () => {
   const [source, copy] = await Promise.all([postgresOn(server), postgresOn(server)]);
   await Promise.all([source.sql(`${ITEM}; create publication p for table item`), copy.sql(ITEM)]);
