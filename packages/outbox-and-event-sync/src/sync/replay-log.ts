@@ -41,7 +41,7 @@ export async function loadRows(
       where name = 'session_replication_role' and current_setting('is_superuser')::bool`);
   for (const table of tables) {
     const rows = tables.length === 1 ? changes : changes.filter((change) => tableOf(change) === table);
-    await insertRows(tx, table, rows, hasCycle ? ['foreign_key_checks = 0'] : []).catch((error: unknown) => {
+    await insertRows(tx, hasCycle ? table.unchecked() : table, rows).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
   }
@@ -65,10 +65,31 @@ export async function replayChanges(
         throw error;
     }
   }
+  if (tx.dialect === 'postgres') return inOrder(tx, copy.tableOf, changes);
+  try {
+    return await tx.savepoint((inner) => inOrder(inner, copy.tableOf, changes));
+  } catch (error) {
+    // MySQL checks foreign keys after each row; the source has checked them after a statement or at its commit.
+    if (!isForeignKeyViolation(error) || !isClosed(copy)) throw error;
+    return inOrder(tx, (change) => copy.tableOf(change).unchecked(), changes);
+  }
+}
+
+/** Whether all foreign keys stay among the tables of the copy, so that the log has every change that they cause. */
+function isClosed({ tables }: Copy): boolean {
+  const ids = new Set(tables.map(({ layout }) => layout.id));
+  return tables.every(({ layout }) => [...layout.parents, ...layout.children].every((id) => ids.has(id)));
+}
+
+async function inOrder(
+  tx: SqlTransaction,
+  tableOf: Copy['tableOf'],
+  changes: Changes,
+): Promise<readonly Conflict<SqlRow>[]> {
   const conflicts: Conflict<SqlRow>[] = [];
   let moved: string | undefined;
   for (const change of changes) {
-    const table = copy.tableOf(change);
+    const table = tableOf(change);
     const isDone = change.row === undefined && change.key === moved;
     moved = change.formerKey;
     if (isDone) continue;

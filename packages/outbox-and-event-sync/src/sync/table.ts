@@ -4,6 +4,7 @@ import { InvalidOptionError } from '@quorate/runtime';
 import type { ServerDialect, SqlConnection } from '@quorate/sql';
 import { type Column, comparableText } from './columns.js';
 import type { SourceTable } from './contract.js';
+import { verb } from './statements.js';
 import { type Layout, readLayout, tablePath } from './table-layout.js';
 
 /** The names of a table and its columns, as far as they were given. */
@@ -13,6 +14,10 @@ export interface Naming {
   readonly key?: string | readonly string[] | undefined;
   readonly version?: string | undefined;
   readonly columns?: readonly string[] | undefined;
+  /** Leaves out the rows of tables that inherit from it, as a log does. */
+  readonly only?: boolean;
+  /** Writes to MySQL without checking or following foreign keys. */
+  readonly unchecked?: boolean;
 }
 
 /** The columns of a key in the order of its text. Those of a primary key are sorted, so that two servers agree. */
@@ -43,6 +48,8 @@ export function unsuitableKey(
 export class Table {
   readonly dialect: ServerDialect;
   readonly path: string;
+  /** The table in a statement that reads, updates or deletes rows. */
+  readonly scope: string;
   /** Empty for a table without a key. */
   readonly key: readonly Column[];
   readonly version: Column | undefined;
@@ -58,6 +65,7 @@ export class Table {
   ) {
     this.dialect = dialect;
     this.path = tablePath(dialect, naming.table, naming.schema);
+    this.scope = naming.only === true && layout.isInherited ? `only ${this.path}` : this.path;
     this.key = keyColumns(naming.key, layout.primaryKey).map((name) => this.column(name));
     this.version = naming.version === undefined ? undefined : this.column(naming.version);
     const others = naming.columns?.map((name) => this.column(name)) ?? layout.columns;
@@ -81,6 +89,16 @@ export class Table {
   /** The same table with the columns that are not synchronised, too. */
   withAllColumns(): Table {
     return new Table(this.dialect, { ...this.naming, columns: undefined }, this.layout);
+  }
+
+  /** The same table, written without MySQL's checks of foreign keys. */
+  unchecked(): Table {
+    return new Table(this.dialect, { ...this.naming, unchecked: true }, this.layout);
+  }
+
+  /** The first word of a statement that writes. */
+  verb(word: 'insert' | 'update' | 'delete'): string {
+    return verb(this.dialect, word, this.naming.unchecked === true ? ['foreign_key_checks = 0'] : []);
   }
 
   column(name: string): Column {
@@ -131,6 +149,17 @@ export class Table {
     throw new OutboxError(
       'TABLE_UNREADABLE',
       `row-level security hides rows of ${this.path} from this role; use a role with bypassrls, or a view of the rows to copy`,
+    );
+  }
+
+  /** Refuses a copy whose triggers would do again what those of the source have done. */
+  checkNoTriggers(): void {
+    const { triggers } = this.layout;
+    if (triggers.length === 0) return;
+    throw new OutboxError(
+      'TABLE_HAS_TRIGGERS',
+      `the triggers of ${this.path} (${triggers.join(', ')}) could make the copy differ from the source; ` +
+        'drop or disable them, or in code pass `allowTriggers: true` to sqlTables',
     );
   }
 

@@ -12,7 +12,7 @@ import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, it } from 'vitest';
 import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';
 
-const server = await isolated('postgres', { settings: { max_replication_slots: '40' } });
+const server = await isolated('postgres', { settings: { max_replication_slots: '60' } });
 afterAll(() => server.stop());
 
 const ITEM = 'create table item (id int primary key, name varchar(20) unique, version int)';
@@ -24,6 +24,17 @@ async function expectEqual(source: Place, copy: Place, ...tables: string[]): Pro
     (await sql(`select * from ${table}`)).map(String).sort();
   for (const table of tables) expect(await all(copy, table), table).toEqual(await all(source, table));
 }
+
+async function sync(source: Place, copy: Place, ...args: string[]) {
+  const lines: string[] = [];
+  const add = (line: string) => void lines.push(line);
+  return [
+    await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
+    lines.join('\n'),
+  ];
+}
+
+const saying = (code: number, text: RegExp) => [code, expect.stringMatching(text)];
 
 describe.each([
   ['PostgreSQL', () => postgresOn(server)],
@@ -77,6 +88,54 @@ describe.each([
     );
     await run.caughtUp();
     await expectEqual(source, copy, 'shop', 'history');
+  });
+
+  it('rows that refer to each other may come and go in one statement', async () => {
+    const [source, copy] = await both(
+      'create table node (id int primary key, parent int, foreign key (parent) references node (id))',
+    );
+    await source.sql('create publication p for table node');
+    const run = follow(source, sqlTables({ db: copy.db }));
+    await run.caughtUp();
+    for (const statement of [
+      'insert into node values (2, 1), (1, null), (3, 2), (4, null)',
+      'delete from node where id < 4',
+    ]) {
+      await source.sql(statement);
+      await run.caughtUp();
+      await expectEqual(source, copy, 'node');
+    }
+  });
+
+  it('spaces at the end tell rows without a key apart, and are never cut', async () => {
+    const [source, copy] = await both('create table word (spelling varchar(3), code char(3))');
+    await source.sql(`alter table word replica identity full, alter spelling type text; create publication p for table word;
+      insert into word values ('a', 'x'), ('a ', 'x'), ('ä😀 ', 'x')`);
+    const run = follow(source, sqlTables({ db: copy.db }));
+    await run.caughtUp();
+    await source.sql(`delete from word where spelling in ('a ', 'ä😀 ')`);
+    await run.caughtUp();
+    await source.sql(`insert into word values ('abc ', 'x')`);
+    await expect(run.caughtUp()).rejects.toMatchObject({ code: 'VALUE_DOES_NOT_FIT' });
+    expect(await copy.sql('select spelling from word')).toEqual([['a']]);
+  });
+
+  it('a copy with triggers is refused, unless they are allowed', async () => {
+    const [source, copy] = await both(ITEM);
+    await source.sql(`create publication p for table item; insert into item values (1, 'a', 1)`);
+    await copy.sql(
+      copy.db.dialect === 'mysql'
+        ? 'create trigger bump before insert on item for each row set new.version = 2'
+        : `create function bump() returns trigger language plpgsql as 'begin new.version = 2; return new; end';
+           create trigger bump before insert on item for each row execute function bump()`,
+    );
+    await expect(follow(source, sqlTables({ db: copy.db })).caughtUp()).rejects.toMatchObject({
+      code: 'TABLE_HAS_TRIGGERS',
+    });
+    expect(await sync(source, copy, '--tables', 'item')).toEqual(saying(1, /TABLE_HAS_TRIGGERS/));
+    expect(await copy.sql('select version from item')).toEqual([]);
+    await follow(source, sqlTables({ db: copy.db, allowTriggers: true })).caughtUp();
+    expect(await copy.sql('select version from item')).toEqual([[2]]);
   });
 
   it('a column may be added and dropped while the stream runs', async () => {
@@ -201,18 +260,22 @@ describe.each([
     expect(String(await copy.sql('select count(*) from line'))).toBe('12000');
   });
 
+  it('the command removes children before their parents, and adds them after', async () => {
+    const [source, copy] = await both(`create table a (id int primary key);
+      create table b (id int primary key, a int, foreign key (a) references a (id));
+      create table c (id int primary key, b int, foreign key (b) references b (id))`);
+    await source.sql('insert into a values (2); insert into b values (2, 2); insert into c values (2, 2)');
+    await copy.sql('insert into a values (1); insert into b values (1, 1); insert into c values (1, 1)');
+    expect(await sync(source, copy, '--tables', 'a,b,c')).toEqual(
+      saying(0, /a: copied=0 repaired=1 removed=1/),
+    );
+    await expectEqual(source, copy, 'a', 'b', 'c');
+  });
+
   it('the command copies, compares, and follows until the source is refused', async () => {
     const [source, copy] = await both(ITEM);
     await source.sql(`insert into item values (1, 'a', 1), (2, 'b', 1); create publication p for table item`);
-    const command = async (...args: string[]) => {
-      const lines: string[] = [];
-      const add = (line: string) => void lines.push(line);
-      return [
-        await main(['sync', '--from', source.url, '--to', copy.url, ...args], { out: add, error: add }),
-        lines.join('\n'),
-      ];
-    };
-    const saying = (code: number, text: RegExp) => [code, expect.stringMatching(text)];
+    const command = (...args: string[]) => sync(source, copy, ...args);
     expect(await command('--tables', 'item')).toEqual(
       saying(0, /\[#{30}\] 2\/2.*item: copied=2 repaired=0 removed=0/s),
     );
@@ -233,6 +296,69 @@ describe.each([
     await source.sql('alter table item add note text; update item set version = 2');
     expect(await ended).toEqual(saying(1, /loading: \[.*COLUMN_MISSING/s));
   });
+});
+
+it.each([
+  [
+    'a change of a table leaves the tables that inherit from it alone',
+    `create table t (id int primary key, n int); create table heir (primary key (id)) inherits (t)`,
+    'insert into t values (1, 1), (2, 1); insert into heir values (1, 2), (2, 2)',
+    [
+      'update only t set n = 9',
+      'update only t set id = 3 where id = 2',
+      'delete from only t where id = 1',
+      'truncate only t',
+    ],
+  ],
+  [
+    'rows with an identity beside their key can be updated',
+    'create table t (id text primary key, place int generated always as identity (start 5), n int)',
+    `insert into t (id) values ('a'), ('b')`,
+    ['update t set n = 1', `update t set id = 'c' where id = 'a'`],
+  ],
+  [
+    'zeros at the end tell numbers without a key apart',
+    'create table t (n numeric); alter table t replica identity full',
+    'insert into t values (1.0), (1.00)',
+    [`delete from t where n::text = '1.00'`],
+  ],
+])('in PostgreSQL %s', async (_, schema, rows, changes) => {
+  const [source, copy] = await Promise.all([postgresOn(server), postgresOn(server)]);
+  await copy.sql(schema);
+  await source.sql(`${schema}; ${rows}; create publication p for table t`);
+  const run = follow(source, sqlTables({ db: copy.db }));
+  await run.caughtUp();
+  for (const change of changes) {
+    await source.sql(change);
+    await run.caughtUp();
+    await expectEqual(source, copy, 't');
+  }
+});
+
+it('MySQL takes changes in an order that the source allowed by deferring a foreign key', async () => {
+  const [source, copy] = await Promise.all([postgresOn(server), mysql()]);
+  const schema =
+    'create table p (id int primary key); create table c (id int primary key, p int, foreign key (p) references p (id)';
+  await copy.sql(`${schema})`);
+  await source.sql(`${schema} initially deferred); create publication p for table p, c`);
+  const run = follow(source, sqlTables({ db: copy.db }));
+  await run.caughtUp();
+  for (const transaction of [
+    'insert into c values (1, 1); insert into p values (7); update p set id = 1',
+    'update c set p = 2; update p set id = 2',
+  ]) {
+    await source.sql(transaction);
+    await run.caughtUp();
+    await expectEqual(source, copy, 'p', 'c');
+  }
+  // A table that the log knows nothing of keeps its protection.
+  await run.stop();
+  await copy.sql('delete from c; delete from p; create table own (p int, foreign key (p) references p (id))');
+  const next = follow(source, sqlTables({ db: copy.db }));
+  await next.caughtUp();
+  await copy.sql('insert into own values (2)');
+  await source.sql('delete from p; delete from c');
+  await expect(next.caughtUp()).rejects.toThrow(/foreign key/);
 });
 
 it('a backlog of small transactions shares commits of the target', async () => {
