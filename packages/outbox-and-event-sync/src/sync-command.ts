@@ -22,6 +22,7 @@ import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
 import { isDataError, isForeignKeyViolation, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
+import { explainForeignKey } from './sync/sql-target.js';
 import { Table } from './sync/table.js';
 
 type Values = Readonly<Record<string, string>>;
@@ -140,9 +141,9 @@ async function copyTables(
     };
     const { repaired, removed } = await reconcile(options).catch(async (error: unknown) => {
       if (!isForeignKeyViolation(error)) throw error;
-      const first = await reconcile({ ...options, keepExtra: true });
+      const first = await reconcile({ ...options, keepExtra: true }).catch(explainForeignKey);
       postponed.unshift(async () => {
-        const rest = await reconcile(options);
+        const rest = await reconcile(options).catch(explainForeignKey);
         results[id] = { copied, repaired: first.repaired + rest.repaired, removed: rest.removed };
       });
       return first;

@@ -14,6 +14,8 @@ export interface PgPublishedTable extends PgTable {
   readonly root: Pick<PgTable, 'schema' | 'name'> | undefined;
   /** The kinds of changes that the publication leaves out. */
   readonly unpublished: readonly string[];
+  /** The names of its generated columns, also of those that are not published. */
+  readonly generated?: readonly string[];
 }
 
 /** Options of {@link pgChanges}. */

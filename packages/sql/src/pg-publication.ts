@@ -12,6 +12,10 @@ interface CatalogColumn {
   readonly key: boolean;
   /** Its number and the modifier of its type. */
   readonly definition: string;
+  /** A hash of the labels of the enums in its type, if there are any. */
+  readonly labels: string | null;
+  /** The transaction that last altered it. */
+  readonly alteredBy: string;
   /** Whether adding it gave values to the rows that were there. */
   readonly filled: boolean;
 }
@@ -22,7 +26,24 @@ interface CatalogTable extends PgPublishedTable {
   readonly partitioned: boolean;
   readonly filter: string | null;
   readonly parents: readonly string[];
+  /** The files that hold its rows, or those of its partitions. */
+  readonly files: readonly string[];
 }
+
+/** Of column `a`, through arrays, domains, composite types and ranges. Types below 16384 are built in. */
+const LABELS = `case when a.atttypid >= 16384 then (
+  with recursive part (id) as (
+    select a.atttypid union select unnest(array[y.typelem, y.typbasetype]
+      || array(select atttypid from pg_attribute where attrelid = y.typrelid and attnum > 0)
+      || array(select rngsubtype from pg_range r where y.oid::text in (rngtypid::text, to_jsonb(r) ->> 'rngmultitypid')))
+    from part join pg_type y on y.oid = part.id)
+  select encode(sha256(textsend(json_agg(enumlabel order by oid)::text)), 'hex')
+  from pg_enum where enumtypid = any(array(select id from part))) end`;
+
+/** Of table `c`. `pg_partition_tree` would wait for locks, and see beyond the snapshot. */
+const FILES = `case when c.relkind <> 'p' then array[c.relfilenode::text] else array(
+  with recursive tree (id) as (select c.oid union select inhrelid from tree join pg_inherits on inhparent = id)
+  select relfilenode::text from pg_class where oid = any(array(select id from tree)) order by oid) end`;
 
 /** `attnames` and `rowfilter` exist from PostgreSQL 15 on, and stored generated columns can be published from 18 on. */
 const catalog = (publication: string): string => `
@@ -34,10 +55,12 @@ const catalog = (publication: string): string => `
     'root', (select json_build_object('schema', rn.nspname, 'name', r.relname) from pg_class r
       join pg_namespace rn on rn.oid = r.relnamespace where c.relispartition and r.oid = pg_partition_root(c.oid)),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
+    'files', ${FILES},
+    'generated', array(select attname from pg_attribute where attrelid = c.oid and attgenerated <> '' and not attisdropped order by attnum),
     'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
       where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
     'columns', array(select json_build_object('name', a.attname, 'typeOid', a.atttypid::int8,
-        'definition', concat(a.attnum, ' ', a.atttypmod),
+        'definition', concat(a.attnum, ' ', a.atttypmod), 'labels', ${LABELS}, 'alteredBy', a.xmin::text,
         'filled', a.atthasdef or a.atthasmissing or a.attnotnull or (select typtype = 'd' from pg_type where oid = a.atttypid),
         'key', c.relreplident = 'f' or exists (select from pg_index i where i.indrelid = c.oid
           and a.attnum = any((i.indkey::int2[])[:i.indnkeyatts - 1]) and (i.indisreplident or (c.relreplident = 'd' and i.indisprimary))))
@@ -51,6 +74,21 @@ const catalog = (publication: string): string => `
   from pg_publication p where p.pubname = ${literal(publication)}`;
 
 const nameOf = ({ schema, name }: PgTable): string => `${schema}\0${name}`;
+
+const hashOf = (value: unknown, digits: number): string =>
+  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, digits);
+
+/**
+ * Two hashes that both change when `alter table` computes new values for the rows. TRUNCATE, VACUUM FULL and CLUSTER change only
+ * the first; a new default, a constraint or a grant only the second.
+ */
+const rewriteMarks = ({ files, columns }: CatalogTable): readonly string[] => [
+  hashOf(files, 8),
+  hashOf(
+    columns.map(({ alteredBy }) => alteredBy),
+    8,
+  ),
+];
 
 /** The error for a publication that does not exist. */
 export function missingPublication(publication: string): PgChangesError {
@@ -66,7 +104,7 @@ export class Publication {
   readonly #tables: ReadonlyMap<string, CatalogTable>;
   /** Published tables that the consumer did not pick. */
   readonly #ignored: ReadonlySet<string>;
-  /** A fingerprint: a hash, and the number of columns of each table. */
+  /** A fingerprint: a hash, the number of columns of each table, and after semicolons the marks of each table. */
   readonly shape: string;
 
   private constructor(all: readonly CatalogTable[], picked: readonly PgPublishedTable[]) {
@@ -74,7 +112,10 @@ export class Publication {
     const tables = all.filter((table) => names.has(nameOf(table)));
     this.#tables = new Map(tables.map((table) => [nameOf(table), table]));
     this.#ignored = new Set(all.map(nameOf).filter((name) => !names.has(name)));
-    this.shape = this.#shapeWith(tables.map(({ columns }) => columns.length));
+    this.shape = [
+      this.#shapeWith(tables.map(({ columns }) => columns.length)),
+      ...tables.map((table) => rewriteMarks(table).join()),
+    ].join(';');
   }
 
   static async read(
@@ -90,9 +131,16 @@ export class Publication {
 
   /** Whether a copy of that shape only lacks columns that were added without values. */
   continues(shape: string): boolean {
-    const widths = shape.split(',').slice(1).map(Number);
-    const added = [...this.#tables.values()].flatMap(({ columns }, index) => columns.slice(widths[index]));
-    return this.#shapeWith(widths) === shape && !added.some(({ filled }) => filled);
+    const [layout = '', ...marks] = shape.split(';');
+    const widths = layout.split(',').slice(1).map(Number);
+    const tables = [...this.#tables.values()];
+    const added = tables.flatMap(({ columns }, index) => columns.slice(widths[index]));
+    const isRewritten = tables.some((table, index) =>
+      marks[index]?.split(',').every((mark, place) => mark !== rewriteMarks(table)[place]),
+    );
+    // A label that is new here may have had another name in the log, so new labels count like renamed ones.
+    const hasValues = added.some(({ filled, labels }) => filled || labels !== null);
+    return this.#shapeWith(widths) === layout && !hasValues && !isRewritten;
   }
 
   /** Whether the stream describes a table as the catalog did. */
@@ -126,11 +174,8 @@ export class Publication {
       [table.oid, table.schema, table.name, table.filter, table.primaryKey, table.unpublished],
       table.columns
         .slice(0, widths[index])
-        .map(({ name, typeOid, definition }) => [name, typeOid, definition]),
+        .map(({ name, typeOid, definition, labels }) => [name, typeOid, definition + (labels ?? '')]),
     ]);
-    return [
-      createHash('sha256').update(JSON.stringify(described)).digest('hex').slice(0, 16),
-      ...widths,
-    ].join();
+    return [hashOf(described, 16), ...widths].join();
   }
 }

@@ -29,6 +29,8 @@ const EXACT = {
   row_security: 'off',
   statement_timeout: '0',
   transaction_timeout: '0',
+  // The planner overrates the query of the catalog, and would compile it for seconds at each check.
+  jit: 'off',
 };
 /** The server's limits, which free the slot of a reader that vanished. */
 const LIMITS = ['idle_in_transaction_session_timeout', 'idle_session_timeout', 'tcp_user_timeout'];

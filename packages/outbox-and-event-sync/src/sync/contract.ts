@@ -31,6 +31,8 @@ export interface SourceTable {
   /** Empty for a table without a key. */
   readonly key: readonly string[];
   readonly columns: readonly string[];
+  /** The columns that the source generates. It sends only those that are in `columns`, too. */
+  readonly generated?: readonly string[];
 }
 
 /** Changes that travel together. */

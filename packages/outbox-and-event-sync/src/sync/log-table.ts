@@ -77,8 +77,15 @@ export class LogTable {
 
   /** The table as a target checks it. */
   describe(): SourceTable {
-    const { schema, name, columns } = this.published;
-    return { id: this.id, schema, name, key: this.#key, columns: columns.map((column) => column.name) };
+    const { schema, name, columns, generated = [] } = this.published;
+    return {
+      id: this.id,
+      schema,
+      name,
+      key: this.#key,
+      columns: columns.map((column) => column.name),
+      ...(generated.length > 0 && { generated }),
+    };
   }
 
   /** Appends the changes that stand for one of the log. */

@@ -4,7 +4,13 @@
  * The fast way writes only the last state of each row, with a few statements a table. Where a constraint objects, or the copy
  * is not as the log expects, the changes are made one by one in the order that the source accepted.
  */
-import { isForeignKeyViolation, isUniqueViolation, type SqlRow, type SqlTransaction } from '@quorate/sql';
+import {
+  isForeignKeyViolation,
+  isUniqueViolation,
+  type SqlRow,
+  sqlStateOf,
+  type SqlTransaction,
+} from '@quorate/sql';
 import type { Change, Conflict } from './contract.js';
 import { uniqueConflict } from './merge-rows.js';
 import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from './table-rows.js';
@@ -24,6 +30,8 @@ interface Net {
   readonly change: Change<SqlRow>;
 }
 
+const INSUFFICIENT_PRIVILEGE = '42501';
+
 class RowMissing extends Error {}
 
 /** Stores the rows of a full load. */
@@ -37,8 +45,12 @@ export async function loadRows(
     tables.slice(index).some((later) => layout.parents.includes(later.layout.id)),
   );
   if (hasCycle && tx.dialect === 'postgres')
-    await tx.query(`select set_config(name, 'replica', true) from pg_settings
-      where name = 'session_replication_role' and current_setting('is_superuser')::bool`);
+    await tx
+      .savepoint((inner) => inner.query('set local session_replication_role = replica'))
+      .catch((error: unknown) => {
+        // The rows may still come in an order that the keys accept.
+        if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      });
   for (const table of tables) {
     const rows = tables.length === 1 ? changes : changes.filter((change) => tableOf(change) === table);
     await insertRows(tx, hasCycle ? table.unchecked() : table, rows).catch((error: unknown) => {

@@ -1,8 +1,10 @@
 /** The receive step in SQL: rows and position in one transaction. */
 import { createHash } from 'node:crypto';
 import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { describeError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import {
+  isForeignKeyViolation,
   isUniqueViolation,
   type SqlConnection,
   type SqlDatabase,
@@ -91,10 +93,24 @@ export function sqlTarget(
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
     receive: (name, batch, after, call) =>
-      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)),
+      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)).catch(explainForeignKey),
     receiveWhole: (name, batches, after, call) =>
-      db.transaction((tx) => storeAll(tx, name, batches, after), { ...limits(call), retry: 0 }),
+      db
+        .transaction((tx) => storeAll(tx, name, batches, after), { ...limits(call), retry: 0 })
+        .catch(explainForeignKey),
   };
+}
+
+/** Says what to do about a violated foreign key. It belongs around a whole transaction, as a deferred key objects at the commit. */
+export function explainForeignKey(cause: unknown): never {
+  if (!isForeignKeyViolation(cause)) throw cause;
+  throw new OutboxError(
+    'FOREIGN_KEY_CONFLICT',
+    `a foreign key of the copy refuses a change: ${describeError(cause)}. Copy parents before their children. ` +
+      'If tables refer to themselves or each other, drop the key in the copy and add it again after the load; ' +
+      'for a first load from the log into PostgreSQL, `grant set on parameter session_replication_role` does too',
+    { cause },
+  );
 }
 
 function overtaken(name: string, saved: string | undefined): OutboxError {

@@ -122,7 +122,7 @@ export class Table {
   }
 
   /** Refuses a source whose rows do not fill this table as it is meant to be. */
-  checkSource({ id, key, columns }: SourceTable): void {
+  checkSource({ id, key, columns, generated = [] }: SourceTable): void {
     const own = this.key.map(({ name }) => name);
     if (key.length !== own.length || (key.length > 1 && key.join() !== own.join()))
       throw new OutboxError(
@@ -139,6 +139,15 @@ export class Table {
         'COLUMN_MISSING',
         `the source sends no column ${lacking} of ${id}: it was renamed or dropped, is generated, or is not published. ` +
           'Take it out of `columns`, or make the source send it',
+      );
+    const unfilled = generated.find(
+      (name) => !columns.includes(name) && this.writable.some((column) => this.#isNamed(column, name)),
+    );
+    if (this.naming.columns === undefined && unfilled !== undefined)
+      throw new OutboxError(
+        'COLUMN_MISSING',
+        `the source generates column ${unfilled} of ${id} and does not send it. Generate it in ${this.path} too, ` +
+          'list the others in `columns`, or from PostgreSQL 18 on set `publish_generated_columns`',
       );
   }
 

@@ -358,7 +358,7 @@ it('MySQL takes changes in an order that the source allowed by deferring a forei
   await next.caughtUp();
   await copy.sql('insert into own values (2)');
   await source.sql('delete from p; delete from c');
-  await expect(next.caughtUp()).rejects.toThrow(/foreign key/);
+  await expect(next.caughtUp()).rejects.toThrow(/FOREIGN_KEY_CONFLICT.*foreign key/);
 });
 
 it('a backlog of small transactions shares commits of the target', async () => {

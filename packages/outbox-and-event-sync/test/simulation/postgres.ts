@@ -278,11 +278,12 @@ const TABLE = {
     filter: null,
     root: null,
   },
-  ...{ unpublished: [], parents: [], primaryKey: ['id'] },
+  ...{ unpublished: [], parents: [], files: ['7'], primaryKey: ['id'] },
   columns: ['id', 'value'].map((name) => ({
     name,
     typeOid: 25,
     key: name === 'id',
+    labels: null,
     definition: '',
     filled: false,
   })),
