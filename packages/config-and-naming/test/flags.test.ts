@@ -144,3 +144,39 @@ it.each([
   await expect(during(runtime, setting)).rejects.toThrow();
   expect(OpenFeature.getClient(status).providerStatus).toBe(status);
 });
+
+const using = (name: string, $evaluators: object) => ({
+  flags: { $evaluators, flags: { sale: { ...onOff, targeting: { if: [{ $ref: name }, 'on', 'off'] } } } },
+});
+
+it('evaluators refer to each other in any order, and their text stays as it is', async () => {
+  const { runtime, config, client } = await world('references');
+  const price = { in: [{ var: 'price' }, ['5$$', '$&']] };
+  await config.publish(
+    using('outer', {
+      price,
+      outer: { and: [{ $ref: 'price' }, { $ref: 'later' }] },
+      later: { '==': [1, 1] },
+    }),
+  );
+  await runtime.advance(10);
+  const answers = ['5$$', '$&', '5$'].map((one) => client.getBooleanValue('sale', false, { price: one }));
+  expect(await Promise.all(answers)).toEqual([true, true, false]);
+});
+
+const doubling = Array.from({ length: 40 }, (_, level) => {
+  const next = { $ref: String(level + 1) };
+  return [String(level), { and: [next, next, 'x'.repeat(1000)] }] as const;
+});
+
+it.each([
+  [/flags\.sale: \$ref "staf" names no entry/, { 0: { '!': { $ref: 'staf' } } }],
+  [
+    /flags\.sale: \$ref "0" refers to itself: 0, 1, 0/,
+    { 0: { '!': { $ref: '1' } }, 1: { '!': { $ref: '0' } } },
+  ],
+  [/\$evaluators: the references between them go too far/, Object.fromEntries(doubling)],
+])('a reference is refused with %s', async (message, evaluators) => {
+  const { config } = await world('wrong references');
+  await expect(config.publish(using('0', evaluators))).rejects.toThrow(message);
+});

@@ -4,6 +4,7 @@ import type { Schema, SchemaResult } from '@quorate/config-and-naming';
 import type { FlagSet } from '@quorate/config-and-naming/openfeature';
 import { isObject } from '../core/rollout.js';
 import { FLAG_SET } from './flag-set.js';
+import { type ResolvedFlags, resolveReferences } from './references.js';
 
 /** The content of a flag file of flagd. */
 export interface FlagdFile {
@@ -23,12 +24,22 @@ function readFlags(file: unknown = { flags: {} }): SchemaResult<FlagSet> {
   const flags = isObject(file) ? byKey(file['flags']) : undefined;
   if (flags === undefined)
     return { issues: [{ message: 'expected a flag file of flagd, with the member "flags"' }] };
-  const { core, problem } = load({ ...(file as FlagdFile), flags });
+  const { $evaluators: evaluators, ...rest } = file as FlagdFile;
+  let resolved: ResolvedFlags;
+  try {
+    resolved = resolveReferences(flags, evaluators);
+  } catch (error) {
+    const message = `the references between them go too far, so write fewer: ${(error as Error).message}`;
+    return { issues: [{ message, path: ['$evaluators'] }] };
+  }
+  const { core, problem } = load({ ...rest, flags: resolved.flags });
   if (problem !== undefined) {
     // The evaluator does not say which flag it refuses.
-    const issues = Object.entries(flags).flatMap(([key, flag]) => {
-      const message = load({ ...(file as FlagdFile), flags: { [key]: flag } }).problem;
-      return message === undefined ? [] : [{ message, path: ['flags', key] }];
+    const issues = Object.entries(resolved.flags).flatMap(([key, flag]) => {
+      const message = load({ ...rest, flags: { [key]: flag } }).problem;
+      return message === undefined
+        ? []
+        : [{ message: resolved.problems.get(key) ?? message, path: ['flags', key] }];
     });
     return { issues: issues.length > 0 ? issues : [{ message: problem }] };
   }
