@@ -143,3 +143,22 @@ it('a watch that falls silent is reported once, begun anew, and shown by health'
   await runtime.advance(60_000);
   expect([config.get('limit'), config.health().status, errors.length]).toEqual([1, 'working', 1]);
 });
+
+describe('a value that its reader changes', () => {
+  it('is whole again at the next get, and otherwise keeps its identity', async () => {
+    const db = z.object({
+      host: z.string(),
+      ports: z.array(z.number()),
+      url: z.string().transform((text) => new URL(text)),
+    });
+    const config = await world().open(
+      { db },
+      { defaults: { db: { host: 'a', ports: [2, 1], url: 'pg://a/b' } } },
+    );
+    expect(config.get('db')).toBe(config.get('db'));
+    config.get('db').host = 'x';
+    expect(config.get('db').ports.sort()).toEqual([1, 2]);
+    expect(config.get('db')).toMatchObject({ host: 'a', ports: [2, 1] });
+    expect(config.get('db').url.pathname).toBe('/b');
+  });
+});

@@ -32,6 +32,7 @@ import {
 } from '../core/rollout.js';
 import { type SecretOptions, Secrets } from '../core/secrets.js';
 import type { Layer } from './layers.js';
+import { LentValues } from './lent-values.js';
 import { Mirror, type MirrorOptions, type MirrorStatus } from '../mirror/mirror.js';
 import { ReleaseFollower } from './release-follower.js';
 import {
@@ -110,7 +111,10 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
    * backend has failed for 30 seconds. `get` answers in every state.
    */
   health(): Health;
-  /** The value in force, from memory. All calls between two awaits answer from the same release. */
+  /**
+   * The value in force, from memory. All calls between two awaits answer from the same release. Changing its lists or plain
+   * objects does not change what later calls return.
+   */
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]>;
   /**
    * Yields each new release from now on, in order. A slow reader gets only the latest one. Ends when the signal aborts or
@@ -196,6 +200,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   readonly #follower: ReleaseFollower;
   readonly #mirror: Mirror;
   readonly #history: ReleaseHistory;
+  readonly #lent = new LentValues();
   readonly #stop = new AbortController();
 
   constructor(options: ConfigOptions<S>) {
@@ -262,7 +267,7 @@ class FollowedConfig<S extends Schemas> implements Config<S> {
   get<Key extends keyof S & string>(key: Key): OutputOf<S[Key]> {
     const found = this.#follower.values.get(key);
     if (found === undefined) this.#reader.checkKey(key);
-    return found?.value as OutputOf<S[Key]>;
+    return this.#lent.lend(found?.value) as OutputOf<S[Key]>;
   }
 
   async *watch(

@@ -24,8 +24,13 @@ export function isJson(value: unknown): boolean {
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';
   if (value === null) return true;
   if (Array.isArray(value)) return Array.from(value).every(isJson);
+  return isPlainObject(value) && Object.values(value).every((part) => part === undefined || isJson(part));
+}
+
+/** Whether a value is an object of no class. */
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (typeof value !== 'object' || value === null) return false;
   // Not compared with `Object.prototype`: test runners have one for each file.
   const prototype = Object.getPrototypeOf(value) as object | null;
-  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
-  return isPlain && Object.values(value).every((part) => part === undefined || isJson(part));
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
