@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { environmentLayer, type Layer, openConfig } from '@quorate/config-and-naming';
-import { fileLayer } from '@quorate/config-and-naming/file';
+import { fileLayer, readValues } from '@quorate/config-and-naming/file';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
 import { afterAll, describe, expect, it } from 'vitest';
 import { parse as yaml } from 'yaml';
@@ -73,6 +73,38 @@ describe('a file', () => {
     const { errors } = await read(await file('open: yes\nmaxItmes: 20\n', yaml));
     expect(errors).toEqual([
       expect.stringMatching(/shop\.conf, line 2: maxItmes is no key; did you mean maxItems\?/),
+    ]);
+  });
+
+  it('with a name twice says where; a layer takes the last, and nothing is read for a publish', async () => {
+    const message = /shop\.conf, line 3: maxItems is given again, which hides the one in line 2/;
+    expect(await read(await file('{\n"maxItems": 1,\n"maxItems": 2}'))).toEqual({
+      values: { ...defaults, maxItems: 2 },
+      errors: [expect.stringMatching(message)],
+    });
+    await expect(readValues(join(folder, 'shop.conf'))).rejects.toThrow(message);
+    await file('{"a": [{"b": 1}, {"b": 1,\n"b": 2}]}');
+    await expect(readValues(join(folder, 'shop.conf'))).rejects.toThrow(/line 2: b is given again/);
+  });
+
+  it('with a member that the schema drops says where, but not of one that it converts', async () => {
+    const db = z.object({ host: z.string(), port: z.number().default(1) });
+    const errors: string[] = [];
+    await using config = await openConfig({
+      backend: memoryBackend(),
+      namespace: 'shop',
+      schemas: { db, replicas: z.array(db), cache: db.transform(({ host, port }) => ({ at: [host, port] })) },
+      layers: [
+        await file(
+          '{"cache": {"host": "c", "port": 1},\n"db": {"host": "a",\n"prot": 5},\n"replicas": [\n{"host": "b", "prot": 5}]}',
+        ),
+      ],
+      onError: ({ message }) => errors.push(message),
+    });
+    expect(config.get('db')).toEqual({ host: 'a', port: 1 });
+    expect(errors).toEqual([
+      expect.stringMatching(/shop\.conf, line 3: db\.prot is not in the schema/),
+      expect.stringMatching(/shop\.conf, line 5: replicas\.0\.prot is not in the schema/),
     ]);
   });
 });

@@ -1,6 +1,6 @@
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { CopyStore, Layer } from '@quorate/config-and-naming';
+import { ConfigError, type CopyStore, type Layer } from '@quorate/config-and-naming';
 import { valueOf } from '../core/rollout.js';
 import { type DescribedLayer, nearest, spelling } from './layers.js';
 import { readValuesFile } from './values-file.js';
@@ -31,7 +31,7 @@ export function fileCopy(path: string): CopyStore {
 /**
  * Reads a file once, as a layer below the published values. A missing file has no values. JSON may have comments and trailing
  * commas; for YAML or TOML, pass that library's `parse`. The file may be UTF-8 or UTF-16, and a key may be in another letter case,
- * or have `_` or `-` between its words. `openConfig` reports keys that it does not read.
+ * or have `_` or `-` between its words. `openConfig` reports keys and members that it does not read, or that are there twice.
  *
  * Rejects with `CONFIG_INVALID`, the line and the cause, unless the file holds an object or only comments.
  */
@@ -48,25 +48,28 @@ export async function fileLayer(path: string, parse: (text: string) => unknown =
   const unread = (keys: readonly string[]): readonly string[] => {
     known = [...known, ...keys];
     const used = keys.map(nameOf);
-    return names
+    const unknown = names
       .filter((name) => !used.includes(name) && !name.startsWith('$'))
       .map((name) => {
         const meant = nearest(name, keys);
         return `${file.placeOf(name)}: ${name} is no key${meant === undefined ? '' : `; did you mean ${meant}?`}`;
       });
+    return [...file.duplicates, ...unknown];
   };
   return Object.assign(read, {
     unread,
-    placeOf: (key: string) => file.placeOf(nameOf(key) ?? key),
+    placeOf: (key: string, ...members: readonly string[]) => file.placeOf(nameOf(key) ?? key, ...members),
   }) satisfies DescribedLayer;
 }
 
-/** Reads a file as {@link fileLayer} does, for `config.preview` and `config.publish`. Rejects if it is missing. */
+/** Reads a file as {@link fileLayer} does, for `config.preview` and `config.publish`. Rejects if it is missing, or has a name twice. */
 export async function readValues(
   path: string,
   parse: (text: string) => unknown = JSON.parse,
 ): Promise<Readonly<Record<string, unknown>>> {
-  return readValuesFile(path, await readFile(path), parse).values;
+  const { values, duplicates } = readValuesFile(path, await readFile(path), parse);
+  if (duplicates[0] !== undefined) throw new ConfigError('CONFIG_INVALID', duplicates[0]);
+  return values;
 }
 
 async function readIfThere(path: string): Promise<Buffer | undefined> {

@@ -9,8 +9,8 @@ export type Layer = (key: string) => unknown;
 
 /** A layer that can explain itself in errors. */
 export interface DescribedLayer extends Layer {
-  /** The source of a key's value, such as `SHOP_LIMIT` or `shop.json, line 3`. */
-  readonly placeOf: (key: string) => string;
+  /** The source of a key's value, or of a member within it, such as `SHOP_LIMIT` or `shop.json, line 3`. */
+  readonly placeOf: (key: string, ...members: readonly string[]) => string;
   /** Describes what it has that none of these keys reads, and that looks like a mistake. */
   readonly unread: (keys: readonly string[]) => readonly string[];
 }

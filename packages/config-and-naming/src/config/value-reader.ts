@@ -6,6 +6,7 @@ import type { Release } from '../core/releases.js';
 import { isObject, valueOf } from '../core/rollout.js';
 import type { Secrets } from '../core/secrets.js';
 import { ConfigError } from '../errors.js';
+import { ignoredMembers } from './ignored-members.js';
 import { type DescribedLayer, type Layer, nearest, readingsOf } from './layers.js';
 import type { Schema } from '../standard-schema.js';
 
@@ -66,6 +67,7 @@ export class ValueReader {
     for (const key of this.keys)
       if (valueOf(defaults, key) !== undefined || layers.some((layer) => (layer(key) ?? '') !== ''))
         await this.#readUnpublished(key).catch((error: unknown) => mistakes.push(error));
+    for (const key of this.keys) mistakes.push(...(await this.#ignoredIn(key)));
     return mistakes;
   }
 
@@ -100,6 +102,22 @@ export class ValueReader {
     const meant = typeof key === 'string' ? nearest(key, this.keys) : undefined;
     const hint = meant === undefined ? '' : `; did you mean ${meant}?`;
     throw new InvalidOptionError('key', key, `one of ${this.keys.join(', ')}${hint}`);
+  }
+
+  /** An error for each member that the schema drops from the value of the last layer that has this key. */
+  async #ignoredIn(key: string): Promise<readonly ConfigError[]> {
+    const layer = this.#sources.layers?.findLast((one) => (one(key) ?? '') !== '');
+    if (layer?.placeOf === undefined || this.#secrets.isSecret(key)) return [];
+    const { placeOf } = layer;
+    const given = readingsOf(layer(key)).find((reading) => typeof reading === 'object');
+    if (given === undefined || isTooDeep(given)) return [];
+    const parse = async (value: unknown): Promise<unknown> => (await this.#parse(key, [value])).value;
+    const ignored = await ignoredMembers(given, await parse(given).catch(() => undefined), parse);
+    return ignored.map(({ path, meant }) => {
+      const place = placeOf(key, ...path.filter((name) => typeof name === 'string'));
+      const hint = meant === undefined ? '' : `; did you mean ${meant}?`;
+      return invalid(`${place}: ${[key, ...path].join('.')} is not in the schema${hint}`);
+    });
   }
 
   /** `null` and `undefined` are both stored as no value, so services take their defaults. */

@@ -1,14 +1,16 @@
 // Files of values as people save them. Errors name the file, the line and the cause, and never quote it: it may hold secrets.
 import { isUtf8 } from 'node:buffer';
-import { evaluate, parse as parseJson } from '@humanwhocodes/momoa';
+import { evaluate, parse as parseJson, type ValueNode } from '@humanwhocodes/momoa';
 import { ConfigError } from '@quorate/config-and-naming';
 import { isObject } from '../core/rollout.js';
 
 /** The content of a file. */
 export interface ValuesFile {
   readonly values: Readonly<Record<string, unknown>>;
-  /** The file, and the line of a key if it can be found. */
-  readonly placeOf: (key: string) => string;
+  /** The file, and the line of a key, or of a member within it, if it can be found. */
+  readonly placeOf: (...names: readonly string[]) => string;
+  /** Describes each name that an object of a JSON file has again. The last one counts. */
+  readonly duplicates: readonly string[];
 }
 
 /** Reads the bytes of the file `path`. Throws `CONFIG_INVALID` unless they hold an object, or nothing but comments. */
@@ -19,8 +21,10 @@ export function readValuesFile(
 ): ValuesFile {
   const text = decode(path, bytes);
   let values: unknown;
+  let tree: ValueNode | undefined;
   try {
-    values = (parse === JSON.parse ? jsonWithComments(text) : parse(text)) ?? {};
+    if (parse === JSON.parse) tree = jsonWithComments(text);
+    values = (parse === JSON.parse ? tree && evaluate(tree) : parse(text)) ?? {};
   } catch (error) {
     throw invalid(
       path,
@@ -29,16 +33,40 @@ export function readValuesFile(
     );
   }
   if (!isObject(values)) throw invalid(path, undefined, 'it must hold an object with a value for each key');
-  const placeOf = (key: string): string => {
-    const isKey = (line: string): boolean =>
-      line
-        .replaceAll(/["'\s]/g, '')
-        .split(/[{,]/)
-        .some((part) => part.split(/[:=]/, 1)[0] === key);
-    const index = text.split('\n').findIndex(isKey);
-    return place(path, index < 0 ? undefined : index + 1);
+  const placeOf = (...names: readonly string[]): string => {
+    const lines = text.split('\n');
+    let found = -1;
+    for (const name of names) {
+      const index = lines.findIndex((line, at) => at >= found && hasName(line, name));
+      if (index < 0) break;
+      found = index;
+    }
+    return place(path, found < 0 ? undefined : found + 1);
   };
-  return { values, placeOf };
+  return { values, placeOf, duplicates: tree === undefined ? [] : duplicatesIn(path, tree) };
+}
+
+function hasName(line: string, name: string): boolean {
+  return line
+    .replaceAll(/["'\s]|^\s*- /g, '')
+    .split(/[{,]/)
+    .some((part) => part.split(/[:=]/, 1)[0] === name);
+}
+
+function duplicatesIn(path: string, node: ValueNode): readonly string[] {
+  if (node.type === 'Array') return node.elements.flatMap(({ value }) => duplicatesIn(path, value));
+  if (node.type !== 'Object') return [];
+  const lines = new Map<string, number>();
+  return node.members.flatMap(({ name: key, value, loc }) => {
+    const name = key.type === 'String' ? key.value : key.name;
+    const earlier = lines.get(name);
+    lines.set(name, loc.start.line);
+    const within = duplicatesIn(path, value);
+    // People write comments as members with the name "//".
+    if (earlier === undefined || name === '//') return within;
+    const cause = `${name} is given again, which hides the one in line ${String(earlier)}; remove one`;
+    return [`${place(path, loc.start.line)}: ${cause}`, ...within];
+  });
 }
 
 /** UTF-8 or UTF-16, with or without a byte order mark. Other encodings cannot be told apart, so they are refused. */
@@ -65,9 +93,9 @@ function decode(path: string, bytes: Buffer): string {
   );
 }
 
-function jsonWithComments(text: string): unknown {
+function jsonWithComments(text: string): ValueNode | undefined {
   if (text.replaceAll(/\/\/.*|\/\*[^]*?\*\//g, '').trim() === '') return undefined;
-  return evaluate(parseJson(text, { mode: 'jsonc', allowTrailingCommas: true }));
+  return parseJson(text, { mode: 'jsonc', allowTrailingCommas: true }).body;
 }
 
 /** The line in an error of our parser, `yaml`, `js-yaml` or `smol-toml`. */

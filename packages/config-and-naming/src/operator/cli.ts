@@ -11,6 +11,7 @@ import { readValues } from '@quorate/config-and-naming/file';
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { call, type Given, lines } from './cli-client.js';
+import { spelling } from '../config/layers.js';
 import { diffValues, noteText } from '../core/releases.js';
 import { newestValues, rolloutOf } from '../core/rollout.js';
 
@@ -262,6 +263,23 @@ async function change(given: Given, detail: string, body: object): Output {
   return { version: release.version, ...shownRelease(release) };
 }
 
+/** The values of a file under the keys that its names stand for, as in a layer. Other names stay, for the service to refuse. */
+function byKey(
+  content: Readonly<Record<string, unknown>>,
+  keys: readonly string[],
+): readonly (readonly [string, unknown])[] {
+  const free = new Set(keys.filter((key) => !Object.hasOwn(content, key)));
+  return Object.entries(content)
+    .filter(([name]) => name !== '$schema')
+    .map(([name, value]) => {
+      const key = keys.includes(name)
+        ? name
+        : ([...free].find((one) => spelling(one) === spelling(name)) ?? name);
+      free.delete(key);
+      return [key, value];
+    });
+}
+
 async function apply(
   given: Given,
   print: (line: string) => void,
@@ -270,7 +288,7 @@ async function apply(
   const content = await readValues(file, /\.ya?ml$/i.test(file) ? await yamlParser(file) : undefined);
   const all =
     name === undefined
-      ? Object.entries(content).filter(([one]) => one !== '$schema')
+      ? byKey(content, await call<readonly string[]>(given, path(given, '/keys')))
       : [[name, content] as const];
   const { changes, ...seen } = await call<Preview>(given, path(given, '/preview'), {
     values: Object.fromEntries(all),

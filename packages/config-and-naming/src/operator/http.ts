@@ -36,7 +36,7 @@ export interface ConfigHandlerOptions extends ErrorReportOptions {
    */
   readonly configs?:
     | readonly (Pick<Config<Schemas>, 'namespace' | 'publish'> &
-        Partial<Pick<Config<Schemas>, 'preview' | 'unset'>>)[]
+        Partial<Pick<Config<Schemas>, 'keys' | 'preview' | 'unset'>>)[]
     | undefined;
   /**
    * The deadline of each call of the backend, in milliseconds. Past it the answer is 503, and a watch is broken off.
@@ -106,6 +106,10 @@ const optionsOf = (call: Call): PublishOptions => ({ ...detailsOf(call), to: cal
 const ROUTES: Readonly<Record<string, Route>> = {
   'GET config/*': { answer: (call) => historyOf(call).newest() },
   'GET config/*/history': { answer: (call) => historyOf(call).list() },
+  'GET config/*/keys': {
+    answer: ({ configs, namespace }) =>
+      Promise.resolve(configs.find((one) => one.namespace === namespace)?.keys ?? []),
+  },
   'GET config/*/trials': {
     answer: async (call) => rolloutOf((await historyOf(call).newest()) ?? NO_RELEASE).trials,
   },

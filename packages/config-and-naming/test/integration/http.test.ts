@@ -18,7 +18,9 @@ const secrets = { names: ['banner'] as const, keys: [new Uint8Array(32)] };
 const configs = await Promise.all([
   openConfig({ backend, namespace: 'shop', schemas }),
   openConfig({ backend, namespace: 'bank', schemas, secrets }),
-  ...['trials', 'shown', 'files', 'guards'].map((namespace) => openConfig({ backend, namespace, schemas })),
+  ...['trials', 'shown', 'files', 'spelt', 'guards'].map((namespace) =>
+    openConfig({ backend, namespace, schemas }),
+  ),
 ]);
 afterAll(() => Promise.all(configs.map((one) => one.close())));
 let server: Server;
@@ -232,6 +234,20 @@ describe('an operator', () => {
     expect(await config('apply', '--file', file, '--yes')).toEqual({ changes, published: 'version 2' });
     expect(await config('apply', '--file', file, '--yes')).toMatchObject({ changes: {} });
     expect(await config('unset', '--key', 'limit')).toEqual({ version: 3, banner: '"Sale!"' });
+  });
+
+  it('applies a file whose keys are spelt as a layer may spell them, but not two for one key', async () => {
+    const { config } = await operator('spelt');
+    const folder = await mkdtemp(join(tmpdir(), 'apply-'));
+    onTestFinished(() => rm(folder, { recursive: true }));
+    const file = join(folder, 'shop.json');
+    await writeFile(file, '{"Limit": 5}');
+    expect(await config('apply', '--file', file, '--yes')).toMatchObject({ published: 'version 1' });
+    for (const text of ['{"Limit": 6, "limit": 7}', '{"Limit": 6, "LIMIT": 7}', '{"limt": 6}']) {
+      await writeFile(file, text);
+      expect(await config('apply', '--file', file, '--yes')).toMatchObject({ code: 'INVALID_OPTION' });
+    }
+    expect(await config('get')).toEqual({ limit: '5' });
   });
 
   it('evicts an instance, which a reader may not', async () => {
