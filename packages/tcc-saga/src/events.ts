@@ -38,7 +38,7 @@ export interface StepEvent {
   readonly op?: BarrierOp;
 }
 
-/** An attempt at an operation of a branch failed: its effect is unknown, and it will be repeated. */
+/** An attempt at an operation of a branch failed: its effect is unknown, and it is repeated while it has attempts left. */
 export interface AttemptFailedEvent {
   readonly id: string;
   readonly definition: string;

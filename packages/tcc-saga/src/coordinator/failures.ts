@@ -35,14 +35,14 @@ export class Failures {
   }
 
   /** An attempt at an operation failed. Its text names no saga, so that a participant that is down is one warning. */
-  attempt(event: AttemptFailedEvent): void {
+  attempt(event: AttemptFailedEvent, repeated = true): void {
     if (tccSagaEvents.attemptFailed.active) tccSagaEvents.attemptFailed.publish(event);
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
     if (errorCode(error) === 'ATTEMPT_ABANDONED') return;
     this.#report(
       error,
-      `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and will be repeated`,
+      `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and ${repeated ? 'will be' : 'is not'} repeated`,
     );
   }
 

@@ -3,6 +3,7 @@ import { UnstorableValueError } from '@quorate/runtime/internal';
 import {
   advanceSaga,
   handOverSaga,
+  isRepeated,
   isSagaOver,
   NEVER_MS,
   resumeSaga,
@@ -149,8 +150,13 @@ export class SagaRun extends Run {
         this.host.failures.unstorable(this.id, definition, step.name, error);
         return { outcome: 'unstorable', error: describeError(error) };
       }
-      if (!refused && !this.isStopped())
-        this.host.failures.attempt({ id: this.id, definition, branch: step.name, op, attempt, error });
+      if (!refused && !this.isStopped()) {
+        const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
+        this.host.failures.attempt(
+          { id: this.id, definition, branch: step.name, op, attempt, error },
+          repeated,
+        );
+      }
       const retryMs = this.retryMs(attempt, step.retry);
       return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
     }

@@ -224,6 +224,16 @@ function returned(
   return settle(exhausted ? turn(told, 'failed') : told, nowMs);
 }
 
+/** Whether a step that is in flight is invoked again if this attempt fails. */
+export function isRepeated(machine: SagaMachine, op: SagaOp, name: string): boolean {
+  const { plan, record } = machine;
+  const limits = plan.find((step) => step.name === name);
+  const attempts = (record.steps[name]?.attempts ?? 0) + 1;
+  if (op === 'compensate') return attempts < (limits?.compensationAttempts ?? 0);
+  if (isPastPivot(machine) || isPivotInDoubt(machine)) return true;
+  return record.reason === undefined && attempts < (limits?.attempts ?? 0);
+}
+
 function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRecord {
   const { begunMs, unsure } = known;
   const kept = { begunMs, ...(unsure === true && { unsure }) };
