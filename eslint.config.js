@@ -140,7 +140,8 @@ export default defineConfig(
     ),
   },
   {
-    files: ['**/deprecated*.ts'],
+    // The writers of golden data also run in the trees of earlier releases.
+    files: ['**/deprecated*.ts', 'test/releases/**', 'test/stored/**'],
     rules: { '@typescript-eslint/no-deprecated': 'off' },
   },
   {

@@ -4,8 +4,14 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { type Dialect, migrate, type MigrationSet, printMigrations, type SqlDatabase } from '@quorate/sql';
-import { splitStatements } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  migrate,
+  type MigrationSet,
+  printMigrations,
+  splitStatements,
+  type SqlDatabase,
+} from '@quorate/sql';
 import { Redis } from 'ioredis';
 import { emptyDatabase, type Parsers } from '../stored/databases.js';
 import { restoreKeys, saveKeys, type SavedKey } from './redis-keys.js';
@@ -79,7 +85,7 @@ export class Site implements AsyncDisposable {
       .map((path) => [path, gzipSync(readFileSync(join(this.folder, path))).toString('base64')] as const);
     const db = this.#db;
     return {
-      savedAtMs: Date.now(),
+      savedAtMs: systemRuntime.now(),
       note,
       ...(files.length > 0 && { files: Object.fromEntries(files) }),
       ...(db && {
@@ -90,7 +96,7 @@ export class Site implements AsyncDisposable {
   }
 
   async restore({ savedAtMs, files = {}, sql, redis }: Saved): Promise<void> {
-    const ageMs = Date.now() - savedAtMs;
+    const ageMs = systemRuntime.now() - savedAtMs;
     this.runtime = { ...systemRuntime, now: () => systemRuntime.now() - ageMs };
     for (const [path, content] of Object.entries(files)) {
       const file = join(this.folder, path);
@@ -120,7 +126,7 @@ const DAY_MS = 86_400_000;
  * leases and deadlines must be as far away as they were.
  */
 export function savedJustNow(saved: Saved): Saved {
-  const ageMs = Math.floor((Date.now() - saved.savedAtMs) / 1_000) * 1_000;
+  const ageMs = Math.floor((systemRuntime.now() - saved.savedAtMs) / 1_000) * 1_000;
   const moved = (ms: number): number => (Math.abs(ms - saved.savedAtMs) < 40 * DAY_MS ? ms + ageMs : ms);
   const { files, ...rest } = saved;
   const text = JSON.stringify(rest)

@@ -1,7 +1,7 @@
 // A store is one kind of stored data: how a release writes it, and what a later one must find.
 //
 // `write` runs inside the tree of a release, so these files import packages dynamically and use only what that release had.
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import type { Dialect, Migration, MigrationSet } from '@quorate/sql';
 import type { Site } from './site.js';
 
@@ -43,10 +43,10 @@ export function schemaOf(exports: object, stem: string, name: string): Migration
 }
 
 export async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  const limitMs = performance.now() + 120_000;
+  const limitMs = systemRuntime.monotonic() + 120_000;
   while (!(await condition())) {
-    if (performance.now() > limitMs) throw new Error(`gave up waiting for ${what}`);
-    await sleep(10);
+    if (systemRuntime.monotonic() > limitMs) throw new Error(`gave up waiting for ${what}`);
+    await sleep(systemRuntime, 10);
   }
 }
 

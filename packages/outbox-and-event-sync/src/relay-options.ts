@@ -167,6 +167,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     backoff: true,
     keepPublishedMs: true,
     listener: true,
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- still accepted
     hints: true,
     onError: true,
     logger: true,

@@ -226,7 +226,7 @@ class OutboxRelay<T extends object> implements Relay {
       leave().catch(report),
       this.#stopListening?.().catch(report),
       this.#pruning?.stop(Infinity),
-    ];
+    ].filter((step) => step !== undefined);
     const limitMs = drainMs + CLOSE_GRACE_MS;
     await settleWithin(runtime, limitMs, Promise.all(steps));
     this.#abandon.abort(new DeadlineError(limitMs, 'closing the relay'));

@@ -163,6 +163,7 @@ describe.each(Object.entries(MODES))('a group of the mode %s', (mode, options) =
     });
     await group.start('c', memoryStore());
     let refusals = 0;
+    // eslint-disable-next-line @typescript-eslint/no-confusing-void-expression -- the pause follows every pass
     for (; (await group.disk('c').get('owner')) === undefined; await group.runtime.advance(1 + refusals++))
       await expect(backup(group.disk('c'), storage)).rejects.toMatchObject({ code: 'STORE_INCOMPLETE' });
     expect(refusals).toBeGreaterThan(1);

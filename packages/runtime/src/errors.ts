@@ -75,7 +75,7 @@ export class DeadlineError extends QuorateError {
   readonly timeoutMs: number;
 
   constructor(timeoutMs: number, what = 'the operation') {
-    super('DEADLINE_EXCEEDED', `${what} did not finish within ${String(timeoutMs)} ms`);
+    super('DEADLINE_EXCEEDED', `${what} did not finish within ${String(Math.ceil(timeoutMs))} ms`);
     this.timeoutMs = timeoutMs;
   }
 }

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { backoff, backoffDelayMs, InvalidOptionError } from '../src/index.js';
+import { backoff, InvalidOptionError } from '../src/index.js';
+import { backoffDelayMs } from '../src/internal.js';
 
 describe('backoffDelayMs', () => {
   it('returns the same delay as a backoff after that many attempts', () => {

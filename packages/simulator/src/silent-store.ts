@@ -32,7 +32,9 @@ export function silentStore<Store extends object>(
       durationMs: (random() * durationMs) / 6,
       begin() {
         silences++;
-        return () => void silences--;
+        return () => {
+          silences--;
+        };
       },
     });
   }

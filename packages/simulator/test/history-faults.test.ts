@@ -5,7 +5,9 @@ import { describe, expect, it } from 'vitest';
 function world(seed: number) {
   const simulation = new Simulation({ seed });
   const state = { content: 0 as number | string, starts: 0, upAtChange: false };
-  const node = simulation.node('a', () => void state.starts++);
+  const node = simulation.node('a', () => {
+    state.starts++;
+  });
   const set = (content: number | string) => () => Object.assign(state, { content, upAtChange: node.up });
   const store: FaultyStore = {
     name: 'db',

@@ -186,7 +186,7 @@ export function createDatabase<D extends Dialect>(
 class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
   readonly #connection: SqlConnection<Dialect>;
-  #pinging: Promise<void> | undefined;
+  #isPinging = false;
 
   constructor(
     protected readonly driver: SqlDriver<Dialect>,
@@ -194,8 +194,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   ) {
     this.#connection = sqlConnection(driver.dialect, driver.run);
     const onSilence = (): void => {
-      this.#pinging ??= dropSilentConnections(driver, runtime).finally(() => {
-        this.#pinging = undefined;
+      if (this.#isPinging) return;
+      this.#isPinging = true;
+      void dropSilentConnections(driver, runtime).finally(() => {
+        this.#isPinging = false;
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };

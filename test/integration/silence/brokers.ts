@@ -12,7 +12,7 @@ import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { connect as connectAmqp } from 'amqplib';
 import { Redis } from 'ioredis';
-import { Kafka } from 'kafkajs';
+import kafkajs from 'kafkajs';
 import { connect as connectMqtt } from 'mqtt';
 import type { Row, Site } from '../../silence/row.js';
 
@@ -43,7 +43,12 @@ const BROKERS = {
     // Clients go to the address that the server names, so each socket is led to the relay.
     const socketFactory = ({ onConnect }: { onConnect: () => void }) =>
       connectSocket(Number(url.split(':')[1]), '127.0.0.1', onConnect);
-    const kafka = new Kafka({ brokers: [directUrl], requestTimeout: 5_000, logLevel: 0, socketFactory });
+    const kafka = new kafkajs.Kafka({
+      brokers: [directUrl],
+      requestTimeout: 5_000,
+      logLevel: kafkajs.logLevel.NOTHING,
+      socketFactory,
+    });
     return kafkaBroker(kafkajsClient(kafka), { ...options, sessionTimeoutMs: leaseMs });
   },
 } satisfies Record<string, Open>;

@@ -59,6 +59,7 @@ export const rows: Row[] = (Object.keys(PARTS) as (keyof typeof PARTS)[]).flatMa
           let isDone = false;
           const options = { timeoutMs: site.timeoutMs };
           const repeat = async () => {
+            // eslint-disable-next-line @typescript-eslint/no-confusing-void-expression -- the pause follows every pass
             for (; !isDone && !isClosed; await sleep(systemRuntime, 200)) {
               await node.write(key, 1, options).catch(site.tell);
               isDone = (await node.read(key, options).catch(site.tell))?.value === 1;

@@ -26,7 +26,9 @@ async function pair({ defer, tell }: Site, nearLink: Link, farLink: Link): Promi
   defer(() => far.close({ drainMs: 0 }));
   let received = 0;
   near.subscribe('job', ({ body }) => void (received = body[0] ?? 0));
-  near.onPeer((event) => void (event.type === 'down' && tell(event)));
+  near.onPeer((event) => {
+    if (event.type === 'down') tell(event);
+  });
   await Promise.all([far.start(), near.start()]);
   let count = 0;
   return {

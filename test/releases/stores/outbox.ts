@@ -1,3 +1,4 @@
+import { systemRuntime } from '@quorate/runtime';
 import assert from 'node:assert/strict';
 import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
@@ -92,7 +93,7 @@ const outboxOptions = (dialect: Dialect): Store => ({
       await numbered.publish(tx, order('a', 2));
       await kit.createOutbox().publish(tx, [
         { ...order('urgent', 1), priority: 'high' },
-        { ...order('later', 1), deliverAt: Date.now() + HOUR_MS },
+        { ...order('later', 1), deliverAt: systemRuntime.now() + HOUR_MS },
       ]);
     });
   },

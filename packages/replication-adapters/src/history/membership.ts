@@ -310,8 +310,8 @@ export class Membership {
     await Promise.all(writes);
     if (log.lineage.behind === true) this.onBehind?.();
     // Not joined with exchanges in flight, which carry the card from before.
-    if (!hadOrigin && log.lineage.origin !== undefined)
-      for (const id of this.#others) void this.#exchange(id);
+    const { origin } = log.lineage;
+    if (!hadOrigin && origin !== undefined) for (const id of this.#others) void this.#exchange(id);
   }
 
   #remember(peer: string, card: Card): void {

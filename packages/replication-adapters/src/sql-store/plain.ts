@@ -103,7 +103,7 @@ export class PlainSqlStore extends SqlStoreBase<'mysql' | 'sqlite'> implements R
       );
       const [row] = rows;
       const stored = { epoch: toSafeInteger(row?.epoch ?? 0), last: toSafeInteger(row?.last_seq ?? 0) };
-      const isExpected = row !== undefined && row.notes === (replaces ?? row.notes);
+      const isExpected = rows.some(({ notes }) => notes === (replaces ?? notes));
       if (!isExpected || stored.epoch > epoch || stored.last !== after)
         throw new StaleWriterError(epoch, after, stored);
       const last = await change(tx);

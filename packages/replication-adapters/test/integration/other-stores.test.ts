@@ -48,7 +48,9 @@ storeConformance({
   setup: () => open(),
   reopen: (store) => open(names.get(store)),
   history: {
-    empty: async (store) => void (await redis.del(PARTS.map((part) => keyOf(store, part)))),
+    empty: async (store) => {
+      await redis.del(PARTS.map((part) => keyOf(store, part)));
+    },
     async snapshot(store) {
       const copy = await open();
       const copyAll = async (from: ReplicaStore, to: ReplicaStore) => {

@@ -1,6 +1,6 @@
 import { memoryStore } from '@quorate/replication-adapters';
 import { backup, BackupError, type BackupStorage, restore } from '@quorate/replication-adapters/backup';
-import { sleep } from '@quorate/runtime';
+import { describeError, sleep } from '@quorate/runtime';
 import type { Simulation } from '@quorate/simulator';
 import { copyOf } from '../changing-disk.js';
 import { valueOf } from './history-ledger.js';
@@ -36,6 +36,7 @@ export function backUpRegularly(
   const storage = memoryStorage();
   const saved = new Map<string, string | undefined>();
   simulation.node('backups', async ({ runtime }) => {
+    // eslint-disable-next-line @typescript-eslint/no-confusing-void-expression -- the pause follows every pass
     for (; ; await sleep(runtime, runtime.random() * 1_500)) {
       const [before, faults] = [await copyOf(disk), world.faults.length];
       const options = { runtime, full: runtime.random() < 0.2 };
@@ -51,7 +52,7 @@ export function backUpRegularly(
         failure !== undefined &&
         !(failure instanceof BackupError && /^(STORE_INCOMPLETE|WRONG_GROUP)$/.test(failure.code))
       )
-        simulation.fail('errors', String(failure), failure);
+        simulation.fail('errors', describeError(failure), failure);
       backupCounts[failure === undefined ? 'made' : 'refused']++;
       if (failure !== undefined) continue;
       const restored = memoryStore();

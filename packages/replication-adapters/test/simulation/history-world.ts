@@ -128,7 +128,9 @@ export class World {
           if (this.faults[0]?.store !== id || !/^(STORE_|STALE_)/.test(errorCode(error) ?? '')) throw error;
           process.exit();
           const machine = simulation.nodes.get(id);
-          simulation.after(20, () => void (machine?.up === false && machine.start()));
+          simulation.after(20, () => {
+            if (machine?.up === false) machine.start();
+          });
         });
         if (node === undefined) return;
         this.#nodes.set(id, { node, sinceMs: simulation.nowMs });
@@ -274,7 +276,10 @@ export class World {
     this.isCalm = true;
     let wrong: readonly [string, string] | undefined = ['progress', 'nothing was compared'];
     for (let attempt = 0; wrong !== undefined; attempt++) {
-      if (attempt > 40) return this.simulation.fail(...wrong);
+      if (attempt > 40) {
+        this.simulation.fail(...wrong);
+        return;
+      }
       await this.simulation.sleep(500);
       wrong = (await this.#repair()) ?? (await this.#compare());
     }

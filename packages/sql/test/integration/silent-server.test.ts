@@ -60,7 +60,7 @@ describe.concurrent.each(['pg', 'postgres', 'mysql2'] as const)('a silent server
 
   it('calls a COMMIT without an answer unknown, and does not wait for a ROLLBACK for ever', async (context) => {
     const { relay, db } = await setUp(context);
-    const cut = () => Promise.resolve(relay.cut());
+    const cut = () => Promise.resolve().then(() => relay.cut());
     await context.expect(db.transaction(cut, { statementTimeoutMs: 3_000 })).rejects.toMatchObject({
       code: 'UNKNOWN_OUTCOME',
       cause: DEADLINE,

@@ -29,7 +29,9 @@ it('keeps its records under the keyPrefix of either client', async () => {
   const [url, keyPrefix] = [await service('redis'), `${uniqueId('app')}:`];
   const first = new Redis(url, { keyPrefix });
   const second = await createClient({ url, keyPrefix }).connect();
-  onTestFinished(async () => void (await Promise.all([first.quit(), second.close()])));
+  onTestFinished(async () => {
+    await Promise.all([first.quit(), second.close()]);
+  });
   const call = { gid: 'g', branch: 'a', op: 'try' } as const;
   const work = { script: "return redis.call('INCR', KEYS[1])", keys: ['n'] };
   expect(await redisBarrier(first, call, work)).toEqual({ outcome: 'executed', result: 1 });

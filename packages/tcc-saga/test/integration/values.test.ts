@@ -59,7 +59,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('values in %s', (dialect
       branches: {
         a: {
           try: typed,
-          confirm: ({ input, outputs }) => seen.push(input, outputs['a']),
+          confirm: ({ input, outputs }) => seen.push(input, outputs.a),
           cancel: () => undefined,
         },
       },
