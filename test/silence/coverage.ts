@@ -53,7 +53,9 @@ export function missingRows(rows: readonly Row[]): string[] {
       const report = readFileSync(join(REPORTS, file), 'utf8');
       const types = [...report.matchAll(TYPE)].map(([, name = '', body = '']) => ({ name, body }));
       const running = types.filter(({ body }) => /^ {2}(readonly )?(close|health)\b/m.test(body));
-      const own = rows.filter(({ parts }) => types.some(({ name }) => parts.includes(name)));
+      const own = rows.filter(({ parts }) =>
+        parts.some((part) => new RegExp(`^export \\w+ ${part}\\b`, 'm').test(report)),
+      );
       const servers =
         running.length === 0 ? [] : [...report.matchAll(SERVER)].map(([, server = '']) => server);
       return [

@@ -145,6 +145,7 @@ export function page(): string {
 <!-- Written by \`npm run diagrams\` from runs of packages/atomic-commit/src/core/three-phase.ts -->
 <html lang="en">
 <meta charset="utf-8">
+<link rel="icon" href="data:,">
 <meta name="viewport" content="width=device-width">
 <title>Three-phase commit, step by step</title>
 <style>${STYLE}</style>
