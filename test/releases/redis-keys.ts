@@ -52,3 +52,18 @@ export async function restoreKeys(redis: Redis, saved: readonly SavedKey[]): Pro
     if (ttlMs !== undefined) await redis.pexpire(key, ttlMs);
   }
 }
+
+/** Moves the deadlines that scripts have packed into a hash: microseconds as doubles, up to a day after `savedAtMs`. */
+export function withDeadlinesMoved(saved: SavedKey, savedAtMs: number, byMs: number): SavedKey {
+  if (saved.command !== 'hset') return saved;
+  const values = saved.values.map((value) => {
+    if (typeof value === 'string') return value;
+    const bytes = Buffer.from(value.base64, 'base64');
+    for (let at = 0; at + 8 <= bytes.length; at += 8) {
+      const aheadMs = bytes.readDoubleLE(at) / 1_000 - savedAtMs;
+      if (aheadMs > 0 && aheadMs < 86_400_000) bytes.writeDoubleLE(bytes.readDoubleLE(at) + 1_000 * byMs, at);
+    }
+    return { base64: bytes.toString('base64') };
+  });
+  return { ...saved, values };
+}

@@ -14,7 +14,7 @@ import {
 } from '@quorate/sql';
 import { Redis } from 'ioredis';
 import { emptyDatabase, type Parsers } from '../stored/databases.js';
-import { restoreKeys, saveKeys, type SavedKey } from './redis-keys.js';
+import { restoreKeys, saveKeys, type SavedKey, withDeadlinesMoved } from './redis-keys.js';
 import { saveRows } from './table-rows.js';
 
 /** The content of a golden file. */
@@ -129,7 +129,8 @@ export function savedJustNow(saved: Saved): Saved {
   const ageMs = Math.floor((systemRuntime.now() - saved.savedAtMs) / 1_000) * 1_000;
   const moved = (ms: number): number => (Math.abs(ms - saved.savedAtMs) < 40 * DAY_MS ? ms + ageMs : ms);
   const { files, ...rest } = saved;
-  const text = JSON.stringify(rest)
+  const redis = saved.redis?.map((key) => withDeadlinesMoved(key, saved.savedAtMs, ageMs));
+  const text = JSON.stringify({ ...rest, redis })
     .replaceAll(/(?<![\w-])\d{13}(?![\w-])/g, (digits) => String(moved(Number(digits))))
     .replaceAll(/(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)/g, (_, day: string, time: string) =>
       new Date(moved(Date.parse(`${day}T${time}Z`))).toISOString().slice(0, 19).replace('T', ' '),
