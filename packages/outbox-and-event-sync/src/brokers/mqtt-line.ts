@@ -40,7 +40,7 @@ export class Line {
   /** The server ends a connection that sends a larger packet, and so fails all other messages too. */
   #maxPacketBytes = Number.POSITIVE_INFINITY;
   #closed: Promise<void> | undefined;
-  readonly lost = this.#lost.signal;
+  readonly lost: AbortSignal = this.#lost.signal;
   readonly connected: Promise<void>;
 
   constructor(
