@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { defaultServerConditions } from 'vite';
-import { defineConfig } from 'vitest/config';
+import { configDefaults, defineConfig } from 'vitest/config';
 
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
 // which packages such as @opentelemetry/api keep code that only bundlers can load.
@@ -12,6 +12,8 @@ const sources = {
   environments: { __vitest__: { resolve: { conditions } } },
 };
 
+const SILENCE = 'test/integration/silence.test.ts';
+
 /** Only what hangs is to be ended: on a busy machine everything takes many times as long. */
 const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { timeout: 60_000 } } };
 
@@ -19,6 +21,7 @@ const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { t
  * - `unit` needs nothing but Node; one process, no isolation, so that it is quick
  * - `simulation` runs in virtual time, over many seeds
  * - `integration` talks to real servers, real processes and real sockets
+ * - `silence` does too, with deadlines of a second or two; it runs last and alone, so that no other test starves it
  */
 export default defineConfig({
   ...sources,
@@ -59,9 +62,21 @@ export default defineConfig({
         test: {
           name: 'integration',
           include: ['{packages,examples}/*/test/integration/**/*.test.ts', 'test/integration/**/*.test.ts'],
+          exclude: [SILENCE, ...configDefaults.exclude],
           globalSetup: ['packages/testing/src/global-setup.ts'],
           setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
+          ...limits,
+        },
+      },
+      {
+        ...sources,
+        test: {
+          name: 'silence',
+          include: [SILENCE],
+          setupFiles: ['packages/testing/src/end-with-run.ts'],
+          pool: 'forks',
+          sequence: { groupOrder: 1 },
           ...limits,
         },
       },

@@ -5,7 +5,7 @@ import { Backlog } from '../src/core/backlog.js';
 import type { Fetched } from '../src/relay-store.js';
 import { decodeRecord } from '../src/log/record.js';
 
-const decode = (text: string, seq = 1): Fetched => decodeRecord(Buffer.from(text), seq, 0);
+const decode = (text: string, seq = 1): Fetched => decodeRecord(text, seq, 0);
 
 it('forgets exactly the transactions before the oldest unfinished message, in whatever order messages finish', () => {
   const step = fc.record({

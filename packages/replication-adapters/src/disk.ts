@@ -1,14 +1,9 @@
 import type { Runtime } from '@quorate/runtime';
+import { NAME_BYTES } from './random-name.js';
 import type { ReplicaLog } from './replica-log.js';
 
 /** Without a primary there is only one epoch. */
 export const EPOCH = 1;
-const NAME_BYTES = 9;
-
-/** Twelve characters that no other call returns. */
-export function randomName(runtime: Pick<Runtime, 'randomBytes'>): string {
-  return Buffer.from(runtime.randomBytes(NAME_BYTES)).toString('base64url');
-}
 
 /**
  * The name under which a node numbers its own writes. A replacement for a lost disk gets another name, because it has

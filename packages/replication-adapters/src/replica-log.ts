@@ -2,7 +2,7 @@ import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
 import { type Lineage, mergeSweeps } from './core/lineage.js';
 import { chain, follows, START, type Position } from './core/position.js';
-import { randomName } from './disk.js';
+import { randomName } from './random-name.js';
 import { ReplicationError, StaleWriterError } from './errors.js';
 import { storeChanged, storeReplaced } from './history/complaints.js';
 import { corrupt, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';

@@ -14,7 +14,6 @@ import {
 import { HealthTracker } from '@quorate/runtime/internal';
 import { quoteIdentifier } from '@quorate/sql';
 import type { PgChangesOptions } from './pg-changes-contract.js';
-import type { SlotLimit } from './pg-slot-limit.js';
 
 /** The settings of one reader. */
 export interface ReaderSettings extends PgChangesOptions {
@@ -25,7 +24,7 @@ export interface ReaderSettings extends PgChangesOptions {
   readonly signal: AbortSignal;
   readonly report: ErrorReporter;
   readonly health: HealthTracker;
-  readonly limit?: SlotLimit | undefined;
+  readonly limit?: { readonly slots: Set<string>; readonly exceeded: AbortSignal } | undefined;
 }
 
 const OPTIONS = {

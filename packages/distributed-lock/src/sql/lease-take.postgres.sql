@@ -1,5 +1,5 @@
--- Grants a lock that nobody holds, and reads the row as it was before. $2 is the highest fence that this client has seen; the
--- new state is $3, the end of the lease of $4 ms, the fence, and $5.
+-- Grants a lock that nobody holds, and reads the row as it was before. Parameters: the key, the highest fence that
+-- this client has seen, the text before the new state's end of lease and fence, the lease in ms, and the text after them.
 with
   seen as (
     select

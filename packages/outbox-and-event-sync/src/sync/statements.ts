@@ -1,7 +1,12 @@
 /** Statements on many rows, under settings that keep every value exact, whatever the connection's own are. */
 import type { ServerDialect, SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, toParameter } from './columns.js';
-import type { Table } from './table.js';
+
+/** The parts of a table that a statement names. */
+interface Table {
+  readonly dialect: ServerDialect;
+  readonly path: string;
+}
 
 const POSTGRES_SETTINGS = {
   TimeZone: 'UTC',

@@ -5,7 +5,7 @@ import { boundedStore } from '../bounded-store.js';
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
 import { chain, formatToken, parseToken, type Position } from '../core/position.js';
-import { randomName } from '../disk.js';
+import { randomName } from '../random-name.js';
 import { type LogNotes, notesOf } from '../notes.js';
 import type { BackupPoint } from './backup.js';
 import { fillLog, isLog, type NodeData, snapshotOf } from './consensus.js';

@@ -21,7 +21,7 @@ import {
   sweepOf,
   type Trace,
 } from '../core/lineage.js';
-import { randomName } from '../disk.js';
+import { randomName } from '../random-name.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
 import type { ReplicaLog } from '../replica-log.js';
