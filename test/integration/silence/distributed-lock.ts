@@ -21,6 +21,9 @@ import type { Row, Site } from '../../silence/row.js';
 
 const pause = () => sleep(systemRuntime, 100);
 
+/** A listener keeps a connection of the pool until its owner closes it, so the service closes it with its locks. */
+const listeners = new WeakMap<Site, ReturnType<typeof pgListener>>();
+
 /** A service that always wants to lead, and runs a scheduled job as its work. */
 function locksRow(
   row: Omit<Row, 'parts' | 'start'> & { readonly parts?: readonly string[] },
@@ -47,7 +50,7 @@ function locksRow(
         health: () => locks.health(),
         close(options) {
           isClosed = true;
-          return locks.close(options);
+          return Promise.all([locks.close(options), listeners.get(site)?.close()]);
         },
         work() {
           let hasRun = false;
@@ -143,6 +146,7 @@ export const rows: Row[] = [
   locksRow({ backend: 'postgres, lease rows with a listener', server: 'postgres' }, async (site) => {
     const { timeoutMs, tell } = site;
     const listener = pgListener(site.pgPool(), { pingMs: timeoutMs, timeoutMs, onError: tell });
+    listeners.set(site, listener);
     site.defer(() => listener.close());
     return postgres.leaseRowBackend(await migrated(site), { listener });
   }),
