@@ -1,7 +1,7 @@
 /** The ways in which a simulation makes a saga compensate, although the user's fakes would succeed. */
 import type { AnySaga } from '@quorate/tcc-saga';
 
-/** What happens to every saga of a run at one step. */
+/** The event that every saga of a run meets at one step. */
 export interface Turn {
   /** `fails`: each attempt takes effect, and its answer is lost. */
   readonly kind: 'refuses' | 'fails' | 'is cancelled' | 'gets no signal';

@@ -67,7 +67,7 @@ class RedisBus implements Bus {
         // A server that is not up yet gets until the link's `connectTimeoutMs`.
         if (isRefusal(error)) started.reject(error);
         if (this.#publisher === undefined) return;
-        // Whatever silenced the subscriber has probably silenced the publisher too.
+        // The publisher has probably fallen silent together with the subscriber.
         this.#publisher.close();
         this.#publisher = undefined;
         events.down();
