@@ -10,7 +10,9 @@ const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as {
 };
 /** Each import path of this package and the source behind it. */
 const sources = Object.entries(manifest.exports).flatMap(([subpath, target]) =>
-  typeof target === 'string' ? [] : [[manifest.name + subpath.slice(1), target['@quorate/source']] as const],
+  typeof target === 'string' || subpath.includes('*')
+    ? []
+    : [[manifest.name + subpath.slice(1), target['@quorate/source']] as const],
 );
 /** Private modules of which the user's platform chooses one, such as `#platform`. */
 const { imports = {} } = manifest;

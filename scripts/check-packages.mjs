@@ -46,7 +46,7 @@ try {
     await check(`${one.name}: the tarball holds what is published`, () => {
       const paths = new Set(files.map(({ path }) => path));
       const wanted = ['README.md', 'package.json', ...targets(one.manifest.exports)];
-      const missing = wanted.filter((path) => !paths.has(path));
+      const missing = wanted.filter((path) => !path.includes('*') && !paths.has(path));
       if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
     });
     await check(`${one.name}: publint`, () =>

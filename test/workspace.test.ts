@@ -86,7 +86,8 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
 
   it('has no side effects and publishes entries that exist', () => {
     expect(manifest.sideEffects).toBe(false);
-    for (const target of Object.values(manifest.exports)) {
+    for (const [subpath, target] of Object.entries(manifest.exports)) {
+      if (subpath.includes('*')) continue;
       expect(existsSync(join(dir, typeof target === 'string' ? target : target['@quorate/source']))).toBe(
         true,
       );
@@ -113,6 +114,10 @@ it('the floors in docs/architecture.md are those in the manifests', () => {
   for (const { folder, manifest } of published) {
     expect(documented.get(folder), folder).toBe(manifest.quorate?.floor);
   }
+});
+
+it('the subpaths of the package quorate are current', () => {
+  execFileSync(process.execPath, [join(root, 'scripts/subpaths.mjs'), '--check'], { stdio: 'pipe' });
 });
 
 it('the modules embedded from SQL and Lua files are current', () => {

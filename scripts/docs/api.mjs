@@ -15,7 +15,7 @@ for (const folder of readdirSync('packages')) {
   const manifest = JSON.parse(readFileSync(join('packages', folder, 'package.json'), 'utf8'));
   if (manifest.private === true) continue;
   for (const [subpath, target] of Object.entries(manifest.exports)) {
-    if (typeof target === 'string' || /^\.\/internal(\/|$)/.test(subpath)) continue;
+    if (typeof target === 'string' || subpath.includes('*') || /^\.\/internal(\/|$)/.test(subpath)) continue;
     entries.set(join('packages', folder, target['@quorate/source']), join(manifest.name, subpath));
   }
 }

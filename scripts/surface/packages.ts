@@ -26,7 +26,8 @@ export function publishedPackages(root: string): Package[] {
     if (manifest.private === true) return [];
     const entries: Record<string, string> = {};
     for (const [subpath, target] of Object.entries(manifest.exports)) {
-      if (typeof target === 'string' || /^\.\/internal(\/|$)/.test(subpath)) continue;
+      if (typeof target === 'string' || subpath.includes('*') || /^\.\/internal(\/|$)/.test(subpath))
+        continue;
       entries[name + subpath.slice(1)] = join(folder, target['@quorate/source']);
     }
     const programs: Record<string, string> = {};

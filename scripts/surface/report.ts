@@ -15,11 +15,11 @@ import {
 
 /** The report of one package. */
 export function printReport(name: string, surface: Surface): string {
-  const lines = [`// The public surface of @quorate/${name}. Written by \`npm run surface\`.`];
+  const lines = [`// The public surface of ${importPath(name)}. Written by \`npm run surface\`.`];
   const entries = sorted(surface.entries).filter(([entry]) => packageOf(entry) === name);
   const printed = new Set<string>();
   for (const [entry, exports] of entries) {
-    lines.push('', `// ---- @quorate/${entry}`);
+    lines.push('', `// ---- ${importPath(entry)}`);
     for (const [exported, one] of sorted(exports)) {
       lines.push('', ...(one.deprecated ? ['// deprecated'] : []), ...printExport(exported, one));
     }
@@ -143,4 +143,9 @@ function printGenerics(generics: readonly Generic[] | undefined): string {
       (one.default === undefined ? '' : ` = ${printType(one.default)}`),
   );
   return list ? `<${list.join(', ')}>` : '';
+}
+
+/** The package `quorate` alone has no scope. */
+function importPath(entry: string): string {
+  return /^quorate(\/|$)/.test(entry) ? entry : `@quorate/${entry}`;
 }
