@@ -32,6 +32,8 @@ for (const name of readdirSync(join(root, 'packages'))) {
   const types = Object.entries(manifest.exports).flatMap(([path, target]) =>
     path === '.' || typeof target === 'string' ? [] : [[path.slice(2), [target.require.types]]],
   );
+  // A pattern also catches the file that `types` names, which must then be found where it is.
+  for (const [path, places] of types) if (path === '*') places.push('./*');
   const ordered = {};
   for (const [key, value] of Object.entries(manifest)) {
     if (key === 'exports' && types.length > 0) ordered.typesVersions = { '*': Object.fromEntries(types) };
