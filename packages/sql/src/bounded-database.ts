@@ -1,6 +1,7 @@
 import { linkSignals, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
+import { ours, theirs } from './in-schema.js';
 import { StatementLimit } from './statement-limit.js';
 
 /** The limits that a long-running part puts on everything that it asks of a database. */
@@ -21,11 +22,14 @@ export interface DatabaseLimits {
 /**
  * The same database with `limits` as the defaults of every call. A part wraps the user's database once, and its stores need
  * not know. Options of a call win, so a transaction that runs the user's code can allow more time.
+ *
+ * It is a view of {@link ours}: for statements on the toolkit's tables.
  */
 export function boundedDatabase<D extends Dialect>(
-  db: SqlDatabase<D>,
+  given: SqlDatabase<D>,
   limits: DatabaseLimits,
 ): SqlDatabase<D> {
+  const db = theirs(given);
   const { statementTimeoutMs, idleTimeoutMs, runtime = systemRuntime } = limits;
   const watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence: () => undefined };
   const withSignal = async <T>(
@@ -37,8 +41,9 @@ export function boundedDatabase<D extends Dialect>(
     const signal = both?.signal ?? own ?? limits.signal;
     return await call(signal === undefined ? {} : { signal });
   };
-  return {
+  return ours<SqlDatabase<D>>({
     dialect: db.dialect,
+    quorateSchema: db.quorateSchema,
     query: <Row>(text: string, values?: readonly unknown[], options: StatementOptions = {}) =>
       withSignal(options.signal, async ({ signal }): Promise<SqlResult<Row>> => {
         const { timeoutMs = statementTimeoutMs } = options;
@@ -54,5 +59,5 @@ export function boundedDatabase<D extends Dialect>(
       withSignal(options?.signal, (signal) =>
         db.session(work, { statementTimeoutMs, ...options, ...signal }),
       ),
-  };
+  });
 }

@@ -23,6 +23,7 @@ export interface ClusterLease {
  */
 export async function takeClusterLease(
   connection: SqlConnection,
+  table: string,
   runtime: Runtime,
   signal: AbortSignal | undefined,
 ): Promise<ClusterLease | undefined> {
@@ -33,7 +34,7 @@ export async function takeClusterLease(
   const write = async (change: string, condition: string): Promise<boolean> => {
     try {
       const { rowCount } = await connection.query(
-        `update quorate_migration set ${change} ${ROW} and ${condition}`,
+        `update ${table} set ${change} ${ROW} and ${condition}`,
       );
       return rowCount === 1;
     } catch (error) {
@@ -44,7 +45,7 @@ export async function takeClusterLease(
   const end = `done = unix_timestamp() + ${String(LEASE_SECONDS)}`;
   const pauses = backoff(runtime, { minMs: 20, maxMs: 500 });
   await connection
-    .query(`insert ignore into quorate_migration (name, id, title, checksum, done) values ('', 0, '', '', 0)`)
+    .query(`insert ignore into ${table} (name, id, title, checksum, done) values ('', 0, '', '', 0)`)
     .catch((error: unknown) => {
       // Another node has written the row at the same moment.
       if (!isRetryable(error)) throw error;
@@ -56,7 +57,7 @@ export async function takeClusterLease(
       // The row may be as it was within the same second, so the owner is asked for as well.
       if (await write(end, `title = '${owner}'`)) return;
       const { rows: held } = await connection.query(
-        `select 1 from quorate_migration ${ROW} and title = '${owner}'`,
+        `select 1 from ${table} ${ROW} and title = '${owner}'`,
       );
       if (held.length === 0)
         throw new SqlError(

@@ -27,6 +27,8 @@ export type SqlRow = Record<string, unknown>;
  */
 export interface SqlConnection<D extends Dialect = ServerDialect> {
   readonly dialect: D;
+  /** The schema of the toolkit's tables, from the option `schema` or `inSchema`. A wrapper of yours has to pass it on. */
+  readonly quorateSchema?: string | undefined;
   query<Row = SqlRow>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>>;
 }
 

@@ -13,6 +13,7 @@ import type {
   TransactionOptions,
 } from './contract.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
+import { inSchema } from './in-schema.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -170,17 +171,22 @@ export interface SqlDriver<D extends Dialect = ServerDialect> extends SessionSou
 export interface DatabaseOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
+  /**
+   * Where the toolkit keeps its tables: a schema of PostgreSQL, or a prefix in MySQL and SQLite. See `inSchema`.
+   * @defaultValue the connection's search path, and no prefix
+   */
+  readonly schema?: string | undefined;
 }
 
 /** Makes a database of a driver: the way to write an adapter for another one. */
 export function createDatabase<D extends Dialect>(
   driver: SqlDriver<D>,
-  { runtime = systemRuntime }: DatabaseOptions = {},
+  { runtime = systemRuntime, schema }: DatabaseOptions = {},
 ): SqlDatabase<D> {
   const database: SqlDatabase<Dialect> = driver.single
     ? new SingleDatabase(driver, runtime)
     : new PooledDatabase(driver, runtime);
-  return database as SqlDatabase<D>;
+  return inSchema(database as SqlDatabase<D>, schema);
 }
 
 class PooledDatabase implements SqlDatabase<Dialect> {

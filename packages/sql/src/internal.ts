@@ -6,5 +6,8 @@ export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { parentsFirst } from './core/parents-first.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
 export { driverCallOf } from './driver-call.js';
+export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';
+export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
+export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './lent-clients.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';

@@ -1,36 +1,19 @@
-import { backoff, type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import { backoff, booleanOption, numberOption, type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import { boundedDatabase } from './bounded-database.js';
 import { type ClusterLease, takeClusterLease } from './cluster-lease.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from './contract.js';
 import { databaseOption } from './connection-options.js';
 import { isUndefinedTable } from './core/classify.js';
-import { quoteIdentifier } from './core/identifier.js';
+import { withPlaceholders } from './core/dialects.js';
 import { toSafeInteger } from './core/integer.js';
-import {
-  type AppliedMigration,
-  checkSetName,
-  type Migration,
-  MigrationError,
-  pendingMigrations,
-  type PreparedMigration,
-  prepareMigrations,
-} from './core/migrations.js';
+import { type AppliedMigration, pendingMigrations, type PreparedMigration } from './core/migrations.js';
+import { checkEngine, engineNamed, engineOf } from './engines.js';
 import { SqlError } from './errors.js';
+import { theirs } from './in-schema.js';
+import { checkSameWay, checkSearchPath } from './migration-place.js';
+import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
+import { type MigrationLimits, watched } from './migration-watch.js';
 import { checkOwnSession } from './own-session.js';
-import { sql } from './sql.gen.js';
-
-/** A schema that grows by migrations. Packages export theirs, such as `tccSagaSchema`. */
-export interface MigrationSet {
-  /** Tells the schemas of one database apart, such as `quorate_outbox`. */
-  readonly name: string;
-  /** In order. */
-  readonly migrations: readonly Migration[];
-  /**
-   * The PostgreSQL schema to work in. Made when it is not there; statements find it first, then `public`. In
-   * MySQL a schema is a database: connect to the one you mean.
-   * @defaultValue the first of the connection's search path
-   */
-  readonly schema?: string;
-}
 
 /** The migrations to run, and how. */
 export interface MigrateOptions extends MigrationSet {
@@ -38,6 +21,18 @@ export interface MigrateOptions extends MigrationSet {
   readonly runtime?: Runtime;
   /** Ends the wait for another process that migrates, and gives up a migration under way. */
   readonly signal?: AbortSignal;
+  /**
+   * How long the server may be silent before the call fails with a `DeadlineError`, in milliseconds. A statement of a
+   * migration may take longer, for as long as the server says over a second connection that it works on it. While no second
+   * connection can be had, that statement has no limit.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * Makes the toolkit's tables also on an engine that is refused by name, such as Vitess. No guarantee is given there.
+   * @defaultValue false
+   */
+  readonly anyEngine?: boolean;
 }
 
 /** The result of {@link migrate}. */
@@ -64,44 +59,28 @@ const GET_LOCK_SECONDS = 10;
  * the next call goes on where a failed one stopped; only the statement during which a process died may run twice.
  *
  * @throws MigrationError `MIGRATION_CHANGED` when one that ran was changed since; `MIGRATION_OUT_OF_ORDER` when
- * one was inserted before one that ran; `MIGRATION_UNSUPPORTED` when one has no SQL for this dialect. Errors of
- * statements are the driver's own.
+ * one was inserted before one that ran; `MIGRATION_UNSUPPORTED` when one has no SQL for this dialect. `MIGRATION_ELSEWHERE` when
+ * the toolkit's tables that it finds may be another application's. UnsupportedEngineError. Errors of statements are the driver's own.
  */
 export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions): Promise<MigrateResult> {
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  const set = prepareSet(db.dialect, options);
-  options.signal?.throwIfAborted();
-  const applied = await readAppliedIfAny(db, set);
-  if (pendingMigrations(set.name, set.migrations, applied).length === 0) return { applied: [] };
+  const { runtime = systemRuntime, signal } = options;
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 86_400_000 });
+  const set: Run = { ...prepareSet(db.dialect, options, db.quorateSchema), runtime, signal, timeoutMs };
+  signal?.throwIfAborted();
+  const limits = { runtime, signal, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
+  const bounded = db.dialect === 'sqlite' ? db : theirs(boundedDatabase(db, limits));
+  const notes = await readNotes(bounded, set).catch((error: unknown) => {
+    if (isUndefinedTable(error)) return [];
+    throw error;
+  });
+  if (set.isOurs) await checkPlace(bounded, set, notes, options);
+  if (pendingMigrations(set.name, set.migrations, notes.map(appliedOf)).length === 0) return { applied: [] };
   const ran = db.dialect === 'mysql' ? await migrateMysql(db, set) : await migrateInTransactions(db, set);
   return { applied: [...new Set(ran.map((id) => Math.abs(id)))] };
 }
 
-interface PreparedSet {
-  readonly name: string;
-  readonly migrations: readonly PreparedMigration[];
-  readonly schema: string | undefined;
-  /** The table of what ran, as it is written in a statement. */
-  readonly table: string;
-  readonly signal: AbortSignal | undefined;
-  readonly runtime: Runtime;
-}
-
-function prepareSet(
-  dialect: Dialect,
-  { name, migrations, schema, signal, runtime = systemRuntime }: MigrateOptions,
-): PreparedSet {
-  checkSetName(name);
-  if (schema !== undefined && dialect !== 'postgres') {
-    throw new MigrationError(
-      'MIGRATION_UNSUPPORTED',
-      `schema ${JSON.stringify(schema)}: only PostgreSQL has schemas in a database; connect to the one you mean`,
-    );
-  }
-  const table =
-    schema === undefined ? 'quorate_migration' : quoteIdentifier(dialect, schema, 'quorate_migration');
-  return { name, migrations: prepareMigrations(dialect, name, migrations), schema, table, signal, runtime };
-}
+type Run = PreparedSet & MigrationLimits;
 
 interface AppliedRow {
   readonly id: unknown;
@@ -109,6 +88,9 @@ interface AppliedRow {
   readonly checksum: string;
   readonly done: unknown;
   readonly complete: unknown;
+  readonly version: string;
+  /** The schema of the notes, unless it is the first of the search path. */
+  readonly elsewhere?: string | null;
 }
 
 /** Runs a statement with the placeholders of any dialect, which is written with `?`. */
@@ -117,53 +99,74 @@ function run<Row>(
   text: string,
   values: readonly unknown[],
 ): Promise<SqlResult<Row>> {
-  let place = 0;
-  return db.query(
-    db.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++place)}`) : text,
-    values,
-  );
+  return db.query(withPlaceholders(db.dialect, text), values);
 }
 
-async function readApplied(
+/** What the first look at a database needs beside the notes, in the same statement. */
+const SURROUNDINGS = {
+  postgres: `version() as version, (select relnamespace::regnamespace::text from pg_class
+    where oid = note.tableoid and relnamespace <> to_regnamespace(quote_ident(current_schema()))) as elsewhere`,
+  mysql: 'version() as version',
+  sqlite: 'sqlite_version() as version',
+};
+
+async function readNotes(
   db: SqlConnection<Dialect>,
   { name, table }: PreparedSet,
-): Promise<AppliedMigration[]> {
-  const { rows } = await run<AppliedRow>(
-    db,
-    `select id, title, checksum, done, case when applied_at is null then 0 else 1 end as complete from ${table} where name = ?`,
-    [name],
-  );
-  return rows.map(({ id, title, checksum, done, complete }) => ({
+): Promise<readonly AppliedRow[]> {
+  const complete = 'case when applied_at is null then 0 else 1 end as complete';
+  const columns = `id, title, checksum, done, ${complete}, ${SURROUNDINGS[db.dialect]}`;
+  return (await run<AppliedRow>(db, `select ${columns} from ${table} as note where name = ?`, [name])).rows;
+}
+
+function appliedOf({ id, title, checksum, done, complete }: AppliedRow): AppliedMigration {
+  return {
     id: toSafeInteger(id),
     title,
     checksum,
     done: toSafeInteger(done),
     complete: toSafeInteger(complete) === 1,
-  }));
+  };
 }
 
-async function readAppliedIfAny(db: SqlConnection<Dialect>, set: PreparedSet): Promise<AppliedMigration[]> {
-  try {
-    return await readApplied(db, set);
-  } catch (error) {
-    if (isUndefinedTable(error)) return [];
-    throw error;
-  }
+async function readApplied(db: SqlConnection<Dialect>, set: PreparedSet): Promise<AppliedMigration[]> {
+  return (await readNotes(db, set)).map(appliedOf);
+}
+
+/** Refuses a database on which the toolkit's tables would not do what they promise. */
+async function checkPlace(
+  db: SqlConnection<Dialect>,
+  set: PreparedSet,
+  [note]: readonly AppliedRow[],
+  { anyEngine = false, schema }: MigrateOptions,
+): Promise<void> {
+  if (!booleanOption('anyEngine', anyEngine))
+    checkEngine(`migrating ${set.name}`, note ? engineNamed(db.dialect, note.version) : await engineOf(db));
+  if (db.dialect !== 'postgres') return;
+  if (set.schema === undefined && note?.elsewhere !== null) await checkSearchPath(db, set);
+  if (note !== undefined) checkSameWay(set, appliedOf(note), db.quorateSchema, schema);
 }
 
 /** Pauses while another process migrates. */
 const BUSY = { minMs: 20, maxMs: 500 };
+/** The server ends the transaction of a process that has vanished, but not that of one that is merely busy. */
+const MIN_IDLE_MS = 10_000;
 
 /** Each migration has a transaction of its own, which holds the lock on migrations. */
-async function migrateInTransactions(db: SqlDatabase<Dialect>, set: PreparedSet): Promise<number[]> {
+async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
   const ran: number[] = [];
   const pauses = backoff(set.runtime, BUSY);
   for (;;) {
-    const next = await db.transaction((tx) => migrateNext(tx, set), {
-      // Commits of another process that happened during the wait for the lock must be visible.
-      isolation: 'read committed',
-      ...(set.signal === undefined ? {} : { signal: set.signal }),
-    });
+    const next = await watched(db, set, ({ signal, follow }) =>
+      db.transaction(
+        async (tx) => {
+          await follow(tx);
+          return migrateNext(tx, set);
+        },
+        // Commits of another process that happened during the wait for the lock must be visible.
+        { isolation: 'read committed', signal, idleTimeoutMs: Math.max(set.timeoutMs, MIN_IDLE_MS) },
+      ),
+    );
     if (next === undefined) return ran;
     if (next === 'busy') {
       await sleep(set.runtime, pauses.nextMs(), { signal: set.signal });
@@ -183,7 +186,7 @@ async function migrateNext(
   set: PreparedSet,
 ): Promise<PreparedMigration | 'busy' | undefined> {
   // A transaction of SQLite that writes is alone from its beginning.
-  if (tx.dialect === 'sqlite') await tx.query(sql['migration-table.sqlite']);
+  if (tx.dialect === 'sqlite') await tx.query(set.createTable);
   else if (!(await preparePostgres(tx, set))) return 'busy';
   const [next] = pendingMigrations(set.name, set.migrations, await readApplied(tx, set));
   if (next?.transaction !== true) return next;
@@ -206,12 +209,11 @@ async function migrateNext(
  */
 async function preparePostgres(tx: SqlConnection<Dialect>, set: PreparedSet): Promise<boolean> {
   if (!(await holds(tx, `pg_try_advisory_xact_lock(${POSTGRES_LOCK})`))) return false;
-  if (set.schema !== undefined) {
-    const schema = quoteIdentifier('postgres', set.schema);
-    if (await holds(tx, 'to_regnamespace($1) is null', [schema])) await tx.query(`create schema ${schema}`);
-    await tx.query(`set local search_path to ${schema}, public`);
-  }
-  if (await holds(tx, 'to_regclass($1) is null', [set.table])) await tx.query(postgresTable(set));
+  const { schema, searchPath } = set;
+  if (schema !== undefined && (await holds(tx, 'to_regnamespace($1) is null', [schema])))
+    await tx.query(`create schema ${schema}`);
+  if (searchPath !== undefined) await tx.query(`set local search_path to ${searchPath}`);
+  if (await holds(tx, 'to_regclass($1) is null', [set.table])) await tx.query(set.createTable);
   return true;
 }
 
@@ -234,42 +236,39 @@ async function allowUnfinished(connection: SqlConnection, { table }: PreparedSet
 /** Runs a migration statement by statement, under a lock of the session. False if another process ran it meanwhile. */
 function migrateInSteps(
   db: SqlDatabase<'postgres'>,
-  set: PreparedSet,
+  set: Run,
   migration: PreparedMigration,
 ): Promise<boolean> {
-  return db.session(
+  return watched(db, set, ({ signal, follow }) => db.session(
     async (connection) => {
-      await checkOwnSession(db, connection, { runtime: set.runtime, signal: set.signal });
+      await checkOwnSession(db, connection, { runtime: set.runtime, signal });
+      await follow(connection);
       const pauses = backoff(set.runtime, BUSY);
       while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
-        await sleep(set.runtime, pauses.nextMs(), { signal: set.signal });
+        await sleep(set.runtime, pauses.nextMs(), { signal });
       await allowUnfinished(connection, set);
-      if (set.schema !== undefined)
-        await connection.query(`set search_path to ${quoteIdentifier('postgres', set.schema)}, public`);
+      if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
       const applied = await readApplied(connection, set);
       const pending = pendingMigrations(set.name, set.migrations, applied).some(
         ({ id }) => id === migration.id,
       );
       if (pending) await runSteps(connection, set, migration, applied);
-      if (set.schema !== undefined) await connection.query('reset search_path');
+      if (set.searchPath !== undefined) await connection.query('reset search_path');
       await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
       return pending;
     },
-    set.signal === undefined ? {} : { signal: set.signal },
-  );
-}
-
-function postgresTable({ table }: PreparedSet): string {
-  return sql['migration-table.postgres'].replace('{table}', table);
+    { signal },
+  ));
 }
 
 /** The lock and the progress belong to one connection; should it be lost or given up, the lock goes with it. */
-function migrateMysql(db: SqlDatabase<Dialect>, set: PreparedSet): Promise<number[]> {
-  return databaseOption('db', db, 'mysql').session(
+function migrateMysql(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
+  return watched(db, set, ({ signal, follow }) => databaseOption('db', db, 'mysql').session(
     async (connection) => {
+      await follow(connection);
       await getMysqlLock(connection);
-      await connection.query(sql['migration-table.mysql']);
-      const lease = await takeClusterLease(connection, set.runtime, set.signal);
+      await connection.query(set.createTable);
+      const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
       const applied = await readApplied(connection, set);
       const pending = pendingMigrations(set.name, set.migrations, applied);
       for (const migration of pending) await runSteps(connection, set, migration, applied, lease);
@@ -277,8 +276,8 @@ function migrateMysql(db: SqlDatabase<Dialect>, set: PreparedSet): Promise<numbe
       await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
       return pending.map(({ id }) => id);
     },
-    set.signal === undefined ? {} : { signal: set.signal },
-  );
+    { signal },
+  ));
 }
 
 async function getMysqlLock(connection: SqlConnection): Promise<void> {
@@ -326,37 +325,3 @@ async function runSteps(
   ]);
 }
 
-/**
- * The statements that {@link migrate} would run on an empty database, for those who run their own. Run them all,
- * or from the first that did not run; `migrate` then finds nothing to do. Stop at the first error
- * (`psql -v ON_ERROR_STOP=1`): in PostgreSQL a migration that ran already fails before it changes anything.
- */
-export function printMigrations(dialect: Dialect, options: MigrationSet): string {
-  const set = prepareSet(dialect, options);
-  const note = ({ id, title, checksum, statements }: PreparedMigration): string =>
-    `insert into ${set.table} (name, id, title, checksum, done, applied_at)\n` +
-    `  values ('${set.name}', ${String(id)}, '${title}', '${checksum}', ${String(statements.length)}, current_timestamp);\n`;
-  const blocks = set.migrations.map((migration) => {
-    const body = migration.statements.map((statement) => `${statement};\n`).join('');
-    const head = `-- ${set.name} ${String(migration.id)}: ${migration.title}\n`;
-    // DDL ends a transaction in MySQL, and some of PostgreSQL's refuses to run in one.
-    if (dialect === 'mysql' || !migration.transaction) return `${head}${body}${note(migration)}`;
-    const searchPath =
-      set.schema === undefined
-        ? ''
-        : `set local search_path to ${quoteIdentifier(dialect, set.schema)}, public;\n`;
-    return `${head}begin;\n${searchPath}${note(migration)}${body}commit;\n`;
-  });
-  return [...prologue(dialect, set), ...blocks].join('\n');
-}
-
-function prologue(dialect: Dialect, set: PreparedSet): string[] {
-  if (dialect !== 'postgres') return [`${sql[`migration-table.${dialect}`]};\n`];
-  const table = postgresTable(set).replace('create table', 'create table if not exists');
-  return [
-    ...(set.schema === undefined
-      ? []
-      : [`create schema if not exists ${quoteIdentifier(dialect, set.schema)};\n`]),
-    `${table};\n`,
-  ];
-}

@@ -20,6 +20,8 @@ export interface OpenOptions {
    * @defaultValue 2
    */
   readonly connections?: number;
+  /** The schema of the toolkit's tables. */
+  readonly schema?: string | undefined;
 }
 
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -29,7 +31,7 @@ const CONNECT_TIMEOUT_MS = 10_000;
  * file, with the driver that the user's project has. Loads only that driver.
  */
 export async function openDatabase(url: string, options: OpenOptions = {}): Promise<OpenedDatabase> {
-  const { option = '--database', connections = 2 } = options;
+  const { option = '--database', connections = 2, schema } = options;
   // One letter before the colon is a drive of Windows.
   const scheme = /^([a-z][a-z\d+.-]+):/i.exec(url)?.[1]?.toLowerCase();
   const rest = url.slice(scheme === undefined ? 0 : scheme.length + 1);
@@ -41,13 +43,13 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
       max: connections,
       connectionTimeoutMillis: CONNECT_TIMEOUT_MS,
     });
-    return opened(pgDatabase(pool), () => pool.end());
+    return opened(pgDatabase(pool, { schema }), () => pool.end());
   }
   if (scheme === 'mysql' || scheme === 'mariadb') {
     const { createPool } = await driver('mysql2', import('mysql2/promise'));
     const { mysqlDatabase } = await import('@quorate/sql/mysql2');
     const pool = createPool({ uri: `mysql:${rest}`, connectionLimit: connections });
-    return opened(mysqlDatabase(pool), () => pool.end());
+    return opened(mysqlDatabase(pool, { schema }), () => pool.end());
   }
   if (rest === '' || (scheme !== undefined && scheme !== 'sqlite' && scheme !== 'file')) {
     // The rest may hold a password.
@@ -58,7 +60,7 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
   const { sqliteDatabase } = await import('@quorate/sql/sqlite');
   // Without `fileMustExist` a mistyped name would make a new file.
   const file = new Database(scheme === undefined ? url : rest.replace(/^\/\//, ''), { fileMustExist: true });
-  return opened(sqliteDatabase(file), () => Promise.resolve(void file.close()));
+  return opened(sqliteDatabase(file, { schema }), () => Promise.resolve(void file.close()));
 }
 
 function opened(database: SqlDatabase<Dialect>, close: () => Promise<void>): OpenedDatabase {

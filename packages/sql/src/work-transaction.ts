@@ -2,6 +2,7 @@
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from './contract.js';
+import { theirs } from './in-schema.js';
 
 /** The limits of {@link workTransaction}. */
 export interface WorkLimits extends TransactionOptions {
@@ -42,7 +43,7 @@ export function workTransaction<T, D extends Dialect>(
       });
     });
     try {
-      return await work(tx);
+      return await work(theirs(tx));
     } finally {
       first.cancel();
       await heartbeats?.stop(Infinity);
