@@ -1,5 +1,6 @@
 import {
   adoptTransaction,
+  inSchema,
   type SqlConnection,
   type SqlResult,
   type SqlTransaction,
@@ -31,7 +32,7 @@ export class BranchWork {
   readonly #savepoints: { readonly name: string; readonly failure: unknown }[] = [];
 
   constructor(private readonly connection: SqlConnection) {
-    this.tx = adoptTransaction(this, {
+    const tx = adoptTransaction(this, {
       dialect: connection.dialect,
       run: (_, text, values) => {
         const running = this.#run(text, values).finally(() => this.#inFlight.delete(running));
@@ -39,6 +40,7 @@ export class BranchWork {
         return running;
       },
     });
+    this.tx = inSchema(tx, connection.quorateSchema);
   }
 
   /** Whether {@link BranchWork.seal} will throw. */

@@ -20,6 +20,10 @@ export class HeldSession implements SqlConnection {
     return this.connection.dialect;
   }
 
+  get quorateSchema(): string | undefined {
+    return this.connection.quorateSchema;
+  }
+
   /** Whether a statement is in flight. */
   get busy(): boolean {
     return this.#inFlight > 0;

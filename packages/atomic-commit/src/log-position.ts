@@ -1,7 +1,7 @@
 /** The position of a database in an ordered log, and the mark of the history that it belongs to. */
 
 import type { SqlTransaction } from '@quorate/sql';
-import { textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
+import { ours, textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { LogMark } from './core/log-state.js';
 
 /** A database holds the effects of all entries up to `index`. */
@@ -53,7 +53,7 @@ interface Row {
 
 async function run(tx: SqlTransaction, text: string, values: readonly unknown[]): Promise<readonly Row[]> {
   const { rows } = await withSchema('followerSchema', () =>
-    tx.query<Row>(withPlaceholders(tx.dialect, text), values),
+    ours(tx).query<Row>(withPlaceholders(tx.dialect, text), values),
   );
   return rows;
 }

@@ -1,6 +1,6 @@
 import { optionNames } from '@quorate/runtime';
 import type { PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { databaseOption, pruneInBatches, withPlaceholders, withSchema } from '@quorate/sql/internal';
+import { databaseOption, ours, pruneInBatches, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from './contract.js';
 import type { Outcome } from './core/two-phase.js';
 import { sql } from './sql.gen.js';
@@ -41,12 +41,12 @@ export class SqlDecisions implements DecisionLog {
 
   /** @internal */
   constructor(db: SqlDatabase, participant: Participant<SqlTransaction> | undefined) {
-    this.#db = db;
+    this.#db = ours(db);
     if (participant === undefined) return;
     this.lastResource = {
       participant: participant.name,
       decide: async (tx, { id, receipts }) => {
-        const connection = tx as SqlTransaction;
+        const connection = ours(tx as SqlTransaction, db);
         const [stored] = await store(connection, id, 'commit', JSON.stringify(receipts));
         // Only recovery stores an outcome of this transaction, and it stores no commit.
         return stored === undefined ? 'abort' : outcomeOf(stored);

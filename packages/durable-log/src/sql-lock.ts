@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { deferred, type ErrorReporter, type Runtime, sleep } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { ServerDialect, SqlDatabase } from '@quorate/sql';
-import { checkOwnSession } from '@quorate/sql/internal';
+import { checkOwnSession, lockKeyOf } from '@quorate/sql/internal';
 import { StorageLockedError } from './errors.js';
 
 /** The lock of one log. */
@@ -40,7 +40,7 @@ const STATEMENTS: Readonly<Record<ServerDialect, Record<'lock' | 'unlock' | 'lim
  * session is replaced. Meanwhile only the epoch keeps a second writer out, which is enough for safety.
  */
 export async function lockLog({ database, name, runtime, timeoutMs, report }: LogLockOptions): Promise<Loop> {
-  const key = createHash('sha256').update(`quorate log ${name}`).digest();
+  const key = createHash('sha256').update(lockKeyOf(database, `quorate log ${name}`)).digest();
   const values =
     database.dialect === 'postgres' ? [key.readInt32BE(0), key.readInt32BE(4)] : [key.toString('hex')];
   const { lock, unlock, limit, unlimit } = STATEMENTS[database.dialect];

@@ -14,6 +14,7 @@ import {
 import { InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { ours } from '@quorate/sql/internal';
 import { NEVER, runPlain } from './plain-sql.js';
 import { syncCommand } from './sync-command.js';
 
@@ -197,8 +198,8 @@ async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): 
   const [never, parameter] = db.dialect === 'postgres' ? [`'infinity'`, '$1'] : [NEVER, '?'];
   const text = `delete from outbox_key_block where until > {now} and until < ${never} and topic = coalesce(${parameter}, topic)`;
   const { rowCount } = await (db.dialect === 'postgres'
-    ? db.query(text.replace('{now}', 'now()'), [topic ?? null])
-    : runPlain(db, text, [topic ?? null]));
+    ? ours(db).query(text.replace('{now}', 'now()'), [topic ?? null])
+    : runPlain(ours(db), text, [topic ?? null]));
   return rowCount;
 }
 

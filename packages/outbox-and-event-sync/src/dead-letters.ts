@@ -1,6 +1,6 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption } from '@quorate/sql/internal';
+import { connectionOption, ours } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 
@@ -65,14 +65,14 @@ export async function listDead(
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const { rows } =
     dialect === 'postgres'
-      ? await connection.query<DeadColumns>(sql['list-dead.postgres'], [
+      ? await ours(connection).query<DeadColumns>(sql['list-dead.postgres'], [
           topic ?? null,
           partition,
           seq,
           id,
           limit,
         ])
-      : await runPlain<DeadColumns>(connection, sql['list-dead.plain'].replace('{limit}', String(limit)), [
+      : await runPlain<DeadColumns>(ours(connection), sql['list-dead.plain'].replace('{limit}', String(limit)), [
           ...[topic ?? '', topic ?? ''],
           ...[partition, partition, seq, seq, id],
         ]);
@@ -99,7 +99,7 @@ export async function listDead(
 export async function redrive(connection: SqlConnection<Dialect>, ids: readonly string[]): Promise<number> {
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
-  if (dialect === 'postgres') return (await connection.query(sql['redrive.postgres'], [wanted])).rows.length;
+  if (dialect === 'postgres') return (await ours(connection).query(sql['redrive.postgres'], [wanted])).rows.length;
   return takeDead(connection, wanted, async (tx, place) => {
     await runPlain(tx, sql['redrive.plain'], place);
   });
@@ -113,7 +113,7 @@ export async function discardDead(
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
-  const { rows } = await connection.query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
+  const { rows } = await ours(connection).query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
   return Number(rows[0]?.discarded ?? 0);
 }
 
@@ -127,7 +127,7 @@ async function takeDead(
 ): Promise<number> {
   let taken = 0;
   for (const id of new Set(ids))
-    await atomically(connection, async (tx) => {
+    await atomically(ours(connection), async (tx) => {
       const { rows } = await runPlain<DeadColumns>(
         tx,
         'select `partition`, seq, topic, `key` from outbox_dead where id = ? order by `partition`, seq {lock}',

@@ -1,6 +1,6 @@
 import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { connectionOption } from '@quorate/sql/internal';
+import { connectionOption, ours } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from './plain-sql.js';
 import { sql } from './sql.gen.js';
 
@@ -66,12 +66,12 @@ export async function findMessages(
   const wanted = [id, state, topic, key, content];
   const { rows } =
     dialect === 'postgres'
-      ? await connection.query<Columns>(sql['find.postgres'], [
+      ? await ours(connection).query<Columns>(sql['find.postgres'], [
           ...wanted.map((value) => value ?? null),
           limit,
         ])
       : await runPlain<Columns>(
-          connection,
+          ours(connection),
           sql['find.plain'].replace('{limit}', String(limit)),
           wanted.flatMap((value = '') => [value, value]),
         );

@@ -7,17 +7,7 @@ import type {
   SqlTransaction,
   TransactionOptions,
 } from '@quorate/sql';
-import {
-  connectionOption,
-  databaseOption,
-  DIALECTS,
-  pruneInBatches,
-  transactionOption,
-  withSchema,
-  workLimits,
-  type WorkLimits,
-  workTransaction,
-} from '@quorate/sql/internal';
+import { connectionOption, databaseOption, DIALECTS, ours, pruneInBatches, schemaOption, transactionOption, withSchema, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
 import { sql } from './sql.gen.js';
@@ -36,6 +26,11 @@ export interface InboxOptions {
    * @defaultValue a warning of the process with the code `KEY_GAP`
    */
   readonly onGap?: (gap: KeyGap) => unknown;
+  /**
+   * The schema of the inbox's tables. Set it if you use transactions of an ORM, which do not know it.
+   * @defaultValue that of the transaction's database
+   */
+  readonly schema?: string | undefined;
 }
 
 /** Whether a message took effect now or had before, with the result of its work. */
@@ -127,9 +122,12 @@ const SQL = {
 
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
 export function createInbox(options: InboxOptions): Inbox {
-  optionNames('options', options, { consumer: true, onGap: true });
+  optionNames('options', options, { consumer: true, onGap: true, schema: true });
   const checkGap = gapCheck(options.onGap);
   const consumer = identifierOption('consumer', options.consumer);
+  const schema = schemaOption(options.schema);
+  const own = <H extends SqlConnection<Dialect>>(handle: H): H =>
+    ours(handle, { quorateSchema: schema ?? handle.quorateSchema });
   /** Marks the message and runs `work`. The caller undoes both if this throws. */
   async function take<R>(
     tx: SqlTransaction<Dialect>,
@@ -162,24 +160,24 @@ export function createInbox(options: InboxOptions): Inbox {
     ): Promise<OnceResult<R>> {
       transactionOption('tx', tx, ...DIALECTS);
       const identity = identify(message);
-      return tx.savepoint(() => take(tx, identity, work));
+      return tx.savepoint(() => take(own(tx), identity, work));
     },
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
       const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
-      return workTransaction(db, limits, (tx) => take(tx, identity, () => work(tx)));
+      return workTransaction(db, limits, (tx) => take(own(tx), identity, () => work(tx)));
     },
     async has(db, messageId) {
       const { dialect } = connectionOption('db', db, ...DIALECTS);
       const values = [consumer, identifierOption('messageId', messageId)];
-      return (await withSchema('inboxSchema', () => db.query(SQL[dialect].has, values))).rows.length > 0;
+      return (await withSchema('inboxSchema', () => own(db).query(SQL[dialect].has, values))).rows.length > 0;
     },
     prune(db, pruneOptions) {
       const { dialect } = connectionOption('db', db, ...DIALECTS);
       return pruneInBatches(pruneOptions, async (olderThanMs, batchSize) => {
         const text = SQL[dialect].prune.replace('{limit}', String(batchSize));
-        return (await withSchema('inboxSchema', () => db.query(text, [consumer, olderThanMs]))).rowCount;
+        return (await withSchema('inboxSchema', () => own(db).query(text, [consumer, olderThanMs]))).rowCount;
       });
     },
   };

@@ -9,8 +9,8 @@ import {
   traceHeaders,
   withSpan,
 } from '@quorate/runtime';
-import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
-import { connectionOption, transactionOption } from '@quorate/sql/internal';
+import { type Dialect, inSchema, type SqlConnection, type SqlTransaction } from '@quorate/sql';
+import { connectionOption, ours, schemaOption, transactionOption } from '@quorate/sql/internal';
 import { OutboxError } from './errors.js';
 import { insertMessages } from './insert-messages.js';
 import { numberMessages } from './key-numbers.js';
@@ -67,6 +67,11 @@ export interface OutboxOptions<T extends object = Topics> {
    * `priority` and `deliverAt` are refused, and {@link outboxSlotStatus} replaces `status`.
    */
   readonly slot?: string;
+  /**
+   * The schema of the outbox's tables. Set it if you publish in transactions of an ORM, which do not know it.
+   * @defaultValue that of the transaction's database
+   */
+  readonly schema?: string | undefined;
 }
 
 /** Publishes within transactions. */
@@ -106,9 +111,11 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     headers: true,
     numbered: true,
     slot: true,
+    schema: true,
   });
   const { schemas, headers } = options;
   const runtime = options.runtime ?? systemRuntime;
+  const schema = schemaOption(options.schema);
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
   const numbered = booleanOption('numbered', options.numbered ?? false);
@@ -125,8 +132,8 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     }),
   };
   return {
-    async publish(tx, messages) {
-      transactionOption('tx', tx, ...dialects);
+    async publish(given, messages) {
+      const tx = ours(inSchema(transactionOption('tx', given, ...dialects), schema));
       const many = Array.isArray(messages);
       const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
       if (list.length > MAX_MESSAGES)
@@ -160,7 +167,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     async status(connection) {
       if (slot !== undefined)
         throw new OutboxError('NO_TABLES', `the log cannot be counted; call outboxSlotStatus(db, '${slot}')`);
-      return readStatus(connectionOption('connection', connection, ...DIALECTS));
+      return readStatus(ours(inSchema(connectionOption('connection', connection, ...DIALECTS), schema)));
     },
   };
 }

@@ -9,7 +9,7 @@ import {
 } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption, databaseOption, withSchema } from '@quorate/sql/internal';
+import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from './insert-messages.js';
 import { SEQUENCE_HEADER } from './key-gaps.js';
 import { hashKey, type MessageRow, timeOption, uuid7 } from './message.js';
@@ -86,7 +86,7 @@ export async function replayPublished(
   const { runtime = systemRuntime, ...filter } = options;
   // Relays go on adding messages meanwhile.
   const { rows } = await withSchema('outboxSchema', () =>
-    db.query('select max(seq) as seq from outbox_published'),
+    ours(db).query('select max(seq) as seq from outbox_published'),
   );
   const range = { after: 0, last: Number(rows[0]?.['seq'] ?? 0) };
   for (let replayed = 0; ;) {
@@ -95,7 +95,7 @@ export async function replayPublished(
     const copies = page
       .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
       .map((row) => copyOf(row, uuid7(runtime)));
-    await db.transaction((tx) => insertMessages(tx, copies, true));
+    await db.transaction((tx) => insertMessages(ours(tx), copies, true));
     replayed += copies.length;
     range.after = Number(page.at(-1)?.seq);
   }
@@ -153,7 +153,7 @@ async function readPage(
     conditions.set(`${connection.dialect === 'postgres' ? 'strpos' : 'instr'}(payload, ?) > 0`, content);
   const text = `select * from outbox_published as m where ${[...conditions.keys()].join(' and ')} order by seq limit ${limit}`;
   return (
-    await withSchema('outboxSchema', () => runPlain<Columns>(connection, text, [...conditions.values()]))
+    await withSchema('outboxSchema', () => runPlain<Columns>(ours(connection), text, [...conditions.values()]))
   ).rows;
 }
 

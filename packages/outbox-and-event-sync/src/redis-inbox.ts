@@ -23,7 +23,7 @@ export interface InboxNodeRedis {
 }
 
 /** Options of {@link redisInbox}. */
-export interface RedisInboxOptions extends InboxOptions {
+export interface RedisInboxOptions extends Omit<InboxOptions, 'schema'> {
   /**
    * How long a message is remembered, in milliseconds. A duplicate that comes later takes effect again.
    * @defaultValue seven days

@@ -11,7 +11,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
+import { boundedDatabase, channelOf } from '@quorate/sql/internal';
 import { InFlight } from './core/delivery.js';
 import { BACKED_UP_MS, Courier } from './courier.js';
 import { RelayStateError } from './errors.js';
@@ -239,7 +239,7 @@ class OutboxRelay<T extends object> implements Relay {
       const wake = (): void => {
         this.wake();
       };
-      const stop = await this.#settings.listener?.listen('quorate_outbox', wake, { missed: wake });
+      const stop = await this.#settings.listener?.listen(channelOf(this.#settings.db, 'quorate_outbox'), wake, { missed: wake });
       if (this.#state !== 'running') await stop?.();
       else this.#stopListening = stop;
       // There were no notifications of earlier commits.

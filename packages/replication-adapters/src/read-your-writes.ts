@@ -1,5 +1,6 @@
 import {
   booleanOption,
+  describeError,
   functionOption,
   InvalidOptionError,
   numberOption,
@@ -9,7 +10,7 @@ import {
 } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import { ReplicationError } from '@quorate/replication-adapters';
-import type { SqlDatabase } from '@quorate/sql';
+import { type SqlDatabase, sqlStateOf, UnsupportedEngineError } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
 import { sharedCall } from './shared-call.js';
@@ -138,7 +139,7 @@ export function readYourWrites<P extends PgPool, C = P>(
   /** A slow answer is not waited for, but only a silent connection is dropped. */
   const askQuickly = async (db: SqlDatabase, text: string): Promise<Record<string, unknown> | undefined> => {
     const limit = { timeoutMs: answerMs, what: 'asking for a position' };
-    return (await withDeadline(runtime, limit, () => db.query(text)).catch(() => undefined))?.rows[0];
+    return (await withDeadline(runtime, limit, () => db.query(text)).catch(refuseAurora))?.rows[0];
   };
 
   let known: { readonly history: unknown; readonly failedMs: number } = {
@@ -174,7 +175,10 @@ export function readYourWrites<P extends PgPool, C = P>(
   return {
     primary,
     async token() {
-      const [row] = (await primaryDb.query(PRIMARY_POSITION)).rows;
+      const [row] = (await primaryDb.query(PRIMARY_POSITION).catch((error: unknown) => {
+refuseAurora(error);
+throw error;
+})).rows;
       return String(row?.['position']) + (timelineInTokens ? `@${String(row?.['history'])}` : '');
     },
     async reader(token) {
@@ -198,6 +202,14 @@ export function readYourWrites<P extends PgPool, C = P>(
   };
 }
 
+/** Aurora names itself when it declines a function. Taken for silence, that would leave every replica unused. */
+function refuseAurora(error: unknown): undefined {
+  if (sqlStateOf(error) !== FEATURE_NOT_SUPPORTED || !describeError(error).includes('Aurora')) return;
+  const flaw = 'its replicas share storage, and report no position in the log';
+  throw new UnsupportedEngineError('readYourWrites', { name: 'Aurora', version: describeError(error), flaw });
+}
+
+const FEATURE_NOT_SUPPORTED = '0A000';
 const TOKEN = /^([^@]*)(?:@(\d+\.\d+))?$/;
 const POSITION = /^([0-9A-F]{1,8})\/([0-9A-F]{1,8})$/i;
 

@@ -20,6 +20,9 @@ export interface ClusterLease {
  *
  * GET_LOCK holds on one node only. Here the nodes write one row, and the cluster lets a single one of them commit: the others
  * get a deadlock and try again. Sessions wait for what other nodes have committed, so that they see which migrations ran.
+ *
+ * It is extended between statements and not by a loop. A renewal on the same connection could fail inside a migration's
+ * transaction and roll it back unnoticed, and one on another connection would keep the lease of a silent session for ever.
  */
 export async function takeClusterLease(
   connection: SqlConnection,

@@ -99,7 +99,7 @@ function viewOf(
   const view: Members & Handle = {
     dialect: handle.dialect,
     quorateSchema: schema,
-    query: (text: string, ...rest: []) => given.query(rewrite(text), ...rest),
+    query: <Row>(text: string, ...rest: []) => handle.query<Row>(rewrite(text), ...rest),
   };
   if (has('transaction')) view.transaction = (work, options) => given.transaction(inside(work), options);
   if (has('session')) view.session = (work, options) => given.session(inside(work), options);

@@ -39,7 +39,7 @@ export async function watched<T>(
   { runtime, timeoutMs, signal }: MigrationLimits,
   work: (watch: Watch) => Promise<T>,
 ): Promise<T> {
-  using link = linkSignals(...(signal === undefined ? [] : [signal]));
+  using link = linkSignals(signal);
   const { dialect } = db;
   if (dialect === 'sqlite') return await work({ signal: link.signal, follow: () => Promise.resolve() });
   const giveUp = (): void => {

@@ -1,11 +1,8 @@
 import {
   abortable,
-  type Backoff,
-  backoff,
   type Deferred,
   deferred,
   DeadlineError,
-  type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
   functionOption,
@@ -17,7 +14,7 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, HealthTracker, settleWithin, withDeadline } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, type Loop, settleWithin, startLoop, type Turn, withDeadline } from '@quorate/runtime/internal';
 import { quoteIdentifier, SqlError } from '@quorate/sql';
 import { type PgPool, type PgPoolClient, watchPool } from './pg-client.js';
 import { ListenerPool } from './pg-listener-pool.js';
@@ -148,16 +145,14 @@ const MAX_STARVED_TESTS = 2;
 class Listener implements PgListener {
   readonly #runtime: Runtime;
   readonly #pool: ListenerPool;
-  readonly #health: HealthTracker;
-  readonly #report: ErrorReporter;
   readonly #timeoutMs: number;
   readonly #pingMs: number;
   readonly #selfTestMs: number;
-  readonly #delays: Backoff;
+  readonly #loop: Loop;
   readonly #subscriptions = new Set<Subscription>();
   readonly #closing = new AbortController();
-  /** The loop that keeps a connection while anybody listens. */
-  #running: Promise<void> | undefined;
+  /** Resolves when nobody listens any more, and the connection is back in the pool. */
+  #atWork: Deferred<void> | undefined;
   #current: Current | undefined;
   #tested = false;
   #starvedTests = 0;
@@ -166,13 +161,25 @@ class Listener implements PgListener {
     const { runtime = systemRuntime, pingMs = 5_000, selfTestMs = 5_000, timeoutMs = 10_000 } = options;
     watchPool(pool);
     this.#pool = new ListenerPool(pool, runtime);
-    this.#health = new HealthTracker(runtime);
-    this.#report = errorReporter(runtime, options);
+    const report = errorReporter(runtime, options);
     this.#timeoutMs = numberOption('timeoutMs', timeoutMs, { min: 1 });
     this.#runtime = runtime;
     this.#pingMs = numberOption('pingMs', pingMs, { min: 1 });
     this.#selfTestMs = numberOption('selfTestMs', selfTestMs, { min: 1 });
-    this.#delays = backoff(runtime, options);
+    this.#loop = startLoop({
+      runtime,
+      what: 'listening for notifications',
+      firstDelayMs: Infinity,
+      backoff: options,
+      // Each step has a deadline of its own, and the first ping follows several.
+      turnTimeoutMs: 2 * (pingMs + selfTestMs) + 8 * timeoutMs,
+      turn: (turn) => this.#turn(turn),
+      report: (error, what) => {
+        report(error, `${what}, and will be tried again`);
+        this.#announce('lost', error);
+        if (error instanceof DeadlineError) this.#pool.dropSilent();
+      },
+    });
   }
 
   async listen(
@@ -184,7 +191,8 @@ class Listener implements PgListener {
     functionOption('hear', hear);
     signal?.throwIfAborted();
     if (this.#closed()) throw closedError();
-    if (this.#running === undefined) this.#pool.reserve();
+    if (this.#atWork === undefined) this.#pool.reserve();
+    this.#atWork ??= deferred();
     const ready = quietly();
     const settle = (error?: Error): void => {
       if (error === undefined) ready.resolve();
@@ -192,7 +200,7 @@ class Listener implements PgListener {
     };
     const subscription: Subscription = { channel, hear, missed, settle, inForce: false };
     this.#subscriptions.add(subscription);
-    if (this.#current === undefined) this.#running ??= this.#run();
+    if (this.#current === undefined) this.#loop.wake();
     else this.#bringInForce(this.#current).catch(this.#current.fail);
     try {
       await abortable(ready.promise, signal);
@@ -204,15 +212,15 @@ class Listener implements PgListener {
   }
 
   health(): Health {
-    return this.#health.health();
+    return this.#loop.health();
   }
 
   async close(): Promise<void> {
-    this.#health.stopped();
     this.#closing.abort(closedError());
     for (const { settle } of this.#subscriptions) settle(closedError());
     this.#subscriptions.clear();
-    await this.#running;
+    await this.#loop.stop(Infinity);
+    this.#rest();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -226,7 +234,7 @@ class Listener implements PgListener {
     if (this.#subscriptions.size === 0) {
       current?.leave();
       // Without a connection the loop ends after its present attempt.
-      await settleWithin(this.#runtime, CLOSE_GRACE_MS, this.#running);
+      await settleWithin(this.#runtime, CLOSE_GRACE_MS, this.#atWork?.promise);
       return;
     }
     if (current?.channels.has(channel) !== true || this.#channels().has(channel)) return;
@@ -243,36 +251,37 @@ class Listener implements PgListener {
     return new Set(Array.from(this.#subscriptions, ({ channel }) => channel));
   }
 
-  async #run(): Promise<void> {
-    const { signal } = this.#closing;
-    while (!this.#closed() && this.#subscriptions.size > 0) {
-      try {
-        await this.#listenUntilLost();
-      } catch (error) {
-        if (error instanceof ListenUnavailableError || this.#starvedTests >= MAX_STARVED_TESTS) {
-          const refusal = error instanceof ListenUnavailableError ? error : this.#pool.usedUp(error);
-          this.#starvedTests = 0;
-          for (const { settle } of this.#subscriptions) settle(refusal);
-          this.#subscriptions.clear();
-        } else if (!this.#closed() && this.#subscriptions.size > 0) {
-          this.#health.failed(error);
-          this.#report(error, 'listening for notifications failed, and will be tried again');
-          this.#announce('lost', error);
-          if (error instanceof DeadlineError) this.#pool.dropSilent();
-          await sleep(this.#runtime, this.#delays.nextMs(), { signal }).catch(() => undefined);
-        }
+  /** One turn of the loop: it lasts as long as one connection. */
+  async #turn(turn: Turn): Promise<number> {
+    try {
+      if (this.#subscriptions.size > 0) await this.#listenUntilLost(turn);
+    } catch (error) {
+      if (error instanceof ListenUnavailableError || this.#starvedTests >= MAX_STARVED_TESTS) {
+        const refusal = error instanceof ListenUnavailableError ? error : this.#pool.usedUp(error);
+        this.#starvedTests = 0;
+        for (const { settle } of this.#subscriptions) settle(refusal);
+        this.#subscriptions.clear();
       }
+      // A listener without channels has nothing to fail at.
+      if (this.#subscriptions.size > 0) throw error;
     }
-    this.#running = undefined;
+    if (this.#subscriptions.size > 0) return 0;
+    this.#rest();
+    return Infinity;
+  }
+
+  /** Gives up its place in the pool. */
+  #rest(): void {
+    if (this.#atWork === undefined) return;
     this.#pool.unreserve();
-    // A listener without channels has nothing to fail at.
-    if (!this.#closed()) this.#health.succeeded();
+    this.#atWork.resolve();
+    this.#atWork = undefined;
   }
 
   /** Keeps one connection. Resolves when nobody listens any more, and rejects when the connection is lost. */
-  async #listenUntilLost(): Promise<void> {
+  async #listenUntilLost({ signal, progress }: Turn): Promise<void> {
     const client = (await this.#pool.borrow(this.#timeoutMs, this.#closing.signal)) as NotifiedClient;
-    const link = linkSignals(this.#closing.signal);
+    const link = linkSignals(this.#closing.signal, signal);
     const end = quietly();
     const hear = ({ channel, payload = '' }: Notification): void => {
       this.#deliver(channel, payload);
@@ -292,7 +301,7 @@ class Listener implements PgListener {
       fail: end.reject,
     };
     try {
-      await Promise.race([this.#keep(current, link.signal), end.promise]);
+      await Promise.race([this.#keep(current, link.signal, progress), end.promise]);
       await this.#giveBack(client);
       client.removeListener('error', end.reject);
     } catch (error) {
@@ -307,7 +316,7 @@ class Listener implements PgListener {
   }
 
   /** Brings the listening in force and pings from then on; rejects when the connection fails or `signal` aborts. */
-  async #keep(current: Current, signal: AbortSignal): Promise<void> {
+  async #keep(current: Current, signal: AbortSignal, progress: () => void): Promise<void> {
     if (!this.#tested) await this.#selfTest(current.client, signal);
     this.#tested = true;
     signal.throwIfAborted();
@@ -315,13 +324,13 @@ class Listener implements PgListener {
     const before = [...this.#subscriptions].filter(({ inForce }) => inForce);
     await this.#bringInForce(current);
     signal.throwIfAborted();
-    this.#delays.reset();
-    this.#health.succeeded();
+    progress();
     this.#announce('listening');
     for (const { missed } of before) outside(() => missed?.());
     for (;;) {
       await sleep(this.#runtime, this.#pingMs, { signal, keepAlive: false });
       await this.#answer(current.client, 'select 1', this.#pingMs);
+      progress();
     }
   }
 

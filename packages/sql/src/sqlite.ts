@@ -46,7 +46,7 @@ export interface SqliteOptions extends DatabaseOptions {
   readonly busyTimeoutMs?: number;
 }
 
-const OPTIONS = { runtime: true, busyTimeoutMs: true } as const;
+const OPTIONS = { runtime: true, schema: true, busyTimeoutMs: true } as const;
 /** Pauses while another connection writes. */
 const BUSY = { minMs: 1, maxMs: 50 };
 
@@ -86,7 +86,7 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
       run: (text, values) => tracedToCaller(whenFree(wait, () => runOn(client, text, values))),
       acquire: () => Promise.resolve(session(client, wait)),
     },
-    { runtime },
+    { runtime, schema: options.schema },
   );
 }
 

@@ -11,7 +11,7 @@ import type {
 } from '@quorate/config-and-naming';
 import { InvalidOptionError, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { type SqlDatabase, type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { boundedDatabase, databaseOption, withSchema } from '@quorate/sql/internal';
+import { boundedDatabase, channelOf, databaseOption, withSchema } from '@quorate/sql/internal';
 import { timeoutOption } from '../mirror/bounded-backend.js';
 import { backendCapabilities } from '../capabilities.js';
 import { checkKeys, checkTtl, checkWrites } from '../core/checked-writes.js';
@@ -79,7 +79,7 @@ export function postgresBackend(db: SqlDatabase, options: PostgresBackendOptions
   };
   /** Listens from the first watch on. If that fails, watchers go on polling, and the next one tries again. */
   const listen = (): void => {
-    listening ??= listener?.listen(CHANNEL, ring, { missed: ring }).then(ring, () => {
+    listening ??= listener?.listen(channelOf(db, CHANNEL), ring, { missed: ring }).then(ring, () => {
       listening = undefined;
     });
   };

@@ -1,4 +1,4 @@
-import { deferred, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
+import { DeadlineError, deferred, describeError, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
 import { drainOption, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';
@@ -146,11 +146,12 @@ export class Mirror {
     });
     if ((await settleWithin(runtime, startTimeoutMs, this.#answered.promise)) || hasCopy) return;
     await this.close();
-    throw new ConfigError(
-      'CONFIG_UNREACHABLE',
-      `${backend.name} did not answer within ${String(startTimeoutMs)} ms, and there is no earlier copy`,
-      { cause: this.health().lastError },
-    );
+    const cause = this.health().lastError;
+    const what =
+      cause === undefined || cause instanceof DeadlineError
+        ? `${backend.name} did not answer within ${String(startTimeoutMs)} ms`
+        : `${backend.name} could not be read (${describeError(cause)})`;
+    throw new ConfigError('CONFIG_UNREACHABLE', `${what}, and there is no earlier copy`, { cause });
   }
 
   /** Gives the last save of the copy `drainMs`. */

@@ -1,7 +1,7 @@
 import { StaleFenceError } from '@quorate/distributed-lock';
 import { integerOption } from '@quorate/runtime';
 import { type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { transactionOption } from '@quorate/sql/internal';
+import { ours, transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError, keyBytes, sqlKeyOption } from './lock-sql.js';
 import { sql } from '../sql.gen.js';
 
@@ -23,13 +23,30 @@ export async function fenceGuard(tx: SqlTransaction, key: string, fence: number)
   integerOption('fence', fence, { min: 0 });
   try {
     if (dialect === 'postgres') {
-      const { rows } = await tx.query<{ state: string }>(sql['guard.postgres'], [bytes, fence]);
+      const { rows } = await ours(tx).query<{ state: string }>(sql['guard.postgres'], [bytes, fence]);
       if (rows[0]?.state !== 'held') throw new StaleFenceError(key, fence);
       return;
     }
-    await tx.query(sql['guard.mysql'], [bytes, fence, fence]);
-    const { rows } = await tx.query<{ fence: unknown }>(sql['guard-read.mysql'], [bytes]);
+    await ours(tx).query(sql['guard.mysql'], [bytes, fence, fence]);
+    const { rows } = await ours(tx).query<{ fence: unknown }>(sql['guard-read.mysql'], [bytes]);
     if (toSafeInteger(rows[0]?.fence) > fence) throw new StaleFenceError(key, fence);
+  } catch (error) {
+    throw asTransactionLockError(key, 0, error);
+  }
+}
+
+/**
+ * Removes the guard of a key, and resolves with whether it had one. Call it in the transaction that deletes the guarded
+ * resource for good: from then on every fence of the key is accepted, so a former holder must find nothing left to write to.
+ *
+ * Guards are not pruned by age, because a former holder can be paused for any time.
+ */
+export async function dropFenceGuard(tx: SqlTransaction, key: string): Promise<boolean> {
+  const { dialect } = transactionOption('tx', tx);
+  const bytes = keyBytes(sqlKeyOption(key));
+  const text = `delete from quorate_lock_guard where ${dialect === 'postgres' ? 'key = $1' : '`key` = ?'}`;
+  try {
+    return (await ours(tx).query(text, [bytes])).rowCount > 0;
   } catch (error) {
     throw asTransactionLockError(key, 0, error);
   }

@@ -1,6 +1,6 @@
 /** Keeps fences rising when the tables go back to an earlier state, as after a restore. */
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { databaseOption, ours } from '@quorate/sql/internal';
 
 const NOW_US = {
   postgres: '(extract(epoch from clock_timestamp()) * 1000000)::bigint',
@@ -22,7 +22,7 @@ export async function raiseFences(db: SqlDatabase): Promise<void> {
 
 /** Lifts the fences of lease rows above the clock and above `seen`. */
 export async function raiseFloor(db: SqlConnection, seen: number): Promise<void> {
-  await db.query(
+  await ours(db).query(
     `update quorate_lock_floor set fence = greatest(fence, ${NOW_US[db.dialect]}, ${String(seen)}) where id = 1`,
   );
 }
@@ -30,7 +30,7 @@ export async function raiseFloor(db: SqlConnection, seen: number): Promise<void>
 /** Lifts the fences of session locks above the clock and above `seen`. */
 export async function raiseSequence(db: SqlConnection, seen: number): Promise<void> {
   const highest = `greatest(nextval('quorate_lock_fence'), ${NOW_US.postgres}, ${String(seen)})`;
-  await db.query(`select setval('quorate_lock_fence', ${highest})`);
+  await ours(db).query(`select setval('quorate_lock_fence', ${highest})`);
 }
 
 /** Tells the operator that fences were lifted. */

@@ -1,4 +1,5 @@
 import { choiceOption, optionNames } from '@quorate/runtime';
+import { qualify, schemaOption } from '@quorate/sql/internal';
 import { type TableName, tableName } from './row-lock.js';
 
 /** Options of {@link fenced}. */
@@ -9,6 +10,8 @@ export interface FencedOptions {
    * @defaultValue 'refuse'
    */
   readonly unfenced?: 'refuse' | 'allow';
+  /** The schema of the toolkit's tables, if the database has that option. */
+  readonly schema?: string | undefined;
 }
 
 /**
@@ -28,10 +31,11 @@ export interface FencedOptions {
  * there for the next user of a pooled connection.
  */
 export function fenced(table: TableName, options: FencedOptions = {}): string {
-  const { unfenced = 'refuse' } = optionNames('options', options, { unfenced: true });
+  const { unfenced = 'refuse', schema } = optionNames('options', options, { unfenced: true, schema: true });
   const choice = choiceOption('unfenced', unfenced, ['refuse', 'allow']);
+  const check = qualify('postgres', schemaOption(schema), 'quorate_lock_check_fence');
   return (
     `create trigger quorate_fence before insert or update or delete or truncate on ${tableName('postgres', table)} ` +
-    `for each statement execute function quorate_lock_check_fence('${choice}')`
+    `for each statement execute function ${check}('${choice}')`
   );
 }

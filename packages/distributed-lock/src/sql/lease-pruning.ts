@@ -1,6 +1,6 @@
 import { integerOption } from '@quorate/runtime';
 import { type PruneOptions, type SqlConnection, type SqlDatabase, toSafeInteger } from '@quorate/sql';
-import { databaseOption, pruneInBatches } from '@quorate/sql/internal';
+import { databaseOption, ours, pruneInBatches } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import type { PruneLeasesOptions } from './deprecated.js';
 
@@ -25,7 +25,7 @@ export async function pruneLeases(
 }
 
 function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {
-  return db.transaction(async (tx) => {
+  return ours(db).transaction(async (tx) => {
     // A new row is made under this lock too, so that none begins with a fence that was given out.
     await tx.query('select fence from quorate_lock_floor where id = 1 for update');
     const fences = await (tx.dialect === 'postgres'

@@ -24,7 +24,7 @@ import {
   type Timer,
 } from '@quorate/runtime';
 import { isRetryable, type ServerDialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { databaseOption, ours } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
 import { raiseFloor, warnOfSetback } from './fence-history.js';
@@ -96,7 +96,7 @@ export function leaseRows(
   if (listener !== undefined && given.dialect !== 'postgres')
     throw new InvalidOptionError('listener', listener, 'left out: only PostgreSQL notifies');
   if (timeoutMs !== undefined) numberOption('timeoutMs', timeoutMs, { min: 1, max: 2 ** 31 - 1 });
-  return new LeaseRows(given, runtime, listener, timeoutMs);
+  return new LeaseRows(ours(given), runtime, listener, timeoutMs);
 }
 
 const MIN_TIMEOUT_MS = 1_000;

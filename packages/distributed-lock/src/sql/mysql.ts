@@ -2,7 +2,7 @@ import type { LockBackend } from '@quorate/distributed-lock';
 import type { SqlDatabase } from '@quorate/sql';
 import { leaseRows, type LeaseRowsOptions } from './lease-rows.js';
 
-export { fenceGuard } from './fence-guard.js';
+export { dropFenceGuard, fenceGuard } from './fence-guard.js';
 export { leaseRowsCapabilities, type LeaseRowsOptions } from './lease-rows.js';
 export { raiseFences } from './fence-history.js';
 export { pruneLeases } from './lease-pruning.js';

@@ -1,5 +1,6 @@
 import { type LockBackend, LockBackendError, type LockCapabilities } from '@quorate/distributed-lock';
 import { type SqlConnection, type SqlDatabase, type SqlResult, toSafeInteger } from '@quorate/sql';
+import { checkEngine, engineOf } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
 import { raiseSequence } from './fence-history.js';
 import type { SessionDialect } from './pinned-session.js';
@@ -47,6 +48,7 @@ const INTEGER = /^-?\d+$/;
 
 const session: SessionDialect = {
   async mark(connection, token) {
+    if (token !== '') checkEngine('sessionLockBackend', await engineOf(connection));
     // Fails where the sequence is missing, before anything was locked.
     const { rows } = await connection.query<{ before: string | null }>(
       `select current_setting('${MARK}', true) as before, set_config('${MARK}', $1, false), 'quorate_lock_fence'::regclass`,

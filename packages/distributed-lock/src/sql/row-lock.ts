@@ -8,7 +8,7 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { transactionOption } from '@quorate/sql/internal';
+import { checkEngine, engineOf, transactionOption } from '@quorate/sql/internal';
 import { asTransactionLockError } from './lock-sql.js';
 
 /** A table: its name, or a path such as `['schema', 'table']`. Quoted, and taken literally. */
@@ -125,10 +125,11 @@ async function lockClause(tx: SqlConnection, options: RowLockOptions): Promise<s
     options.mode ?? 'update',
     postgres ? (['update', 'share', 'no-key-update', 'key-share'] as const) : (['update', 'share'] as const),
   );
+  const engine = !postgres && (mode === 'share' || wait === 'skip-locked') ? await engineOf(tx) : undefined;
+  // TiDB accepts both clauses, and by default locks nothing for either.
+  if (engine?.name === 'TiDB') checkEngine('a row lock that is shared or skips locked rows', engine);
   if (postgres || mode === 'update') return `for ${mode.replaceAll('-', ' ')}${CLAUSES[wait]}`;
   // MariaDB has no FOR SHARE, and MySQL takes LOCK IN SHARE MODE only without further options.
   if (wait === 'wait') return 'lock in share mode';
-  const { rows } = await tx.query<{ version: string }>('select version() as version');
-  const maria = String(rows[0]?.version).includes('MariaDB');
-  return `${maria ? 'lock in share mode' : 'for share'}${CLAUSES[wait]}`;
+  return `${engine?.name === 'MariaDB' ? 'lock in share mode' : 'for share'}${CLAUSES[wait]}`;
 }

@@ -12,7 +12,7 @@ import type {
 import { LockClosedError } from '@quorate/distributed-lock';
 import { numberOption, randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { ServerDialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { databaseOption, lockKeyOf, ours } from '@quorate/sql/internal';
 import { asSqlLockError } from './lock-sql.js';
 import { PinnedSession, type SessionDialect } from './pinned-session.js';
 
@@ -78,9 +78,9 @@ export class SessionLocks implements LockBackend {
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
     this.name = kind.name;
     this.capabilities = kind.capabilities;
-    this.#kind = kind;
+    this.#kind = { ...kind, lockId: (key) => kind.lockId(lockKeyOf(given, key)) };
     this.#session = new PinnedSession(
-      given,
+      ours(given),
       kind.session,
       { runtime, timeoutMs },
       randomId(runtime),

@@ -1,7 +1,7 @@
 import { LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
-import { transactionOption } from '@quorate/sql/internal';
+import { checkEngine, engineNamed, lockKeyOf, transactionOption } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
 import { asTransactionLockError, sqlKeyOption } from './lock-sql.js';
 
@@ -38,7 +38,7 @@ export async function transactionLock(
   options: TransactionLockOptions = {},
 ): Promise<void> {
   transactionOption('tx', tx, 'postgres');
-  const id = advisoryId(sqlKeyOption(key));
+  const id = advisoryId(lockKeyOf(tx, sqlKeyOption(key)));
   const { waitMs, shared = false } = options;
   if (typeof (shared as unknown) !== 'boolean')
     throw new InvalidOptionError('shared', shared, 'true or false');
@@ -67,10 +67,11 @@ export async function transactionLock(
 
 /** Calls a function that takes a lock, and resolves with its result. A standby grants advisory locks too, so it is refused. */
 async function onPrimary(tx: SqlTransaction, key: string, call: string, id: string): Promise<unknown> {
-  const { rows } = await tx.query<{ result: unknown; standby: unknown }>(
-    `select ${call}::text as result, pg_is_in_recovery()::int as standby`,
+  const { rows } = await tx.query<{ result: unknown; standby: unknown; version: string }>(
+    `select ${call}::text as result, pg_is_in_recovery()::int as standby, version() as version`,
     [id],
   );
+  checkEngine('transactionLock', engineNamed('postgres', String(rows[0]?.version)));
   if (Number(rows[0]?.standby) !== 1) return rows[0]?.result;
   throw new LockBackendError(
     key,

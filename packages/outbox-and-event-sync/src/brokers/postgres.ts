@@ -18,7 +18,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
+import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { headersOf } from './headers.js';
 import { timeoutOption } from './timeout.js';
@@ -126,7 +126,7 @@ export function postgresBroker<T extends object = Topics>(
     declare,
     async consume(request) {
       if (listener !== undefined)
-        await (listening ??= listener.listen('quorate_queue', wake, { missed: wake }));
+        await (listening ??= listener.listen(channelOf(db, 'quorate_queue'), wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
     async close() {

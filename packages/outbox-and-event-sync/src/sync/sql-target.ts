@@ -12,7 +12,7 @@ import {
   type SqlTransaction,
   type TransactionOptions,
 } from '@quorate/sql';
-import { withPlaceholders, withSchema } from '@quorate/sql/internal';
+import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { useExactText, verb } from './statements.js';
 import { historyToSave, savedHistory } from './table-history.js';
@@ -38,13 +38,13 @@ export function sqlTarget(
   const UPDATE = sql('update sync_position set position = ? where name = ?');
 
   async function read(
-    on: Pick<SqlDatabase, 'query'>,
+    on: Pick<SqlDatabase, 'dialect' | 'query'>,
     name: string,
     lock: '' | 'for update',
     call?: Partial<TargetCall>,
   ): Promise<string | undefined> {
     const { rows } = await withSchema('syncSchema', () =>
-      on.query<{ position: string }>(`${READ} ${lock}`, [name], call),
+      ours(on, db).query<{ position: string }>(`${READ} ${lock}`, [name], call),
     );
     return rows[0]?.position;
   }
@@ -68,16 +68,16 @@ export function sqlTarget(
       for (const conflict of await store(tx, batch)) conflicts.push(conflict);
       last = batch;
     }
-    await tx.query(UPDATE, [last?.position ?? after, name]);
+    await ours(tx, db).query(UPDATE, [last?.position ?? after, name]);
     if (last?.history !== undefined) {
       const isNew = (await read(tx, historyName(name), 'for update')) === undefined;
-      await tx.query(isNew ? INSERT : UPDATE, [await historyToSave(tx, last.history), historyName(name)]);
+      await ours(tx, db).query(isNew ? INSERT : UPDATE, [await historyToSave(tx, last.history), historyName(name)]);
     }
     return conflicts;
   }
 
   async function claim(tx: SqlTransaction, name: string): Promise<void> {
-    await tx.query(INSERT, ['', name]).catch((error: unknown) => {
+    await ours(tx, db).query(INSERT, ['', name]).catch((error: unknown) => {
       throw isUniqueViolation(error) ? overtaken(name, 'a first batch') : error;
     });
   }

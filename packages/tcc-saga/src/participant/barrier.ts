@@ -1,11 +1,5 @@
 import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
-import {
-  connectionOption,
-  DIALECTS,
-  pruneInBatches,
-  transactionOption,
-  withSchema,
-} from '@quorate/sql/internal';
+import { connectionOption, DIALECTS, ours, pruneInBatches, transactionOption, withSchema } from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
 import { SuspendedError } from '../errors.js';
@@ -88,7 +82,7 @@ export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOpt
   const { dialect } = connectionOption('db', db, ...DIALECTS);
   return pruneInBatches(options, async (olderThanMs, batchSize) => {
     const text = sql[`barrier-prune-${dialect}`].replace('{limit}', String(batchSize));
-    return (await db.query(text, [olderThanMs])).rowCount;
+    return (await ours(db).query(text, [olderThanMs])).rowCount;
   });
 }
 
@@ -102,18 +96,18 @@ async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key):
       ? [gid, branch, rows, seq, op]
       : rows.flatMap((row) => [gid, branch, row, seq, op]);
   if (tx.dialect === 'postgres') {
-    const entered = await withSchema('barrierSchema', () => tx.query(sql['barrier-enter-postgres'], values));
+    const entered = await withSchema('barrierSchema', () => ours(tx).query(sql['barrier-enter-postgres'], values));
     return entered.rows.length;
   }
   const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}-${tx.dialect}`];
-  return (await withSchema('barrierSchema', () => tx.query(text, values))).rowCount;
+  return (await withSchema('barrierSchema', () => ours(tx).query(text, values))).rowCount;
 }
 
 async function readFirst(
   tx: SqlConnection<Dialect>,
   { gid, branch, op, seq }: Key,
 ): Promise<{ readonly reason: string; readonly result: unknown }> {
-  const { rows } = await tx.query<{ reason: string; result: string | null }>(
+  const { rows } = await ours(tx).query<{ reason: string; result: string | null }>(
     sql[`barrier-read-${tx.dialect}`],
     [gid, branch, op, seq],
   );
@@ -129,12 +123,12 @@ async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | 
     const result = await work();
     if (result !== undefined) {
       const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
-      await tx.query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
+      await ours(tx).query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
     }
     return result;
   } catch (error) {
     // A caller that catches this and commits all the same must not leave a row that says the work was done.
-    await tx.query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq]).catch(() => undefined);
+    await ours(tx).query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq]).catch(() => undefined);
     throw error;
   }
 }

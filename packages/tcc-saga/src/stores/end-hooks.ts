@@ -4,7 +4,7 @@
  */
 import { coalesce } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { workTransaction } from '@quorate/sql/internal';
+import { ours, workTransaction } from '@quorate/sql/internal';
 import type { EndHook, Store, Stored, StoreOptions, StoreRow } from './store.js';
 
 interface End {
@@ -31,7 +31,7 @@ export function storeWithHooks(
   const commit = (ends: readonly End[]): Written =>
     workTransaction(db, limits, async (tx) => {
       const rows = ends.map(({ row }) => row);
-      const stored = await write(tx, rows);
+      const stored = await write(ours(tx, db), rows);
       const due = ends.filter((_, at) => stored[at] !== undefined && stored[at].locked !== true);
       for (const { hook } of due) await hook(tx as SqlTransaction);
       return stored;

@@ -1,6 +1,6 @@
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
+import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,
@@ -87,7 +87,7 @@ export class PortableStore implements Store {
   }
 
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    return this.#insert(connection ?? this.#db, row);
+    return this.#insert(ours(connection ?? this.#db, this.#db), row);
   }
 
   async findBegun(
@@ -96,7 +96,7 @@ export class PortableStore implements Store {
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
     const find = async (condition: string, ...values: unknown[]) => {
       const text = `select id, definition from saga_instance where ${condition} ${this.#sql.latest}`;
-      return (await (connection ?? this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(text, values))
+      return (await ours(connection ?? this.#db, this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(text, values))
         .rows[0];
     };
     // One index at a time: with `or` the server may read, and lock, every row.
@@ -203,7 +203,7 @@ export class PortableStore implements Store {
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
     const { now, append } = this.#sql;
-    const { rowCount } = await (connection ?? this.#db).query(
+    const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
       `update saga_instance set mail = ${append}, mail_count = mail_count + 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null and mail_count < ?`,
@@ -230,7 +230,7 @@ export class PortableStore implements Store {
     // A locking read sees past the snapshot of the caller's transaction, which writes the row next.
     const lock = tx?.dialect === 'mysql' ? 'for update' : '';
     const { rows } = await withSchema('tccSagaSchema', () =>
-      (tx ?? this.#db).query<
+      ours(tx ?? this.#db, this.#db).query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;

@@ -1,6 +1,6 @@
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { withSchema } from '@quorate/sql/internal';
+import { ours, withSchema } from '@quorate/sql/internal';
 import { storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
 import {
@@ -58,7 +58,7 @@ export class PostgresStore implements Store {
   }
 
   async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await insertRows(connection ?? this.#db, [row]);
+    const [inserted] = await insertRows(ours(connection ?? this.#db, this.#db), [row]);
     return inserted;
   }
 
@@ -66,7 +66,7 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> | undefined,
     row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
-    const { rows } = await (connection ?? this.#db).query<{ id: string; definition: string }>(
+    const { rows } = await ours(connection ?? this.#db, this.#db).query<{ id: string; definition: string }>(
       sql['find-begun'],
       [row.id, row.definition, row.dedupeKey ?? null],
     );
@@ -128,7 +128,7 @@ export class PostgresStore implements Store {
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
-    const { rows } = await (connection ?? this.#db).query(sql.post, [id, message, MAX_MESSAGES]);
+    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, MAX_MESSAGES]);
     return rows.length > 0;
   }
 
@@ -137,7 +137,7 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> = this.#db,
   ): Promise<StoredInstance[]> {
     const { rows } = await withSchema('tccSagaSchema', () =>
-      connection.query<
+      ours(connection, this.#db).query<
         InstanceRow & {
           readonly error: string | null;
           readonly lease_owner: string | null;
