@@ -11,6 +11,8 @@ const CREATES = /Error$|^super$|error|fail|refus/i;
 /** A code in a list of a doc comment, and one below its own comment in a union. */
 const LISTED = /^ \* - `(?<code>[A-Z_]+)`: (?<text>.*(?:\n \* {3}.*)*)/gm;
 const COMMENTED = /\/\*\*(?<text>(?:[^*]|\*(?!\/))*)\*\/\s*\| '(?<code>[A-Z_]+)'/g;
+/** For codes that have neither a comment nor a message that speaks for itself. */
+const CURES = JSON.parse(read('scripts/error-cures.json'));
 
 const rows = readdirSync(join(root, 'packages'))
   .filter((name) => !JSON.parse(read(`packages/${name}/package.json`)).private)
@@ -18,7 +20,7 @@ const rows = readdirSync(join(root, 'packages'))
     [...codesOf(name)].map(([code, { file, meaning, message }]) => [
       `[\`${code}\`](../${file})`,
       `\`${name}\``,
-      cell(meaning ?? (message ? `“${message}”` : 'see the source')),
+      cell(meaning ?? (message ? `“${message}”` : (CURES[code] ?? 'see the source'))),
     ]),
   )
   .sort(([a], [b]) => a.split('`')[1].localeCompare(b.split('`')[1], 'en'));
@@ -54,7 +56,10 @@ function codesOf(name) {
         CREATES.test(node.expression.getText())
       ) {
         const [code, message] = node.arguments ?? [];
-        if (isCode(code) && (message !== undefined || ts.isNewExpression(node)))
+        if (
+          isCode(code) &&
+          (message !== undefined || (ts.isNewExpression(node) && node.expression.getText() !== 'Error'))
+        )
           note(code.text, {
             meaning: commentOfClass(node),
             message: message === undefined || isHelper(node) ? undefined : messageOf(message),
