@@ -1,94 +1,78 @@
-// Runs benchmarks and writes what they print into BENCHMARKS.md, with machine, versions and date. `npm run bench` runs all of them;
-// `npm run bench -- hash-ring shop` renews only these sections. A benchmark that fails keeps its old one, and stops no other.
-// Options after the names go to the benchmarks, and into their sections: `npm run bench -- transport --rounds 3`.
-import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism, cpus, totalmem } from 'node:os';
+// Runs benchmarks, keeps what they report in benchmarks/NAME.json with machine, versions and date, and writes BENCHMARKS.md from
+// that. `npm run bench` runs all of them; `npm run bench -- hash-ring shop` only these. A benchmark that fails keeps its last run,
+// and stops no other. Options after the names go to the benchmarks: `npm run bench -- transport --rounds 3`.
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { availableParallelism, cpus, tmpdir, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { stripVTControlCharacters } from 'node:util';
+import { readJson, root, subjects } from './bench/subjects.mjs';
 
-const PAGE = 'BENCHMARKS.md';
-const INTRODUCTION = `# Benchmarks
-
-Written by \`npm run bench\`; \`npm run bench -- NAME\` renews one section. Each benchmark measures its subject beside peers or the
-physical limit in one run, so trust the ratios more than the absolute figures.
-`;
-/** The lines of the build that most benchmarks begin with. */
-const BUILD_LINE = /^\s*(•|Tasks:|Cached:|Time:).*\n/gm;
-
-const manifestIn = (folder) =>
-  existsSync(join(folder, 'package.json'))
-    ? JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'))
-    : undefined;
-const folders = new Map(
-  ['packages', 'examples']
-    .flatMap((place) => readdirSync(place).map((name) => [name, `${place}/${name}`]))
-    .filter(([, folder]) => manifestIn(folder)?.scripts?.bench !== undefined),
-);
 const names = process.argv.slice(2);
 const firstOption = names.findIndex((one) => one.startsWith('--'));
 const options = firstOption < 0 ? [] : names.splice(firstOption);
-const wanted = names.length > 0 ? names : [...folders.keys()];
-const unknown = wanted.find((name) => !folders.has(name));
+const unknown = names.find((name) => !subjects.some((subject) => subject.name === name));
 if (unknown !== undefined) {
-  console.error(`${unknown} has no benchmark; these have: ${[...folders.keys()].join(', ')}`);
+  console.error(`${unknown} has no benchmark; these have: ${subjects.map(({ name }) => name).join(', ')}`);
   process.exit(2);
 }
 
-for (const name of wanted) {
-  const folder = folders.get(name);
-  const child = spawn('npm', ['run', '--silent', 'bench', '--', ...options], {
-    cwd: folder,
-    stdio: ['ignore', 'pipe', 'inherit'],
+const work = mkdtempSync(join(tmpdir(), 'quorate-findings-'));
+for (const { name, folder, script } of subjects.filter(
+  ({ name }) => names.length === 0 || names.includes(name),
+)) {
+  const file = join(work, name);
+  const { status } = spawnSync('npm', ['run', '--silent', script, '--', ...options], {
+    cwd: join(root, folder),
+    env: { ...process.env, BENCH_FINDINGS: file },
+    stdio: ['ignore', 'inherit', 'inherit'],
   });
-  let output = '';
-  child.stdout.setEncoding('utf8').on('data', (text) => {
-    output += text;
-    process.stdout.write(text);
-  });
-  const [code] = await once(child, 'close');
-  if (code === 0) write(name, section(folder, output));
-  else {
+  if (status === 0 && existsSync(file)) {
+    const reported = readFileSync(file, 'utf8')
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line));
+    writeFileSync(
+      join(root, 'benchmarks', `${name}.json`),
+      `${JSON.stringify(runOf(folder, reported), undefined, 2)}\n`,
+    );
+  } else {
     console.error(`The benchmark of ${name} failed; its section stays as it was.`);
     process.exitCode = 1;
   }
 }
+rmSync(work, { recursive: true });
+await import('./bench/page.mjs');
 
-function section(folder, output) {
-  const date = new Intl.DateTimeFormat('sv', { timeZone: 'UTC' }).format();
-  const machine = `${availableParallelism()} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${process.platform} ${process.arch}`;
-  const commit = existsSync('.git')
-    ? `, commit ${execFileSync('git', ['rev-parse', '--short', 'HEAD'], { encoding: 'utf8' }).trim()}`
-    : '';
-  const { dependencies, devDependencies } = manifestIn(folder);
-  const versions = Object.keys({ ...dependencies, ...devDependencies })
-    .filter((name) => !/^@(quorate|types)\//.test(name))
-    .map(
-      (name) =>
-        `${name} ${(manifestIn(join(folder, 'node_modules', name)) ?? manifestIn(join('node_modules', name)))?.version}`,
-    );
-  const figures = stripVTControlCharacters(output)
-    .replace(BUILD_LINE, '')
-    .replace(/ +$/gm, '')
-    .replace(/^\n+|\n+$/g, '');
-  return [
-    `${date}${commit}, Node ${process.versions.node}, ${machine}${options.length > 0 ? `, with \`${options.join(' ')}\`` : ''}.`,
-    // Indented, so that no line of it can be taken for a heading.
-    figures.replace(/^(?=.)/gm, '    '),
-    ...(versions.length > 0 ? [`Installed: ${versions.join(', ')}.`] : []),
-  ].join('\n\n');
+function runOf(folder, reported) {
+  const servers = reported
+    .filter(({ server }) => server !== undefined)
+    .map(({ server, version }) => [server, version]);
+  return {
+    date: new Intl.DateTimeFormat('sv', { timeZone: 'UTC' }).format(),
+    commit: existsSync(join(root, '.git'))
+      ? execFileSync('git', ['rev-parse', '--short', 'HEAD'], { encoding: 'utf8' }).trim()
+      : 'unknown',
+    node: process.versions.node,
+    machine: `${availableParallelism()} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${process.platform} ${process.arch}`,
+    options: options.join(' '),
+    versions: Object.fromEntries([...servers, ...librariesOf(folder)]),
+    findings: reported.filter(({ server }) => server === undefined),
+  };
 }
 
-function write(renewed, text) {
-  const page = existsSync(PAGE) ? readFileSync(PAGE, 'utf8') : '';
-  const sections = new Map(
-    page.split(/^## /m).map((part) => [part.split('\n', 1)[0], part.slice(part.indexOf('\n')).trim()]),
-  );
-  sections.set(renewed, text);
-  const parts = [...folders].map(
-    ([name, folder]) =>
-      `## ${name}\n\n${sections.get(name) ?? `No run is recorded here; see [its README](${folder}/README.md).`}\n`,
-  );
-  writeFileSync(PAGE, [INTRODUCTION, ...parts].join('\n'));
+/** The libraries that the benchmarks in `folder` import, each with the version that is installed for them. */
+function librariesOf(folder) {
+  const source = readdirSync(join(root, folder, 'bench'), { recursive: true })
+    .filter((file) => file.endsWith('.ts') && !file.includes('node_modules'))
+    .map((file) => readFileSync(join(root, folder, 'bench', file), 'utf8'))
+    .join('\n');
+  const { dependencies, devDependencies } = readJson(`${folder}/package.json`);
+  const installed = (name) =>
+    readJson(`${folder}/node_modules/${name}/package.json`) ?? readJson(`node_modules/${name}/package.json`);
+  return Object.keys({ ...dependencies, ...devDependencies })
+    .filter(
+      (name) =>
+        !name.startsWith('@quorate/') && (source.includes(`'${name}'`) || source.includes(`'${name}/`)),
+    )
+    .map((name) => [name, installed(name).version]);
 }

@@ -1,5 +1,5 @@
 // `npm run docs` builds the site in docs/.vitepress/dist from the READMEs, docs/ and the doc comments, and checks it: the types
-// of code blocks, every link, and every page in Chromium. `npm run docs:preview` serves it; DOCS_BASE is its path on a server.
+// of code blocks, every figure and link, and every page in Chromium. `npm run docs:preview` serves it; DOCS_BASE is its path on a server.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, renameSync } from 'node:fs';
@@ -14,17 +14,17 @@ const docs = join(root, 'docs');
 const [site, generated] = ['dist', 'generated'].map((name) => join(docs, '.vitepress', name));
 
 /** Runs a script on another core. It prints its own problems. */
-async function beside(script) {
-  const [code] = await once(fork(join(import.meta.dirname, 'docs', script), { execArgv: [] }), 'exit');
-  return code === 0 ? [] : [`scripts/docs/${script} failed; see above`];
+async function beside(script, ...args) {
+  const [code] = await once(fork(join(import.meta.dirname, script), args, { execArgv: [] }), 'exit');
+  return code === 0 ? [] : [`scripts/${script} failed; see above`];
 }
 
 await import('./error-codes.mjs');
-const api = beside('api.mjs');
-const blocks = api.then(() => beside('code-blocks.mjs'));
+const api = beside('docs/api.mjs');
+const blocks = api.then(() => beside('docs/code-blocks.mjs'));
 await drawTraces(generated);
 await build(docs);
-const problems = [...(await api)];
+const problems = [...(await api), ...(await beside('bench/page.mjs', '--check'))];
 renameSync(join(generated, 'api'), join(site, 'api'));
 cpSync(join(docs, 'three-phase-commit.html'), join(site, 'docs/three-phase-commit.html'));
 problems.push(...linkProblems(site), ...(await browserProblems(docs)), ...(await blocks));

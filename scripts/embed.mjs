@@ -104,7 +104,7 @@ for (const table of [
   'replication-modes.mjs',
   'links.mjs',
   'config-backends.mjs',
-  'headline-figures.mjs',
+  'bench/page.mjs',
 ]) {
   const script = join(import.meta.dirname, table);
   const { status } = spawnSync(

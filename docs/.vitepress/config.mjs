@@ -13,9 +13,9 @@ const sections = {
   Packages: below('packages/').filter(isPublished),
   ...Object.fromEntries(manuals.map((folder) => [folder.slice('docs/'.length), below(`${folder}/`)])),
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
-  Benchmarks: ['BENCHMARKS.md', ...docs('benchmarks')],
+  Benchmarks: ['BENCHMARKS.md'],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [...docs('operations', 'errors', 'positions', 'upgrading'), 'SECURITY.md'],
+  'Run it': [...docs('operations', 'errors', 'positions', 'tables', 'upgrading'), 'SECURITY.md'],
   Examples: below('examples/'),
 };
 sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));

@@ -1,7 +1,7 @@
 // Compares the three protocols in one run: `npm run bench -w @quorate/example-replicated-kv`. Run parts of it with
 // `-- --only proposals,recovery,durable`, and measure longer with `--rounds 9` and `--ms 4000`.
 import { parseArgs } from 'node:util';
-import { ask, endProcesses, median, runScript } from '@quorate/testing/bench';
+import { ask, endProcesses, median, reportTable, runScript } from '@quorate/testing/bench';
 import { CORE_NAMES } from '../src/node/cores.js';
 import { benchDurable } from './durable.js';
 import type { ProposalsRun, ProposalsWanted } from './proposals.js';
@@ -17,7 +17,6 @@ const { values } = parseArgs({
 });
 const parts = new Set(values.only.split(','));
 
-console.log(`Node ${process.version}`);
 if (parts.has('proposals')) await benchProposals(Number(values.rounds));
 if (parts.has('recovery')) benchRecovery(21);
 if (parts.has('durable')) {
@@ -47,8 +46,8 @@ async function benchProposals(rounds: number): Promise<void> {
     );
   }
   await endProcesses();
-  console.log(
-    '\nCPU in µs for a proposal of 256 bytes, three nodes in one process, messages and storage in memory',
+  reportTable(
+    'CPU in µs for a proposal of 256 bytes, three nodes in one process, messages and storage in memory',
+    table,
   );
-  console.table(table);
 }

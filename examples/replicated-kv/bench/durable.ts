@@ -13,6 +13,8 @@ import {
   quantile,
   ratio,
   readable,
+  reportNote,
+  reportTable,
   runScript,
   startEtcdCluster,
   startZooKeeperCluster,
@@ -51,10 +53,10 @@ export async function benchDurable({ rounds, forMs, counts }: DurableOptions): P
     const stores: Store[] = [];
     for (const core of CORE_NAMES) stores.push(await startCore(core, join(folder, core)));
     if (etcdIsThere()) stores.push(await startOther('etcd', await startEtcdCluster(folder)));
-    else console.log('etcd is not there, and is left out: apt-get install etcd-server');
+    else reportNote('etcd is not there, and is left out: apt-get install etcd-server');
     if (zooKeeperIsThere()) stores.push(await startOther('zookeeper', await startZooKeeperCluster(folder)));
     else
-      console.log('ZooKeeper is not there, and is left out: apt-get install zookeeper default-jre-headless');
+      reportNote('ZooKeeper is not there, and is left out: apt-get install zookeeper default-jre-headless');
     const results = new Map<string, Round[][]>(stores.map(({ name }) => [name, counts.map(() => [])]));
     // Warms up, so that code is compiled and buffers are full, as on a server that has run for a while.
     for (const { client } of stores) await ask<LoadResult>(client, { clients: 64, forMs: WARM_UP_MS });
@@ -126,8 +128,8 @@ function print(
       };
     }
   }
-  console.log(
-    `\nThree processes on loopback, every put synced by a quorum, values of 256 bytes, medians of ${rounds} rounds of ${forMs} ms, interleaved`,
+  reportTable(
+    `Three processes on loopback, every put synced by a quorum, values of 256 bytes, medians of ${rounds} rounds of ${forMs} ms, interleaved`,
+    table,
   );
-  console.table(table);
 }

@@ -2,7 +2,7 @@
 // virtual time.
 import { partialGroups, PARTIAL_PARTITIONS } from '@quorate/consensus-simulation';
 import { CoreNet } from '@quorate/replicated-log/conformance';
-import { median } from '@quorate/testing/bench';
+import { median, reportTable } from '@quorate/testing/bench';
 import { CORE_NAMES, type CoreName, coreOf } from '../src/node/cores.js';
 
 const NODES = ['a', 'b', 'c', 'd', 'e'];
@@ -21,8 +21,7 @@ export function benchRecovery(seeds: number): void {
       table[fault][core] = ticks < GIVE_UP_TICKS ? (ticks / ELECTION_TICKS).toFixed(1) : 'after the heal';
     }
   }
-  console.log('\nFive nodes, until a write succeeds again, in election timeouts');
-  console.table(table);
+  reportTable('Five nodes, until a write succeeds again, in election timeouts', table);
 }
 
 /** Ticks from the fault until a node that others follow commits a new command. */

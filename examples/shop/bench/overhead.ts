@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
 import { compiled } from '@quorate/testing';
-import { readable } from '@quorate/testing/bench';
+import { readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { embeddedDatabases } from '../src/demo/databases.js';
 import { placeOrders, stockUp } from '../src/demo/drive.js';
 import { makePlan, shuffle } from '../src/demo/plan.js';
@@ -133,12 +133,18 @@ function compared(own: readonly number[], base: readonly number[]): string {
   const error = Math.sqrt(mean(logs.map((one) => (one - centre) ** 2)) / (logs.length - 1));
   return `${Math.exp(centre).toFixed(3)} ± ${(2 * error * Math.exp(centre)).toFixed(3)}`;
 }
-console.log(
+reportTable(
   `${databases.description.replace(/ \(.*/, '')}, ${bare.ms.length} rounds of ${BATCH} orders, CPUs ${busy.toFixed(0)} % busy, ${spans} spans, ${views} views; ± is two standard errors`,
+  Object.fromEntries(
+    variants.map(({ name, ms, cpuUs }) => [
+      name,
+      {
+        'orders per second': readable((1_000 * BATCH) / mean(ms)),
+        'of the first': compared(bare.ms, ms),
+        "services' CPU µs an order": (mean(cpuUs) / BATCH).toFixed(0),
+        'CPU, of the first': compared(cpuUs, bare.cpuUs),
+      },
+    ]),
+  ),
 );
-for (const { name, ms, cpuUs } of variants)
-  console.log(
-    `${name.padEnd(24)} ${readable((1_000 * BATCH) / mean(ms)).padStart(5)} orders/s  ${compared(bare.ms, ms)}` +
-      `   services' CPU ${(mean(cpuUs) / BATCH).toFixed(0).padStart(5)} µs an order  ${compared(cpuUs, bare.cpuUs)}`,
-  );
-console.log(`${"telemetry to the SDK's context alone".padEnd(40)} ${compared(sdk.ms, telemetry.ms)}`);
+reportNote(`Telemetry reaches ${compared(sdk.ms, telemetry.ms)} of the rate with the SDK's context alone.`);

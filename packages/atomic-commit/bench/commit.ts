@@ -22,6 +22,7 @@ import { migrate, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
+import { reportTable } from '@quorate/testing/bench';
 import { createPool } from 'mysql2/promise';
 import { Pool } from 'pg';
 
@@ -140,6 +141,6 @@ for (const kind of ['postgres', 'mysql'] as const) {
     }
   }
 }
-console.table(table);
+reportTable('Transactions over two databases', table);
 await rm(directory, { recursive: true });
 process.exit();

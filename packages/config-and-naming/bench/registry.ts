@@ -7,7 +7,7 @@ import { openNaming } from '@quorate/config-and-naming';
 import { broadcastBackend } from '@quorate/config-and-naming/broadcast';
 import { createHlc, formatHlc } from '@quorate/logical-clocks';
 import { deferred, sleep, systemRuntime as runtime } from '@quorate/runtime';
-import { readable } from '@quorate/testing/bench';
+import { readable, reportTable } from '@quorate/testing/bench';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 
 const INSTANCES = Number(process.argv[2] ?? 10_000);
@@ -138,9 +138,19 @@ async function measure(start: () => Promise<Contender>): Promise<Readonly<Record
 const awake = runtime.setTimer(600_000, () => undefined, { keepAlive: true });
 const [own, other] = [await measure(quorate), await measure(moleculer)];
 awake.cancel();
-for (const [unit, value] of Object.entries(own)) {
-  const beside = other[unit] ?? Number.NaN;
-  console.log(
-    `${readable(INSTANCES)} instances, ${unit}: ${readable(value)}; moleculer ${readable(beside)}, ${(beside / value).toFixed(2)} times as much`,
-  );
-}
+reportTable(
+  `A registry of ${readable(INSTANCES)} instances`,
+  Object.fromEntries(
+    Object.entries(own).map(([unit, value]) => {
+      const beside = other[unit] ?? Number.NaN;
+      return [
+        unit,
+        {
+          quorate: readable(value),
+          moleculer: readable(beside),
+          'moleculer ÷ quorate': (beside / value).toFixed(2),
+        },
+      ];
+    }),
+  ),
+);

@@ -19,6 +19,7 @@ import {
   freePorts,
   median,
   readable,
+  reportTable,
   startEtcdCluster,
 } from '@quorate/testing/bench';
 import { createTransport } from '@quorate/transport';
@@ -105,6 +106,7 @@ async function etcd(): Promise<Contender> {
 const contenders = { quorate: await quorate(), ...(etcdIsThere() && { etcd: await etcd() }) };
 const seen = Object.fromEntries(Object.keys(contenders).map((name) => [name, 0]));
 let watching = 0;
+const latencies: Record<string, Record<string, string>> = {};
 for (const watchers of WATCHERS) {
   for (; watching < watchers; watching++)
     for (const [name, contender] of Object.entries(contenders))
@@ -119,10 +121,12 @@ for (const watchers of WATCHERS) {
       times[name]?.push(systemRuntime.monotonic() - began);
     }
   const [own = 0, other] = Object.values(times).map(median);
-  const beside =
-    other === undefined ? '' : `; etcd ${other.toFixed(2)} ms, ${(other / own).toFixed(2)} times as long`;
-  console.log(`publish to seen by ${String(watchers)}: ${own.toFixed(2)} ms${beside}`);
+  latencies[`seen by ${String(watchers)}`] = {
+    'quorate ms': own.toFixed(2),
+    ...(other !== undefined && { 'etcd ms': other.toFixed(2), 'etcd ÷ quorate': (other / own).toFixed(2) }),
+  };
 }
+reportTable('From a publish to its watchers', latencies);
 
 const backend = memoryBackend();
 const schemas = { limit: { '~standard': { validate: (value: unknown) => ({ value }) } } };
@@ -134,6 +138,7 @@ const subjects = {
   'naming.lookup': () => naming.lookup('stock'),
   'naming.pick': () => naming.pick('stock'),
 };
+const reads: Record<string, Record<string, string>> = {};
 for (const [name, call] of Object.entries(subjects)) {
   const rates = Array.from({ length: 7 }, () => {
     const began = systemRuntime.monotonic();
@@ -141,8 +146,9 @@ for (const [name, call] of Object.entries(subjects)) {
       if (call() === undefined) throw new Error(`${name} found nothing`);
     return 1_000_000 / ((systemRuntime.monotonic() - began) / 1_000);
   });
-  console.log(`${name}: ${readable(median(rates))} a second`);
+  reads[name] = { 'per second': readable(median(rates)) };
 }
+reportTable('Reads', reads);
 
 await endProcesses();
 await rm(folder, { recursive: true, force: true });

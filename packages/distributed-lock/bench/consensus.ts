@@ -24,6 +24,8 @@ import {
   quantile,
   ratio,
   readable,
+  reportNote,
+  reportTable,
   runScript,
   startEtcdCluster,
   until,
@@ -113,7 +115,7 @@ async function startOwn(): Promise<Subject[]> {
 
 async function startEtcd(): Promise<Subject[]> {
   if (!etcdIsThere()) {
-    console.log('etcd is not there, and is left out: apt-get install etcd-server');
+    reportNote('etcd is not there, and is left out: apt-get install etcd-server');
     return [];
   }
   const { servers, port } = await startEtcdCluster(folder);
@@ -129,8 +131,8 @@ async function startEtcd(): Promise<Subject[]> {
 function print(results: ReadonlyMap<string, readonly Round[][]>, disk: readonly DiskRun[]): void {
   const perSecond = ({ count, ms }: LoadResult): number => (count * 1_000) / ms;
   const limits = disk.map(({ pairMs }) => 1_000 / (2 * pairMs));
-  console.log(
-    `Node ${process.version}: acquire and release, three processes each on loopback that sync to disk; medians of ${String(ROUNDS)} rounds of ${String(FOR_MS)} ms, interleaved`,
+  reportNote(
+    `Consensus: three processes each on loopback that sync to disk; medians of ${String(ROUNDS)} rounds of ${String(FOR_MS)} ms, interleaved.`,
   );
   for (const [at, width] of WIDTHS.entries()) {
     const table: Record<string, Record<string, string>> = {};
@@ -151,11 +153,10 @@ function print(results: ReadonlyMap<string, readonly Round[][]>, disk: readonly 
         'CPU µs per pair': median(runs.map((run) => run.cpuUs)).toFixed(0),
       };
     }
-    console.log(width === 1 ? '\nin sequence' : `\non ${String(width)} keys at once`);
-    console.table(table);
+    reportTable(`Consensus, ${width === 1 ? 'in sequence' : `on ${String(width)} keys at once`}`, table);
   }
-  console.log(
+  reportNote(
     `The disk in the same rounds: write and fdatasync of two files in parallel p50 ${median(disk.map(({ pairMs }) => pairMs)).toFixed(2)} ms, twice for a pair: ` +
-      `${readable(median(limits))} pairs per second in sequence, ${readable(64 * median(limits))} where 64 share every sync`,
+      `${readable(median(limits))} pairs per second in sequence, ${readable(64 * median(limits))} where 64 share every sync.`,
   );
 }

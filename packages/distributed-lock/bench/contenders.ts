@@ -1,6 +1,6 @@
 import type { ChildProcess } from 'node:child_process';
 import { seededRandom } from '@quorate/runtime';
-import { ask, median, ratio, readable, runScript, type Where } from '@quorate/testing/bench';
+import { ask, median, ratio, readable, reportTable, runScript, type Where } from '@quorate/testing/bench';
 import type { Rate, Slice } from './serve.js';
 
 /** One way to do a thing, in a process of its own, so that one library does not pay for what another left behind. */
@@ -80,8 +80,8 @@ export async function showSequential(
 /** A table of medians; the ratio is the median of the ratios to the first contender within a round. */
 export function showRates(title: string, contenders: readonly Contender[], all: readonly Rate[][]): void {
   const perSecond = (index: number): number[] => (all[index] ?? []).map((rate) => rate.perSecond);
-  console.log(`\n${title}`);
-  console.table(
+  reportTable(
+    title,
     Object.fromEntries(
       contenders.map(({ name }, index) => [
         name,

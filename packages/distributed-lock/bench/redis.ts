@@ -8,7 +8,7 @@
  * 5 ms each. One private server, one run, all in each round. `--quick` for a look.
  */
 import { isolated } from '@quorate/testing';
-import { ask, endScripts, median, separateCpus } from '@quorate/testing/bench';
+import { ask, endScripts, median, reportTable, separateCpus } from '@quorate/testing/bench';
 import { rates, showRates, showSequential, startContenders } from './contenders.js';
 import type { HandOver, Queue, RedisContender } from './redis/contender.js';
 
@@ -57,10 +57,10 @@ for (const { name, process } of contenders.filter((one) => one.name === RAW || W
     commands: of('commands').toFixed(0),
   };
 }
-console.log(
-  `\nhand-over to ${String(WAITERS)} waiters of ${String(HOLD_MS)} ms: ${String(WAITERS * HOLD_MS)} ms at best`,
+reportTable(
+  `hand-over to ${String(WAITERS)} waiters of ${String(HOLD_MS)} ms: ${String(WAITERS * HOLD_MS)} ms at best`,
+  passes,
 );
-console.table(passes);
 
 await endScripts();
 await Promise.all(servers.map((one) => one.stop()));

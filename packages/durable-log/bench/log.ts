@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { systemRuntime } from '@quorate/runtime';
 import { createFileLog } from '@quorate/durable-log/file';
 import { crc32c, type Entry, type LogStorage, storageEvents } from '@quorate/durable-log';
+import { reportNote, reportTable } from '@quorate/testing/bench';
 
 const DATA_BYTES = 256;
 const RECORD_BYTES = 320;
@@ -105,9 +106,11 @@ async function measureAppends(): Promise<void> {
     'of the asynchronous loop': ratio(name, 'bare loop, asynchronous').toFixed(2),
     'of the blocking loop': ratio(name, 'bare loop, blocking').toFixed(2),
   }));
-  console.log(`\n${String(DATA_BYTES)} bytes per append, each durable; medians of ${String(ROUNDS)} rounds`);
-  console.table(table);
-  console.log(`syncs per append with 64 writers: ${median(syncsPerAppend).toFixed(4)}`);
+  reportTable(
+    `${String(DATA_BYTES)} bytes per append, each durable; medians of ${String(ROUNDS)} rounds`,
+    Object.fromEntries(table.map(({ case: name, ...cells }) => [name, cells])),
+  );
+  reportNote(`With 64 writers an append costs ${median(syncsPerAppend).toFixed(4)} syncs.`);
   await one.log.close();
   await many.log.close();
   await blocking.log.close();
@@ -157,13 +160,14 @@ async function measureLoad(): Promise<void> {
   crc32c(large);
   const crcRate = large.length / (monotonic() - summing) / 1e6;
   const bytes = after.heapUsed - before.heapUsed + after.arrayBuffers - before.arrayBuffers;
-  console.log(`\n${String(entries)} entries of ${String(DATA_BYTES)} bytes, in batches of 1000`);
-  console.table({
-    'write (s)': (writeMs / 1000).toFixed(2),
-    'load, every byte checked (s)': (loadMs / 1000).toFixed(2),
-    'read all (s)': `${(readMs / 1000).toFixed(2)} (${String(read)} entries)`,
-    'memory per entry (bytes)': (bytes / entries).toFixed(1),
-    'CRC-32C (GB/s)': crcRate.toFixed(2),
+  reportTable(`${String(entries)} entries of ${String(DATA_BYTES)} bytes, in batches of 1000`, {
+    'file log': {
+      'write (s)': (writeMs / 1000).toFixed(2),
+      'load, every byte checked (s)': (loadMs / 1000).toFixed(2),
+      'read all (s)': `${(readMs / 1000).toFixed(2)} (${String(read)} entries)`,
+      'memory per entry (bytes)': (bytes / entries).toFixed(1),
+      'CRC-32C (GB/s)': crcRate.toFixed(2),
+    },
   });
 }
 

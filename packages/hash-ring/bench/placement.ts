@@ -3,6 +3,7 @@
 // runs on the machine only ever slows one down. CPU time counts, not time on the clock.
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { reportTable } from '@quorate/testing/bench';
 import { type Subject, subjects } from './subjects.js';
 
 const SIZES = [10, 100, 1000] as const;
@@ -190,78 +191,43 @@ const millions = (value: number): string =>
       ? `${(value / 1000).toFixed(1)} k`
       : value.toFixed(0);
 const times = (value: number): string => (value >= 10 ? value.toFixed(0) : value.toFixed(2));
-const perSize = (values: readonly number[], show: (value: number, index: number) => string): string[] =>
-  values.map(show);
 
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const widths = head.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i]?.length ?? 0)));
-  const line = (cells: readonly string[]): string =>
-    `| ${cells.map((cell, i) => (i === 0 ? cell.padEnd(widths[i] ?? 0) : cell.padStart(widths[i] ?? 0))).join(' | ')} |`;
-  const rule = `| ${widths.map((width, i) => (i === 0 ? '-'.repeat(width) : `${'-'.repeat(width - 1)}:`)).join(' | ')} |`;
-  return [line(head), rule, ...rows.map(line)].join('\n');
-}
-
-function report(results: ReadonlyMap<string, Figures>): string {
+function report(results: ReadonlyMap<string, Figures>): void {
   const hashring = results.get('hashring');
-  const entries = [...results];
-  const placements = entries.filter(([name]) => !name.startsWith('hash alone'));
-  const bestPeer = SIZES.map((_, i) =>
-    Math.max(
-      ...entries.flatMap(([name, { distinct }]) =>
-        subjects[name]?.kind === 'peer' ? [distinct[i] ?? 0] : [],
-      ),
-    ),
-  );
-  const lookups = (pick: (figures: Figures) => readonly number[]): string =>
-    table(
-      [
-        '',
-        ...SIZES.map((size) => `${String(size)} nodes`),
-        ...SIZES.map((size) => `× hashring, ${String(size)}`),
-      ],
-      entries.map(([name, figures]) => [
-        name,
-        ...perSize(pick(figures), millions),
-        ...perSize(pick(figures), (value, i) =>
-          times(value / (hashring === undefined ? NaN : (pick(hashring)[i] ?? NaN))),
+  const lookups = (title: string, kind: 'distinct' | 'hot'): void => {
+    const cells = (rates: readonly number[]): Record<string, string> =>
+      Object.fromEntries([
+        ...SIZES.map((size, i) => [`${String(size)} nodes`, millions(rates[i] ?? NaN)] as const),
+        ...SIZES.map(
+          (size, i) =>
+            [`× hashring, ${String(size)}`, times((rates[i] ?? NaN) / (hashring?.[kind][i] ?? NaN))] as const,
         ),
-      ]),
+      ]);
+    reportTable(
+      title,
+      Object.fromEntries([...results].map(([name, figures]) => [name, cells(figures[kind])])),
     );
-  const ring = results.get('ring');
-  return [
-    'Lookups per CPU-second, every key a new one:',
-    lookups(({ distinct }) => distinct),
-    'Lookups per CPU-second, a thousand keys again and again:',
-    lookups(({ hot }) => hot),
-    ring === undefined
-      ? ''
-      : `On distinct keys the ring is at ${SIZES.map((size, i) => `${times((ring.distinct[i] ?? 0) / (bestPeer[i] ?? NaN))} times (${String(size)} nodes)`).join(', ')} the best peer's rate.`,
-    'CPU time and memory at 1000 nodes; balance and movement at 100 nodes:',
-    table(
-      [
-        '',
-        'build ms',
-        'add one ms',
-        'remove one ms',
-        'memory KiB',
-        'max/mean',
-        'moved/needed, remove',
-        'moved/needed, add',
-      ],
+  };
+  lookups('Lookups per CPU-second, every key a new one', 'distinct');
+  lookups('Lookups per CPU-second, a thousand keys again and again', 'hot');
+  const placements = [...results].filter(([name]) => !name.startsWith('hash alone'));
+  reportTable(
+    'CPU time and memory at 1000 nodes; balance and movement at 100 nodes',
+    Object.fromEntries(
       placements.map(([name, figures]) => [
         name,
-        figures.buildMs.toFixed(1),
-        figures.addMs.toFixed(2),
-        figures.removeMs.toFixed(2),
-        (figures.bytes / 1024).toFixed(0),
-        figures.balance.toFixed(2),
-        times(figures.movedOnRemove),
-        times(figures.movedOnAdd),
+        {
+          'build ms': figures.buildMs.toFixed(1),
+          'add one ms': figures.addMs.toFixed(2),
+          'remove one ms': figures.removeMs.toFixed(2),
+          'memory KiB': (figures.bytes / 1024).toFixed(0),
+          'max/mean': figures.balance.toFixed(2),
+          'moved/needed, remove': times(figures.movedOnRemove),
+          'moved/needed, add': times(figures.movedOnAdd),
+        },
       ]),
     ),
-  ]
-    .filter((part) => part !== '')
-    .join('\n\n');
+  );
 }
 
 const [flag, name = ''] = process.argv.slice(2);
@@ -272,5 +238,5 @@ if (flag === '--rates' || flag === '--costs') {
   process.stdout.write(JSON.stringify(measure(entry.create)));
   if (sink < 0) process.exitCode = 1;
 } else {
-  console.log(report(measureAll()));
+  report(measureAll());
 }

@@ -8,7 +8,7 @@ import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { startPostgres } from '@quorate/testing';
-import { median, ratio, readable } from '@quorate/testing/bench';
+import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { launchChromium } from '@quorate/testing/chromium';
 import pg from 'pg';
 
@@ -59,13 +59,20 @@ for (let round = 0; round < ROUNDS; round++) {
     stalls.push(delays.max / 1e6);
   }
 }
-console.log(
+reportTable(
   `${SAGAS} sagas, PostgreSQL ${server.version}, Chromium ${browser.version()}, medians of ${ROUNDS} rounds`,
+  Object.fromEntries(
+    cases.map(({ name, times, stalls }) => [
+      name,
+      {
+        ms: readable(median(times)),
+        'worst ms': readable(Math.max(...times)),
+        '× the limit': ratio(times, cases[0]?.times ?? []).toFixed(2),
+        'longest stall of the service, ms': readable(median(stalls)),
+      },
+    ]),
+  ),
 );
-for (const { name, times, stalls } of cases)
-  console.log(
-    `${name.padEnd(30)} ${readable(median(times)).padStart(5)} ms (worst ${readable(Math.max(...times))}), ${ratio(times, cases[0]?.times ?? []).toFixed(2)} × the limit, longest stall of the service ${readable(median(stalls))} ms`,
-  );
 
 await browser.close();
 
@@ -78,8 +85,8 @@ for (let round = 0; round < 21; round++) {
   for await (const chunk of body ?? []) if (Buffer.from(chunk as Uint8Array).includes('\n\n')) break;
   refreshes.push(systemRuntime.monotonic() - startedMs);
 }
-console.log(
-  `open: one refresh of 100 rows takes ${readable(median(refreshes))} ms, with database and client`,
+reportNote(
+  `With the page open, one refresh of 100 rows takes ${readable(median(refreshes))} ms, with database and client.`,
 );
 
 const EVENTS = 1_000_000;
@@ -87,8 +94,8 @@ const channel = eventChannel('inspector', 'bench');
 const stopFeed = eventFeed().start?.();
 const startedMs = systemRuntime.monotonic();
 for (let n = 0; n < EVENTS; n++) channel.publish({ n });
-console.log(
-  `closed: the feed takes ${readable(((systemRuntime.monotonic() - startedMs) * 1e6) / EVENTS)} ns for each event`,
+reportNote(
+  `With the page closed, the feed takes ${readable(((systemRuntime.monotonic() - startedMs) * 1e6) / EVENTS)} ns for each event.`,
 );
 stopFeed?.();
 

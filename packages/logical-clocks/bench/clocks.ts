@@ -6,6 +6,7 @@
 import { createRequire } from 'node:module';
 import { createHlc, type Hlc, openHlc, VersionVector } from '@quorate/logical-clocks';
 import { seededRandom, systemRuntime } from '@quorate/runtime';
+import { reportTable } from '@quorate/testing/bench';
 
 const require = createRequire(import.meta.url);
 const PeerHlc = require('@consento/hlc') as new () => { now(): unknown; update(other: unknown): void };
@@ -57,11 +58,15 @@ function race(contestants: readonly Contestant[]): Map<string, number> {
 
 function report(title: string, ours: string, rates: ReadonlyMap<string, number>): void {
   const own = rates.get(ours) ?? 0;
-  console.log(`\n${title}`);
-  for (const [name, rate] of rates) {
-    const ratio = name === ours ? '' : `  ${ours} does ${(own / rate).toPrecision(3)} times as many`;
-    console.log(`  ${name.padEnd(44)} ${(rate / 1e6).toFixed(2).padStart(8)} M/s${ratio}`);
-  }
+  reportTable(
+    title,
+    Object.fromEntries(
+      [...rates].map(([name, rate]) => [
+        name,
+        { 'millions per second': (rate / 1e6).toFixed(2), [`${ours} ÷ this`]: (own / rate).toPrecision(3) },
+      ]),
+    ),
+  );
 }
 
 /** Bytes allocated by one call, from the growth of the heap over many without a collection. */
@@ -164,7 +169,7 @@ async function clocks(): Promise<void> {
   let reading = systemRuntime.now();
   const still = createHlc({ node: 'a', runtime: { now: () => reading } });
   const moving = createHlc({ node: 'a', runtime: { now: () => ++reading } });
-  console.log('\nallocated by one call (heap growth between forced collections)');
+  const allocated: Record<string, Record<string, string>> = {};
   for (const [name, run] of [
     ['a result object alone', loop(() => ({ wall: reading + 0.5, logical: 1, node: 'a' }))],
     [
@@ -188,7 +193,8 @@ async function clocks(): Promise<void> {
       },
     ],
   ] as const)
-    console.log(`  ${name.padEnd(44)} ${bytesPerCall(run).toFixed(1).padStart(8)} bytes`);
+    allocated[name] = { bytes: bytesPerCall(run).toFixed(1) };
+  reportTable('allocated by one call (heap growth between forced collections)', allocated);
 }
 
 function vectors(size: number): void {

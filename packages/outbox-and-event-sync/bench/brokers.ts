@@ -13,7 +13,7 @@ import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { migrate } from '@quorate/sql';
 import { isolated } from '@quorate/testing';
-import { median, ratio, readable } from '@quorate/testing/bench';
+import { median, ratio, readable, reportTable } from '@quorate/testing/bench';
 import { connect as connectAmqp } from 'amqplib-newest';
 import { Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis-newest';
@@ -49,7 +49,11 @@ async function relayRate(publish: PublishBatch): Promise<number> {
   return drainRate(relay.consume, COUNT);
 }
 
-async function compare(client: Contender, publish: PublishBatch, consume: Consumer): Promise<object> {
+async function compare(
+  client: Contender,
+  publish: PublishBatch,
+  consume: Consumer,
+): Promise<Record<string, string>> {
   const { sent, received, relayed, handled } = await interleaved(3, {
     sent: () => perSecond(COUNT, () => fill(client, COUNT)),
     received: () => drainRate(client.consume, COUNT),
@@ -67,7 +71,7 @@ async function compare(client: Contender, publish: PublishBatch, consume: Consum
   };
 }
 
-async function through(broker: Broker, client: Contender): Promise<object> {
+async function through(broker: Broker, client: Contender): Promise<Record<string, string>> {
   await broker.declare(['bench'], 'group');
   return compare(client, broker.publish, async (handled) => {
     const subscription = await broker.subscribe(['bench'], 'group', handled);
@@ -75,7 +79,7 @@ async function through(broker: Broker, client: Contender): Promise<object> {
   }).finally(() => broker.close());
 }
 
-const BROKERS: Record<string, () => Promise<object>> = {
+const BROKERS: Record<string, () => Promise<Record<string, string>>> = {
   async rabbitmq() {
     await using server = await isolated('rabbitmq');
     const connection = await connectAmqp(server.url, { noDelay: true });
@@ -215,7 +219,8 @@ const BROKERS: Record<string, () => Promise<object>> = {
 
 /** `BROKERS=nats,redis` chooses some. */
 export async function brokers(): Promise<void> {
-  console.log(`Share of the rate of the broker's own client, ${COUNT} messages`);
+  const rows: Record<string, Record<string, string>> = {};
   for (const name of process.env['BROKERS']?.split(',') ?? Object.keys(BROKERS))
-    console.log(name, JSON.stringify(await BROKERS[name]?.()));
+    rows[name] = (await BROKERS[name]?.()) ?? {};
+  reportTable(`Share of the rate of the broker's own client, ${COUNT} messages`, rows);
 }

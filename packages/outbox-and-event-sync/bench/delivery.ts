@@ -2,7 +2,7 @@
 import { createRelay } from '@quorate/outbox-and-event-sync';
 import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { pgListener } from '@quorate/sql/pg';
-import { endScripts, quantile, runScript, until } from '@quorate/testing/bench';
+import { endScripts, quantile, reportTable, runScript, until } from '@quorate/testing/bench';
 import { openPeers } from './peers.js';
 import {
   type Contender,
@@ -69,8 +69,7 @@ export async function peers(): Promise<void> {
     'log relay': await withSlot(() => latencyOf(logRelay)),
   };
   for (const [name, peer] of Object.entries(opened.all)) latencies[name] = await latencyOf(peer);
-  console.log('From commit to handler');
-  console.table(latencies);
+  reportTable('From commit to handler', latencies);
 
   const rates: Record<string, number[]> = {};
   for (const [name, contender] of Object.entries({ relay: tableRelay, ...opened.all })) {
@@ -128,8 +127,10 @@ export async function snapshot(): Promise<void> {
       await analyst.query('select count(*) from outbox_message');
       await backlogRate(tableRelay, 10 * MESSAGES);
       await pool.query('analyze outbox_message');
-      console.log(`Behind a snapshot that keeps ${10 * MESSAGES} published messages`);
-      console.table({ 'no snapshot': before, snapshot: await notifiedLatency() });
+      reportTable(`Behind a snapshot that keeps ${10 * MESSAGES} published messages`, {
+        'no snapshot': before,
+        snapshot: await notifiedLatency(),
+      });
       // A relay that starts passes over all of them at first.
       const starting = [await backlogRate(tableRelay)];
       printRates('Draining', { ...rates, snapshot: await steadyRates(), 'snapshot, new relay': starting });

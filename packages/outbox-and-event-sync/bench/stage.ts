@@ -12,7 +12,7 @@ import { deferred, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
-import { median, readable } from '@quorate/testing/bench';
+import { median, readable, reportTable } from '@quorate/testing/bench';
 import pg from 'pg';
 
 /** `SCALE=0.1` makes a quick run. */
@@ -140,13 +140,14 @@ export async function interleaved<Name extends string>(
 /** Prints the median of each rate, and its ratio to the first. */
 export function printRates(title: string, results: Record<string, readonly number[]>): void {
   const [first = []] = Object.values(results);
-  console.log(title);
-  console.table(
-    Object.entries(results).map(([name, rates]) => ({
-      name,
-      ratio: (median(rates) / median(first)).toFixed(2),
-      'per second': readable(median(rates)),
-    })),
+  reportTable(
+    title,
+    Object.fromEntries(
+      Object.entries(results).map(([name, rates]) => [
+        name,
+        { 'per second': readable(median(rates)), 'of the first': (median(rates) / median(first)).toFixed(2) },
+      ]),
+    ),
   );
 }
 

@@ -2,7 +2,7 @@
 // Both servers wait for the disk. `SCALE=0.02` makes a quick run.
 import { systemRuntime } from '@quorate/runtime';
 import { startPostgres } from '@quorate/testing';
-import { readable } from '@quorate/testing/bench';
+import { readable, reportTable } from '@quorate/testing/bench';
 import pg from 'pg';
 import { follower, pgbench, sql, until } from './sync-stage.js';
 
@@ -34,20 +34,16 @@ async function secondsUntil(url: string, query: string): Promise<number> {
   return (systemRuntime.monotonic() - began) / 1_000;
 }
 
+const figures: Record<string, Record<string, string>> = {};
 function print(what: string, count: number, own: number, theirs: number, megabytes: number): void {
-  const cells = [
-    what,
-    readable(count / own),
-    readable(count / theirs),
-    (theirs / own).toFixed(2),
-    readable(megabytes),
-  ];
-  console.log(`| ${cells.join(' | ')} |`);
+  figures[what] = {
+    'sync, per second': readable(count / own),
+    'subscription, per second': readable(count / theirs),
+    ratio: (theirs / own).toFixed(2),
+    'peak memory of sync, MB': readable(megabytes),
+  };
 }
 
-console.log(
-  '| | sync, per second | subscription, per second | ratio | peak memory of sync, MB |\n| --- | --- | --- | --- | --- |',
-);
 for (const rows of SIZES) {
   const [source, own, theirs] = [
     origin.database(`source${rows}`),
@@ -95,7 +91,7 @@ for (const rows of SIZES) {
   await sql(theirs, `alter subscription theirs${rows} enable`);
   const theirStream = await secondsUntil(theirs, 'select from marker');
   print(
-    `backlog of ${readable(TRANSACTIONS)} transactions on them`,
+    `backlog of ${readable(TRANSACTIONS)} transactions on ${readable(rows)} rows`,
     TRANSACTIONS,
     ownStream,
     theirStream,
@@ -103,3 +99,4 @@ for (const rows of SIZES) {
   );
   await sql(theirs, `drop subscription theirs${rows}`);
 }
+reportTable("A copy of pgbench's tables", figures);

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { createInterface, type Interface } from 'node:readline';
 import type { CoreRun } from './core/process.js';
-import { median, ratio, readable } from '@quorate/testing/bench';
+import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 
 const WINDOWS = [1, 64, 1024];
 const WARM_UP_CPU_US = 1_500_000;
@@ -101,7 +101,7 @@ function ours(): Contender[] {
 
 function ports(): Contender[] {
   if (!existsSync(join(PEERS, 'node_modules'))) {
-    console.log(
+    reportNote(
       'The npm ports are not installed, and are left out: npm ci --prefix packages/raft-core/bench/peers',
     );
     return [];
@@ -119,7 +119,7 @@ function go(folder: string): Contender[] {
     (process.env['PATH'] ?? '').split(delimiter).some((path) => existsSync(join(path, 'go'))) &&
     existsSync(join(GO_PATH, 'src/go.etcd.io/etcd/raft'));
   if (!isThere) {
-    console.log('Go or etcd is not there, and is left out: apt-get install golang-go golang-etcd-server-dev');
+    reportNote('Go or etcd is not there, and is left out: apt-get install golang-go golang-etcd-server-dev');
     return [];
   }
   const program = join(folder, 'etcd-raft');
@@ -137,10 +137,7 @@ function go(folder: string): Contender[] {
 function print(results: ReadonlyMap<string, readonly CoreRun[][]>, rounds: number, forMs: number): void {
   const perSecond = ({ count, ms }: CoreRun): number => (count * 1_000) / ms;
   const cpu = ({ count, cpuUs }: CoreRun): number => cpuUs / count;
-  console.log(
-    `\nThe core alone: three nodes in one thread, messages and storage in memory, commands of 256 bytes, ` +
-      `medians of ${rounds} rounds of ${forMs} ms, interleaved; in parentheses how much CPU ours takes of theirs`,
-  );
+
   const [own] = results.values();
   const table: Record<string, Record<string, string>> = {};
   for (const [name, windows] of results) {
@@ -154,5 +151,9 @@ function print(results: ReadonlyMap<string, readonly CoreRun[][]>, rounds: numbe
     }
     table[name] = row;
   }
-  console.table(table);
+  reportTable(
+    `The core alone: three nodes in one thread, messages and storage in memory, commands of 256 bytes, ` +
+      `medians of ${rounds} rounds of ${forMs} ms, interleaved; in parentheses how much CPU ours takes of theirs`,
+    table,
+  );
 }

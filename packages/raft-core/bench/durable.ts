@@ -18,6 +18,8 @@ import {
   quantile,
   ratio,
   readable,
+  reportNote,
+  reportTable,
   runScript,
   startEtcdCluster,
   until,
@@ -63,7 +65,7 @@ export async function benchDurable({ rounds, forMs, counts, profile }: DurableOp
     if (etcdIsThere()) {
       stores.push(await startEtcd(folder));
     } else {
-      console.log('etcd is not there, and is left out: apt-get install etcd-server');
+      reportNote('etcd is not there, and is left out: apt-get install etcd-server');
     }
     const disk: DiskRun[] = [];
     const results = new Map<string, Round[][]>(stores.map(({ name }) => [name, counts.map(() => [])]));
@@ -144,13 +146,13 @@ function print(
     }
   }
   const limit = median(disk.map(({ pairMs }) => pairMs));
-  console.log(
-    `\nThree processes on loopback, every put synced by a majority, values of 256 bytes, medians of ${rounds} rounds of ${forMs} ms, interleaved`,
+  reportTable(
+    `Three processes on loopback, every put synced by a majority, values of 256 bytes, medians of ${rounds} rounds of ${forMs} ms, interleaved`,
+    table,
   );
-  console.table(table);
-  console.log(
+  reportNote(
     `The limit of the disk in the same rounds: write and fdatasync of 320 bytes p50 ${median(disk.map(({ oneMs }) => oneMs)).toFixed(2)} ms; ` +
       `of two files in parallel, as leader and follower do, ${limit.toFixed(2)} ms, which makes ${readable(1_000 / limit)} puts per second for one client ` +
-      `and ${readable(64_000 / limit)} for 64 that share every sync`,
+      `and ${readable(64_000 / limit)} for 64 that share every sync.`,
   );
 }

@@ -8,7 +8,7 @@ import { createRaft, type RaftCore, type RaftMessage } from '@quorate/raft-core'
 import type { Effects } from '@quorate/replicated-log';
 import { systemRuntime } from '@quorate/runtime';
 import { COMMAND_BYTES, KEPT_ENTRIES, SNAPSHOT_ENTRIES } from './core/contender.js';
-import { readable } from '@quorate/testing/bench';
+import { readable, reportTable } from '@quorate/testing/bench';
 
 const VOTERS = ['a', 'b', 'c'];
 const ROWS = [10_000, 100_000, 1_000_000, 10_000_000];
@@ -132,10 +132,10 @@ export async function benchGrowth(): Promise<void> {
       };
     }
     await nodes.storage.close();
-    console.log(
-      `\nAs the log grows, with a snapshot every ${SNAPSHOT_ENTRIES.toLocaleString('en')} entries: three nodes in one thread, one of them writing to files (not synced); each row measures what came since the row before`,
+    reportTable(
+      `As the log grows, with a snapshot every ${SNAPSHOT_ENTRIES.toLocaleString('en')} entries: three nodes in one thread, one of them writing to files (not synced); each row measures what came since the row before`,
+      table,
     );
-    console.table(table);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }

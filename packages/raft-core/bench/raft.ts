@@ -19,7 +19,6 @@ const rounds = Number(values.rounds);
 const forMs = Number(values.ms);
 const counts = values.clients.split(',').map(Number);
 
-console.log(`Node ${process.version}`);
 if (parts.has('core')) await benchCore(rounds, forMs);
 if (parts.has('durable')) await benchDurable({ rounds, forMs: 4 * forMs, counts, profile: values.profile });
 if (parts.has('growth')) await benchGrowth();

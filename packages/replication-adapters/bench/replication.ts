@@ -26,7 +26,7 @@ import { sqlStore } from '@quorate/replication-adapters/sql';
 import { randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
-import { median, ratio, readable } from '@quorate/testing/bench';
+import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { Redis } from 'ioredis';
 import pg from 'pg';
@@ -119,15 +119,20 @@ async function compare(title: string, subjects: readonly Subject[]): Promise<voi
       latencies.set(name, [...(latencies.get(name) ?? []), median(times)]);
     }
   }
-  console.log(`\n${title}, ${String(WRITERS)} writers, 256 bytes`);
   const limit = rates.get(subjects[0]?.name ?? '') ?? [];
-  for (const { name } of subjects) {
-    const rate = rates.get(name) ?? [];
-    const ms = median(latencies.get(name) ?? []).toFixed(1);
-    console.log(
-      `  ${name.padEnd(24)} ${readable(median(rate)).padStart(6)} writes/s, ${readable(ratio(rate, limit)).padStart(6)} of bare, p50 ${ms} ms`,
-    );
-  }
+  reportTable(
+    `${title}, ${String(WRITERS)} writers, 256 bytes`,
+    Object.fromEntries(
+      [...rates].map(([name, rate]) => [
+        name,
+        {
+          'writes per second': readable(median(rate)),
+          'of the first': readable(ratio(rate, limit)),
+          'p50 ms': median(latencies.get(name) ?? []).toFixed(1),
+        },
+      ]),
+    ),
+  );
 }
 
 /** The mode consensus has no store: its log is in files that are synced. */
@@ -214,7 +219,7 @@ await first.close();
   const copy = await start('y', memoryStore());
   await copy.read('key 1', { timeoutMs: 60_000 });
   const seconds = (systemRuntime.monotonic() - beginMs) / 1_000;
-  console.log(`\na new node copies ${(ENTRIES / seconds).toFixed(0)} entries/s`);
+  reportNote(`A new node copies ${(ENTRIES / seconds).toFixed(0)} entries a second.`);
 }
 
 // Backups, beside pg_dump of the same rows.
@@ -243,9 +248,9 @@ const dumpMs = await timed(() =>
 const backupMs = await timed(() =>
   backup(copied, folderStorage(join(folder, randomId(systemRuntime))), { full: true }),
 );
-console.log(
-  `\nbackup of ${String(ENTRIES)} entries: ${(ENTRIES / (backupMs / 1_000)).toFixed(0)} entries/s, ` +
-    `${readable(dumpMs / backupMs)} of pg_dump`,
+reportNote(
+  `A backup of ${String(ENTRIES)} entries writes ${(ENTRIES / (backupMs / 1_000)).toFixed(0)} a second, ` +
+    `${readable(dumpMs / backupMs)} of the rate of pg_dump.`,
 );
 await rm(folder, { recursive: true });
 await sleep(systemRuntime, 0);

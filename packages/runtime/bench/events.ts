@@ -3,6 +3,7 @@
 // not be told apart from it.
 import { EventEmitter } from 'node:events';
 import { eventChannel } from '@quorate/runtime';
+import { reportTable } from '@quorate/testing/bench';
 
 const ROUNDS = 9;
 const CALLS = 20_000_000;
@@ -61,7 +62,9 @@ for (let round = 0; round < ROUNDS; round++) {
 const median = (values: readonly number[]): number =>
   values.toSorted((a, b) => a - b)[values.length >> 1] ?? NaN;
 const limit = median(times.get('no event in the code') ?? []);
-console.table(
+if (received === 0) throw new Error('the subscriber received nothing');
+reportTable(
+  `A loop with an event, medians of ${ROUNDS} rounds`,
   Object.fromEntries(
     contenders.map(([name]) => {
       const ns = median(times.get(name) ?? []);
@@ -71,7 +74,4 @@ console.table(
       ];
     }),
   ),
-);
-console.log(
-  `Node ${process.version}, medians of ${ROUNDS} rounds; ${received === 0 ? 'nothing' : 'events'} received`,
 );

@@ -1,12 +1,12 @@
 import { systemRuntime } from '@quorate/runtime';
 import { Simulation } from '@quorate/simulator';
+import { median, readable, reportTable } from '@quorate/testing/bench';
 import { createTransport } from '@quorate/transport';
 
 /*
  * Events a second of one core: frames there and back between two nodes, on the bare link and through the transport,
  * with and without promise callbacks between events; and the physical limit that such a run has without a simulator.
  */
-const GOAL = 300_000;
 
 async function rate(simulation: Simulation, events: number): Promise<number> {
   const start = systemRuntime.monotonic();
@@ -87,11 +87,16 @@ const ROUNDS = 5;
 for (let round = 0; round < ROUNDS; round++) {
   for (const [name, run] of runs) results.set(name, [...(results.get(name) ?? []), await run()]);
 }
-for (const [name, rates] of results) {
-  const median = rates.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)] ?? 0;
-  console.log(
-    `${name.padEnd(40)} ${Math.round(median).toLocaleString('en').padStart(10)} events/s, ` +
-      `${(median / GOAL).toFixed(2)} of the goal (median of ${String(ROUNDS)}; ` +
-      `${Math.round(rates[0] ?? 0).toLocaleString('en')} to ${Math.round(rates.at(-1) ?? 0).toLocaleString('en')})`,
-  );
-}
+reportTable(
+  `Events per second, in ${String(ROUNDS)} rounds`,
+  Object.fromEntries(
+    [...results].map(([name, rates]) => [
+      name,
+      {
+        median: readable(median(rates)),
+        lowest: readable(Math.min(...rates)),
+        highest: readable(Math.max(...rates)),
+      },
+    ]),
+  ),
+);

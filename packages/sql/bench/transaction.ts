@@ -3,6 +3,7 @@
 import { systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { freshDatabase } from '@quorate/testing';
+import { reportTable } from '@quorate/testing/bench';
 import pg from 'pg';
 
 const ROUNDS = 15;
@@ -67,7 +68,7 @@ function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 }
 
-const rows: Record<string, string>[] = [];
+const rows: Record<string, Record<string, string>> = {};
 for (const [name, { bare, ours }] of Object.entries(cases)) {
   for (const atOnce of [1, 8]) {
     const rates: { bare: number[]; ours: number[]; ratio: number[] } = { bare: [], ours: [], ratio: [] };
@@ -81,15 +82,13 @@ for (const [name, { bare, ours }] of Object.entries(cases)) {
       rates.ours.push(first ? b : a);
       rates.ratio.push(first ? b / a : a / b);
     }
-    rows.push({
-      case: name,
-      'at once': String(atOnce),
+    rows[`${name}, ${String(atOnce)} at once`] = {
       'pg /s': median(rates.bare).toFixed(0),
       'quorate /s': median(rates.ours).toFixed(0),
       'ratio (median)': median(rates.ratio).toFixed(3),
-    });
+    };
   }
 }
-console.table(rows);
+reportTable('Beside bare pg', rows);
 await pool.end();
 await database.drop();

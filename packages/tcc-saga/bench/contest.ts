@@ -1,6 +1,6 @@
 /** Runs contenders in turns, so that a slow moment of the machine hits all of them. `--quick` only shows that they work. */
 import { systemRuntime } from '@quorate/runtime';
-import { median, ratio } from '@quorate/testing/bench';
+import { median, ratio, reportTable } from '@quorate/testing/bench';
 import type { Pool } from 'pg';
 
 export const quick = process.argv.includes('--quick');
@@ -30,14 +30,17 @@ export async function contest(title: string, contenders: Record<string, Contende
       if (round > 0) rates.push(rate);
     }
   }
-  console.log(title);
-  console.table(
-    all.map(({ name, rates }) => ({
-      name,
-      'per second': Math.round(median(rates)),
-      ratio: ratio(rates, all[0]?.rates ?? []).toFixed(2),
-      rounds: rates.map(Math.round).join(' '),
-    })),
+  reportTable(
+    title,
+    Object.fromEntries(
+      all.map(({ name, rates }) => [
+        name,
+        {
+          'per second': Math.round(median(rates)),
+          'of the first': ratio(rates, all[0]?.rates ?? []).toFixed(2),
+        },
+      ]),
+    ),
   );
 }
 

@@ -17,6 +17,7 @@ import {
   tccSagaSchema,
 } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
+import { reportNote, reportTable } from '@quorate/testing/bench';
 import { Pool } from 'pg';
 import { quick } from './contest.js';
 
@@ -68,8 +69,8 @@ async function takeOver(url: string, pool: Pool): Promise<void> {
   survivor.start();
   await passed('claimed', RUNNING);
   const seconds = (systemRuntime.now() - Number(rows[0]?.first)) / 1000;
-  console.log(
-    `${String(RUNNING)} running sagas: all claimed ${seconds.toFixed(1)} s after the first lease ended`,
+  reportNote(
+    `All ${String(RUNNING)} running sagas were claimed ${seconds.toFixed(1)} s after the first lease ended.`,
   );
   await survivor.close();
 }
@@ -78,14 +79,17 @@ async function memory(pool: Pool): Promise<void> {
   const approval = saga('approval').waitFor('approval');
   const coordinator = createCoordinator({ db: pgDatabase(pool), definitions: [approval], concurrency: 500 });
   coordinator.start();
+  const rows: Record<string, Record<string, string>> = {};
   for (let quarter = 1; quarter <= 4; quarter++) {
     await beginUntil('paused', coordinator, approval, WAITING / 4);
     globalThis.gc?.();
     const { heapUsed, rss } = process.memoryUsage();
-    console.log(
-      `${String((WAITING / 4) * quarter)} waiting sagas: heap ${(heapUsed / 1e6).toFixed(1)} MB, resident ${(rss / 1e6).toFixed(0)} MB`,
-    );
+    rows[`${String((WAITING / 4) * quarter)} sagas`] = {
+      'heap MB': (heapUsed / 1e6).toFixed(1),
+      'resident MB': (rss / 1e6).toFixed(0),
+    };
   }
+  reportTable('Memory while sagas wait', rows);
   await coordinator.close();
 }
 

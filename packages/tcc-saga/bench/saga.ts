@@ -11,6 +11,7 @@ import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
+import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
 import { OpenWorkflow } from 'openworkflow';
 import { BackendPostgres } from 'openworkflow/postgres';
@@ -102,7 +103,7 @@ async function absurd(schema: string): Promise<Contender> {
 }
 
 const schema = process.env['ABSURD_SQL'];
-if (schema === undefined) console.log('absurd-sdk is left out, because ABSURD_SQL is not set');
+if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL is not set');
 await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
   '@quorate/tcc-saga': await ours(),

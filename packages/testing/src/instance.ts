@@ -1,6 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { QuorateError, sleep, systemRuntime } from '@quorate/runtime';
+import { recordServer } from './bench/figures.js';
 import type { Plan, ServiceDescriptor } from './descriptor.js';
 import { freePorts } from './ports.js';
 import type { Source } from './source.js';
@@ -55,6 +56,7 @@ export async function startInstance(
     try {
       await instance.start();
       instance.startedInMs = Math.round(systemRuntime.monotonic() - started);
+      recordServer(descriptor.name, instance.version);
       return instance;
     } catch (error) {
       await instance.stop();

@@ -10,6 +10,7 @@ import { once } from 'node:events';
 import { parseArgs } from 'node:util';
 import { choiceOption } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
+import { reportTable } from '@quorate/testing/bench';
 import type { Answer, Command } from './contenders/process.js';
 
 const { values } = parseArgs({
@@ -144,10 +145,10 @@ async function stall({ name, server, client }: Pair): Promise<void> {
   const { accepted = 0, grownBytes = 0 } = await client.ask({ do: 'flood', bytes: FLOOD_BYTES });
   server.process.kill('SIGCONT');
   const mib = (grownBytes / 2 ** 20).toFixed(0);
-  stalls.push(`  ${name.padEnd(10)} accepted ${accepted} messages, the sender grew by ${mib} MiB at most`);
+  stalls[name] = { 'messages accepted': accepted, 'growth of the sender, MiB': mib };
 }
 
-const stalls: string[] = [];
+const stalls: Record<string, Record<string, string | number>> = {};
 const serial = await measure((pair) => requests(pair, 1));
 const loaded = await measure((pair) => requests(pair, 64));
 const oneWay = broker === undefined ? await measure(messages, stall) : undefined;
@@ -169,10 +170,8 @@ const latency = (rounds: Rounds, name: string): string =>
     .join(' / ');
 const cpu = (name: string): string => median((loaded.get(name) ?? []).map((one) => one.cpuUs)).toFixed(1);
 
-console.log(
-  `bodies of 256 bytes, Node ${process.version}, medians of ${ROUNDS} interleaved rounds; in parentheses the ratio to ${names[0]}`,
-);
-console.table(
+reportTable(
+  `bodies of 256 bytes, medians of ${ROUNDS} interleaved rounds; in parentheses the ratio to ${names[0]}`,
   Object.fromEntries(
     names.map((name) => [
       name,
@@ -187,14 +186,8 @@ console.table(
     ]),
   ),
 );
-if (names.includes('quorate')) {
-  for (const name of names.filter((other) => other !== 'quorate'))
-    console.log(
-      `quorate does ${times(loaded, 'quorate', name).toPrecision(3)} times the requests of ${name} with 64 in flight`,
-    );
-}
 if (broker !== undefined) process.exit();
-console.log(
-  `\nA receiver that stalls (SIGSTOP) while ${FLOOD_BYTES / 2 ** 20} MiB of bodies are offered without regard to back pressure:`,
+reportTable(
+  `A receiver that stalls (SIGSTOP) while ${FLOOD_BYTES / 2 ** 20} MiB of bodies are offered without regard to back pressure`,
+  stalls,
 );
-for (const line of stalls) console.log(line);
