@@ -23,6 +23,7 @@ import {
   type MigrationSet,
   printGrants,
   printMigrations,
+  type SqlConnection,
   type SqlDatabase,
 } from '@quorate/sql';
 import { drizzleTransaction } from '@quorate/sql/drizzle';
@@ -67,10 +68,13 @@ class SiteOn extends Site {
 async function writeAndRead(store: Store, dbs: readonly SqlDatabase<Dialect>[]): Promise<void> {
   const written = [];
   for (const db of dbs) {
-    await using site = new SiteOn(db);
-    written.push({ db, saved: await site.save(await store.write(site)) });
+    const writer = new SiteOn(db);
+    written.push({ db, writer, saved: await writer.save(await store.write(writer)) });
+    // Closing would release the lock that the reader expects to be held.
+    if (!store.name.startsWith('locks')) await writer[Symbol.asyncDispose]();
   }
-  for (const { db, saved } of written) {
+  for (const { db, writer, saved } of written) {
+    await using _writer = writer;
     await using site = new SiteOn(db);
     await site.restore(saved);
     await store.read(site, saved.note as never);
@@ -97,6 +101,10 @@ describe.each(DIALECTS)('two schemas in %s', (dialect) => {
     expect(one).toContain('outbox_message');
     expect(other).toEqual(one);
     expect(names).toHaveLength(2 * one.length);
+    if (dialect !== 'postgres') return;
+    const unqualified = String.raw`select proname from pg_proc where pronamespace = 'outbox'::regnamespace
+      and regexp_replace(prosrc, '--.*', '', 'gn') ~ '(from|into|update|join|perform)\s+(outbox|inbox|queue|quorate)_'`;
+    expect((await empty.db.query(unqualified)).rows).toEqual([]);
   });
 
   const stores = storesOf().filter(({ name }) => name.endsWith(`-${dialect}`));
@@ -136,13 +144,14 @@ describe('in PostgreSQL', async () => {
   test('statements of the user are never rewritten, in a hook neither', async () => {
     const WHERE = `select relnamespace::regnamespace::text as place from pg_class where oid = 'inbox_seen'::regclass`;
     const places: unknown[] = [];
-    const ask = async (on: Pick<SqlDatabase, 'dialect'> & { query(text: string): Promise<{ rows: readonly Record<string, unknown>[] }> }) =>
-      void places.push((await on.query(WHERE)).rows[0]?.['place']);
+    const ask = async (on: SqlConnection) => void places.push((await on.query(WHERE)).rows[0]?.['place']);
     await ask(billing);
     await billing.transaction((tx) => tx.savepoint(ask));
     await createInbox({ consumer: 'c' }).transaction(billing, 'm', ask);
-    const definition = saga('hooked').step('one', { run: () => 1 });
-    const coordinator = createCoordinator({ db: billing, definitions: [definition], onEnd: (tx) => ask(tx) });
+    const definition = saga('hooked')
+      .step('one', { run: () => 1, compensate: 'none' })
+      .onCompleted(ask);
+    const coordinator = createCoordinator({ db: billing, definitions: [definition] });
     coordinator.start();
     await drizzle(pool).transaction((tx) =>
       coordinator.begin(definition, { id: 's', input: 1, tx: drizzleTransaction(tx) }),
@@ -217,7 +226,7 @@ describe('in PostgreSQL', async () => {
     const drop = (db: SqlDatabase) => db.transaction((tx) => dropFenceGuard(tx, 'a'));
     await write(7);
     expect(await drop(plain)).toBe(false);
-    await expect(write(6)).rejects.toMatchObject({ code: 'STALE_FENCE' });
+    await expect(write(6)).rejects.toMatchObject({ code: 'LOCK_STALE_FENCE' });
     expect(await drop(billing)).toBe(true);
     expect(await count('billing.quorate_lock_guard')).toBe(0);
   });
@@ -241,18 +250,22 @@ describe('in PostgreSQL', async () => {
   test('printed migrations stay in the transaction of a tool, and printed grants are enough', async () => {
     const options = { schema: 'printed', transaction: false };
     const first = { ...outboxSchema, migrations: outboxSchema.migrations.slice(0, 2) };
-    const failing = plain.transaction((tx) => tx.query(`${printMigrations('postgres', first, options)} select typo()`));
+    const failing = plain.transaction((tx) =>
+      tx.query(`${printMigrations('postgres', first, options)} select typo()`),
+    );
     await expect(failing).rejects.toThrow(/typo/);
     expect(await count(`pg_namespace where nspname = 'printed'`)).toBe(0);
 
     await plain.query(`create role ${role}; alter default privileges revoke execute on routines from public`);
     await plain.query(printMigrations('postgres', first, options));
     for (const set of sets)
-      await plain.query(printMigrations('postgres', set, { ...options, from: set.name === first.name ? 3 : 1 }));
+      await plain.query(
+        printMigrations('postgres', set, { ...options, from: set.name === first.name ? 3 : 1 }),
+      );
     await plain.query(printGrants('postgres', sets, { role, schema: 'printed' }));
     const service = pgDatabase(poolWith(`-c role=${role}`), { schema: 'printed' });
     for (const set of sets) expect(await migrate(service, set)).toEqual({ applied: [] });
-    for (const store of storesOf().filter(({ name }) => /^(outbox|locks?|queue)-postgres$/.test(name)))
+    for (const store of storesOf().filter(({ name }) => /^(outbox|locks|queue)-postgres$/.test(name)))
       await writeAndRead(store, [service]);
     await using locks = createLocks(sessionLockBackend(service));
     await (await locks.acquire('job')).release();

@@ -40,7 +40,9 @@ const STATEMENTS: Readonly<Record<ServerDialect, Record<'lock' | 'unlock' | 'lim
  * session is replaced. Meanwhile only the epoch keeps a second writer out, which is enough for safety.
  */
 export async function lockLog({ database, name, runtime, timeoutMs, report }: LogLockOptions): Promise<Loop> {
-  const key = createHash('sha256').update(lockKeyOf(database, `quorate log ${name}`)).digest();
+  const key = createHash('sha256')
+    .update(lockKeyOf(database, `quorate log ${name}`))
+    .digest();
   const values =
     database.dialect === 'postgres' ? [key.readInt32BE(0), key.readInt32BE(4)] : [key.toString('hex')];
   const { lock, unlock, limit, unlimit } = STATEMENTS[database.dialect];

@@ -72,10 +72,11 @@ export async function listDead(
           id,
           limit,
         ])
-      : await runPlain<DeadColumns>(ours(connection), sql['list-dead.plain'].replace('{limit}', String(limit)), [
-          ...[topic ?? '', topic ?? ''],
-          ...[partition, partition, seq, seq, id],
-        ]);
+      : await runPlain<DeadColumns>(
+          ours(connection),
+          sql['list-dead.plain'].replace('{limit}', String(limit)),
+          [...[topic ?? '', topic ?? ''], ...[partition, partition, seq, seq, id]],
+        );
   return rows.map((row) => ({
     id: textOf(row.id),
     topic: textOf(row.topic),
@@ -99,7 +100,8 @@ export async function listDead(
 export async function redrive(connection: SqlConnection<Dialect>, ids: readonly string[]): Promise<number> {
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
-  if (dialect === 'postgres') return (await ours(connection).query(sql['redrive.postgres'], [wanted])).rows.length;
+  if (dialect === 'postgres')
+    return (await ours(connection).query(sql['redrive.postgres'], [wanted])).rows.length;
   return takeDead(connection, wanted, async (tx, place) => {
     await runPlain(tx, sql['redrive.plain'], place);
   });

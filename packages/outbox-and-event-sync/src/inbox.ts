@@ -7,7 +7,19 @@ import type {
   SqlTransaction,
   TransactionOptions,
 } from '@quorate/sql';
-import { connectionOption, databaseOption, DIALECTS, ours, pruneInBatches, schemaOption, transactionOption, withSchema, type WorkLimits, workLimits, workTransaction } from '@quorate/sql/internal';
+import {
+  connectionOption,
+  databaseOption,
+  DIALECTS,
+  ours,
+  pruneInBatches,
+  schemaOption,
+  transactionOption,
+  withSchema,
+  type WorkLimits,
+  workLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
 import { sql } from './sql.gen.js';

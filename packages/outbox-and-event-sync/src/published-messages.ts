@@ -153,7 +153,9 @@ async function readPage(
     conditions.set(`${connection.dialect === 'postgres' ? 'strpos' : 'instr'}(payload, ?) > 0`, content);
   const text = `select * from outbox_published as m where ${[...conditions.keys()].join(' and ')} order by seq limit ${limit}`;
   return (
-    await withSchema('outboxSchema', () => runPlain<Columns>(ours(connection), text, [...conditions.values()]))
+    await withSchema('outboxSchema', () =>
+      runPlain<Columns>(ours(connection), text, [...conditions.values()]),
+    )
   ).rows;
 }
 

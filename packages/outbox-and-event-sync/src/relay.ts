@@ -239,7 +239,11 @@ class OutboxRelay<T extends object> implements Relay {
       const wake = (): void => {
         this.wake();
       };
-      const stop = await this.#settings.listener?.listen(channelOf(this.#settings.db, 'quorate_outbox'), wake, { missed: wake });
+      const stop = await this.#settings.listener?.listen(
+        channelOf(this.#settings.db, 'quorate_outbox'),
+        wake,
+        { missed: wake },
+      );
       if (this.#state !== 'running') await stop?.();
       else this.#stopListening = stop;
       // There were no notifications of earlier commits.

@@ -175,10 +175,12 @@ export function readYourWrites<P extends PgPool, C = P>(
   return {
     primary,
     async token() {
-      const [row] = (await primaryDb.query(PRIMARY_POSITION).catch((error: unknown) => {
-refuseAurora(error);
-throw error;
-})).rows;
+      const [row] = (
+        await primaryDb.query(PRIMARY_POSITION).catch((error: unknown) => {
+          refuseAurora(error);
+          throw error;
+        })
+      ).rows;
       return String(row?.['position']) + (timelineInTokens ? `@${String(row?.['history'])}` : '');
     },
     async reader(token) {

@@ -36,9 +36,7 @@ export async function takeClusterLease(
   const owner = randomId(runtime);
   const write = async (change: string, condition: string): Promise<boolean> => {
     try {
-      const { rowCount } = await connection.query(
-        `update ${table} set ${change} ${ROW} and ${condition}`,
-      );
+      const { rowCount } = await connection.query(`update ${table} set ${change} ${ROW} and ${condition}`);
       return rowCount === 1;
     } catch (error) {
       if (isRetryable(error)) return false;
@@ -59,9 +57,7 @@ export async function takeClusterLease(
     async extend() {
       // The row may be as it was within the same second, so the owner is asked for as well.
       if (await write(end, `title = '${owner}'`)) return;
-      const { rows: held } = await connection.query(
-        `select 1 from ${table} ${ROW} and title = '${owner}'`,
-      );
+      const { rows: held } = await connection.query(`select 1 from ${table} ${ROW} and title = '${owner}'`);
       if (held.length === 0)
         throw new SqlError(
           'MIGRATION_LOCK_FAILED',

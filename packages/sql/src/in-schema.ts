@@ -111,7 +111,10 @@ function viewOf(
 
 /** Most statements are constants. Those that are not must not fill the memory. */
 const CACHE = { maxEntries: 1_000, maxLength: 10_000 };
-const cache = new Map<string, { readonly dialect: Dialect; readonly schema: string; readonly text: string }>();
+const cache = new Map<
+  string,
+  { readonly dialect: Dialect; readonly schema: string; readonly text: string }
+>();
 
 function qualified(dialect: Dialect, schema: string, given: string): string {
   const known = cache.get(given);

@@ -48,7 +48,12 @@ export { UnsupportedEngineError } from './engines.js';
 export { inSchema } from './in-schema.js';
 export { migrate, type MigrateOptions, type MigrateResult } from './migrate.js';
 export type { MigrationSet } from './migration-set.js';
-export { printGrants, type PrintGrantsOptions, printMigrations, type PrintMigrationsOptions } from './print-migrations.js';
+export {
+  printGrants,
+  type PrintGrantsOptions,
+  printMigrations,
+  type PrintMigrationsOptions,
+} from './print-migrations.js';
 export { MissingSchemaError } from './missing-schema.js';
 export { SharedSessionError } from './own-session.js';
 export type { PruneOptions } from './prune.js';

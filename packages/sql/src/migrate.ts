@@ -239,45 +239,49 @@ function migrateInSteps(
   set: Run,
   migration: PreparedMigration,
 ): Promise<boolean> {
-  return watched(db, set, ({ signal, follow }) => db.session(
-    async (connection) => {
-      await checkOwnSession(db, connection, { runtime: set.runtime, signal });
-      await follow(connection);
-      const pauses = backoff(set.runtime, BUSY);
-      while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
-        await sleep(set.runtime, pauses.nextMs(), { signal });
-      await allowUnfinished(connection, set);
-      if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
-      const applied = await readApplied(connection, set);
-      const pending = pendingMigrations(set.name, set.migrations, applied).some(
-        ({ id }) => id === migration.id,
-      );
-      if (pending) await runSteps(connection, set, migration, applied);
-      if (set.searchPath !== undefined) await connection.query('reset search_path');
-      await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
-      return pending;
-    },
-    { signal },
-  ));
+  return watched(db, set, ({ signal, follow }) =>
+    db.session(
+      async (connection) => {
+        await checkOwnSession(db, connection, { runtime: set.runtime, signal });
+        await follow(connection);
+        const pauses = backoff(set.runtime, BUSY);
+        while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
+          await sleep(set.runtime, pauses.nextMs(), { signal });
+        await allowUnfinished(connection, set);
+        if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied).some(
+          ({ id }) => id === migration.id,
+        );
+        if (pending) await runSteps(connection, set, migration, applied);
+        if (set.searchPath !== undefined) await connection.query('reset search_path');
+        await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
+        return pending;
+      },
+      { signal },
+    ),
+  );
 }
 
 /** The lock and the progress belong to one connection; should it be lost or given up, the lock goes with it. */
 function migrateMysql(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
-  return watched(db, set, ({ signal, follow }) => databaseOption('db', db, 'mysql').session(
-    async (connection) => {
-      await follow(connection);
-      await getMysqlLock(connection);
-      await connection.query(set.createTable);
-      const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
-      const applied = await readApplied(connection, set);
-      const pending = pendingMigrations(set.name, set.migrations, applied);
-      for (const migration of pending) await runSteps(connection, set, migration, applied, lease);
-      await lease?.release();
-      await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
-      return pending.map(({ id }) => id);
-    },
-    { signal },
-  ));
+  return watched(db, set, ({ signal, follow }) =>
+    databaseOption('db', db, 'mysql').session(
+      async (connection) => {
+        await follow(connection);
+        await getMysqlLock(connection);
+        await connection.query(set.createTable);
+        const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied);
+        for (const migration of pending) await runSteps(connection, set, migration, applied, lease);
+        await lease?.release();
+        await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
+        return pending.map(({ id }) => id);
+      },
+      { signal },
+    ),
+  );
 }
 
 async function getMysqlLock(connection: SqlConnection): Promise<void> {
@@ -324,4 +328,3 @@ async function runSteps(
     id,
   ]);
 }
-

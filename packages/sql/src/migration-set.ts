@@ -73,7 +73,9 @@ export function prepareSet(
         ? prepared.map((one) => moved(dialect, quorateSchema, one))
         : prepared,
     schema: schema === undefined ? undefined : quoteIdentifier(dialect, schema),
-    searchPath: first === undefined ? undefined : `${quoteIdentifier(dialect, first)}, public`,
+    // Ours need nothing of `public`, and must not find another application's functions there.
+    searchPath:
+      first === undefined ? undefined : `${quoteIdentifier(dialect, first)}${isOurs ? '' : ', public'}`,
     table,
     createTable: sql[`migration-table.${dialect}`].replace(/\{table\}|quorate_migration/, () => table),
   };

@@ -14,7 +14,14 @@ import {
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, type Loop, settleWithin, startLoop, type Turn, withDeadline } from '@quorate/runtime/internal';
+import {
+  CLOSE_GRACE_MS,
+  type Loop,
+  settleWithin,
+  startLoop,
+  type Turn,
+  withDeadline,
+} from '@quorate/runtime/internal';
 import { quoteIdentifier, SqlError } from '@quorate/sql';
 import { type PgPool, type PgPoolClient, watchPool } from './pg-client.js';
 import { ListenerPool } from './pg-listener-pool.js';

@@ -111,7 +111,9 @@ export function printGrants(
 ): string {
   optionNames('options', options, { role: true, schema: true });
   const role = roleName(dialect, identifierOption('role', options.role));
-  const grants = sets.flatMap((one) => grantsOf(dialect, prepareSet(dialect, one, schemaOption(options.schema)), role));
+  const grants = sets.flatMap((one) =>
+    grantsOf(dialect, prepareSet(dialect, one, schemaOption(options.schema)), role),
+  );
   return [...new Set(grants)].map((grant) => `${grant};\n`).join('');
 }
 
@@ -128,7 +130,8 @@ function grantsOf(dialect: Dialect, set: PreparedSet, role: string): string[] {
   const script = set.migrations.flatMap(({ statements }) => statements).join(';\n');
   for (const [, verb = '', kind = '', name = ''] of script.matchAll(DEFINITION)) {
     const path = set.searchPath === undefined || name.includes('.') ? name : `${String(set.schema)}.${name}`;
-    if (verb.toLowerCase() === 'create' || kind.toLowerCase() === 'function') kinds.set(path, kind.toLowerCase());
+    if (verb.toLowerCase() === 'create' || kind.toLowerCase() === 'function')
+      kinds.set(path, kind.toLowerCase());
     else kinds.delete(path);
   }
   const named = (...wanted: string[]): string[] =>

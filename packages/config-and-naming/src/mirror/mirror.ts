@@ -1,4 +1,11 @@
-import { DeadlineError, deferred, describeError, type ErrorReporter, type Health, type Runtime } from '@quorate/runtime';
+import {
+  DeadlineError,
+  deferred,
+  describeError,
+  type ErrorReporter,
+  type Health,
+  type Runtime,
+} from '@quorate/runtime';
 import { drainOption, type Loop, settleWithin, startLoop, type Turn } from '@quorate/runtime/internal';
 import { silenceMs, timeoutOption } from './bounded-backend.js';
 import type { Backend, Entry, WatchEvent } from '../contract.js';

@@ -71,15 +71,20 @@ export function sqlTarget(
     await ours(tx, db).query(UPDATE, [last?.position ?? after, name]);
     if (last?.history !== undefined) {
       const isNew = (await read(tx, historyName(name), 'for update')) === undefined;
-      await ours(tx, db).query(isNew ? INSERT : UPDATE, [await historyToSave(tx, last.history), historyName(name)]);
+      await ours(tx, db).query(isNew ? INSERT : UPDATE, [
+        await historyToSave(tx, last.history),
+        historyName(name),
+      ]);
     }
     return conflicts;
   }
 
   async function claim(tx: SqlTransaction, name: string): Promise<void> {
-    await ours(tx, db).query(INSERT, ['', name]).catch((error: unknown) => {
-      throw isUniqueViolation(error) ? overtaken(name, 'a first batch') : error;
-    });
+    await ours(tx, db)
+      .query(INSERT, ['', name])
+      .catch((error: unknown) => {
+        throw isUniqueViolation(error) ? overtaken(name, 'a first batch') : error;
+      });
   }
 
   const limits = (call: TargetCall | undefined): TransactionOptions => ({

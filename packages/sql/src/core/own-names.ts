@@ -27,6 +27,8 @@ const RENAMED = /^(?:outbox_(?:publish_hashed|fetch)|queue_take)$/;
 const TOKEN = /--.*|\/\*[^]*?\*\/|"[^"]*"|`[^`]*`|'[^']*'|[\w@$]+/g;
 /** A string that names an object, as in `nextval('…')` or `to_regprocedure('…(integer)')`. */
 const NAMING_STRING = /^'(\w+)((?:\([^']*\))?)'$/;
+/** A string that a routine executes. */
+const STATEMENT_STRING = /^'\s*(?:select|insert|update|delete|with)\s/;
 /** PostgreSQL takes no schema after these words. */
 const BEFORE_BARE_NAME =
   /\b(?:create\s+(?:unique\s+)?index(?:\s+concurrently)?(?:\s+if\s+not\s+exists)?|constraint(?:\s+if\s+exists)?|trigger|to|of)\s+$/i;
@@ -55,6 +57,7 @@ export function qualify(dialect: Dialect, schema: string | undefined, text: stri
         dialect === 'postgres' && (text[at + token.length] === '.' || BEFORE_BARE_NAME.test(before()));
       return isBare ? token : objectName(dialect, schema, token);
     }
+    if (STATEMENT_STRING.test(token)) return `'${qualify(dialect, schema, token.slice(1, -1))}'`;
     const [, name, signature = ''] = NAMING_STRING.exec(token) ?? [];
     if (name !== undefined) {
       if (BEFORE_CHANNEL.test(before())) return `'${schema}.${name}'`;

@@ -14,7 +14,8 @@ const setOf = (text: string, name = 'app') => ({
 });
 
 describe.concurrent.each(['postgres', 'mysql'] as const)('migrate in %s', (dialect) => {
-  const slow = (seconds: number) => setOf(`select ${dialect === 'postgres' ? 'pg_sleep' : 'sleep'}(${seconds})`);
+  const slow = (seconds: number) =>
+    setOf(`select ${dialect === 'postgres' ? 'pg_sleep' : 'sleep'}(${seconds})`);
 
   async function setUp({ onTestFinished }: TestContext, max: number) {
     const database = await freshDatabase(dialect);
@@ -46,7 +47,7 @@ describe.concurrent.each(['postgres', 'mysql'] as const)('migrate in %s', (diale
 
   test('gives up on a connection that falls silent during a statement', async (context) => {
     const { relay, db, direct } = await setUp(context, 2);
-    const migrating = migrate(db, { ...slow(3), timeoutMs: 2_000 }).catch((error: unknown) => error);
+    const migrating = migrate(db, { ...slow(5), timeoutMs: 5_000 }).catch((error: unknown) => error);
     const running =
       dialect === 'postgres'
         ? `select 1 from pg_stat_activity where datname = current_database() and query like 'select pg_sleep%'`
@@ -58,7 +59,7 @@ describe.concurrent.each(['postgres', 'mysql'] as const)('migrate in %s', (diale
 
   test.for([1, 2])('does not cut off a long statement, with a pool of %i', async (max, context) => {
     const { direct } = await setUp(context, max);
-    context.expect(await migrate(direct, { ...slow(5), timeoutMs: 3_000 })).toEqual({ applied: [1] });
+    context.expect(await migrate(direct, { ...slow(7), timeoutMs: 5_000 })).toEqual({ applied: [1] });
   });
 });
 

@@ -1,5 +1,12 @@
 import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
-import { connectionOption, DIALECTS, ours, pruneInBatches, transactionOption, withSchema } from '@quorate/sql/internal';
+import {
+  connectionOption,
+  DIALECTS,
+  ours,
+  pruneInBatches,
+  transactionOption,
+  withSchema,
+} from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
 import { SuspendedError } from '../errors.js';
@@ -96,7 +103,9 @@ async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key):
       ? [gid, branch, rows, seq, op]
       : rows.flatMap((row) => [gid, branch, row, seq, op]);
   if (tx.dialect === 'postgres') {
-    const entered = await withSchema('barrierSchema', () => ours(tx).query(sql['barrier-enter-postgres'], values));
+    const entered = await withSchema('barrierSchema', () =>
+      ours(tx).query(sql['barrier-enter-postgres'], values),
+    );
     return entered.rows.length;
   }
   const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}-${tx.dialect}`];
@@ -128,7 +137,9 @@ async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | 
     return result;
   } catch (error) {
     // A caller that catches this and commits all the same must not leave a row that says the work was done.
-    await ours(tx).query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq]).catch(() => undefined);
+    await ours(tx)
+      .query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq])
+      .catch(() => undefined);
     throw error;
   }
 }

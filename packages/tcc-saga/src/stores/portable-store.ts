@@ -96,8 +96,12 @@ export class PortableStore implements Store {
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
     const find = async (condition: string, ...values: unknown[]) => {
       const text = `select id, definition from saga_instance where ${condition} ${this.#sql.latest}`;
-      return (await ours(connection ?? this.#db, this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(text, values))
-        .rows[0];
+      return (
+        await ours(connection ?? this.#db, this.#db).query<Pick<InstanceRow, 'id' | 'definition'>>(
+          text,
+          values,
+        )
+      ).rows[0];
     };
     // One index at a time: with `or` the server may read, and lock, every row.
     const row =

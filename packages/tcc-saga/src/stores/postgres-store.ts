@@ -128,7 +128,11 @@ export class PostgresStore implements Store {
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
-    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, MAX_MESSAGES]);
+    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [
+      id,
+      message,
+      MAX_MESSAGES,
+    ]);
     return rows.length > 0;
   }
 
