@@ -22,7 +22,6 @@ import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
 import { isDataError, isForeignKeyViolation, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { explainForeignKey } from './sync/sql-target.js';
 import { Table } from './sync/table.js';
 
 type Values = Readonly<Record<string, string>>;
@@ -31,7 +30,7 @@ type Show = (line: string) => void;
 const BAR_WIDTH = 30;
 /** Errors that no further attempt cures. */
 const REFUSALS =
-  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|INVALID_)/;
+  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|FOREIGN_KEY_|INVALID_)/;
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
@@ -141,9 +140,9 @@ async function copyTables(
     };
     const { repaired, removed } = await reconcile(options).catch(async (error: unknown) => {
       if (!isForeignKeyViolation(error)) throw error;
-      const first = await reconcile({ ...options, keepExtra: true }).catch(explainForeignKey);
+      const first = await reconcile({ ...options, keepExtra: true });
       postponed.unshift(async () => {
-        const rest = await reconcile(options).catch(explainForeignKey);
+        const rest = await reconcile(options);
         results[id] = { copied, repaired: first.repaired + rest.repaired, removed: rest.removed };
       });
       return first;

@@ -49,7 +49,10 @@ export interface PostgresTarget {
 }
 
 /** Options of {@link followPostgres}: those of `pgChanges`, and the target. `timeoutMs` also limits each call of the target. */
-export interface FollowPostgresOptions extends Omit<PgChangesOptions, 'snapshot' | 'checkpoint'> {
+export interface FollowPostgresOptions extends Omit<
+  PgChangesOptions,
+  'snapshot' | 'checkpoint' | 'restorable'
+> {
   readonly target: PostgresTarget;
 }
 
@@ -139,7 +142,8 @@ class Follower {
   async follow({ signal, stopping, progress }: Turn): Promise<void> {
     const target = this.#target;
     const checkpoint = (): Promise<string> => this.#call(stopping, 1, () => this.#checkpoint());
-    this.stream = pgChanges({ ...this.#options, signal: stopping, checkpoint });
+    const restorable = target.checkpoint !== undefined;
+    this.stream = pgChanges({ ...this.#options, signal: stopping, checkpoint, restorable });
     try {
       for await (const batch of this.stream) {
         const { changes, snapshot, first, position } = batch;

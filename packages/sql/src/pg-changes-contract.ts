@@ -46,6 +46,12 @@ export interface PgChangesOptions extends ErrorReportOptions {
    */
   readonly checkpoint?: (signal: AbortSignal) => string | undefined | Promise<string | undefined>;
   /**
+   * Whether an earlier `checkpoint` can come back, as from a backup. To tell its history then, the slot stays before the last
+   * transaction, or up to 64 KiB behind. Turn it off for a checkpoint that lives in memory.
+   * @defaultValue true
+   */
+  readonly restorable?: boolean;
+  /**
    * Picks the tables to read among those of the publication, or refuses them by throwing. Called before anything is read, and
    * whenever the tables are checked again.
    * @defaultValue all of them

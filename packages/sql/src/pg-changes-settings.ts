@@ -17,6 +17,7 @@ import type { PgChangesOptions } from './pg-changes-contract.js';
 
 /** The settings of one reader. */
 export interface ReaderSettings extends PgChangesOptions {
+  readonly restorable: boolean;
   readonly maxChanges: number;
   readonly maxBufferedBytes: number;
   readonly timeoutMs: number;
@@ -33,6 +34,7 @@ const OPTIONS = {
   publication: true,
   snapshot: true,
   checkpoint: true,
+  restorable: true,
   tables: true,
   timeZone: true,
   types: true,
@@ -65,6 +67,7 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
   return {
     ...options,
     runtime,
+    restorable: booleanOption('restorable', options.restorable ?? true) && checkpoint !== undefined,
     combine: booleanOption('combine', options.combine ?? false),
     maxChanges: integerOption('maxChanges', options.maxChanges ?? 1_000, { min: 1 }),
     maxBufferedBytes: integerOption('maxBufferedBytes', options.maxBufferedBytes ?? 16 * 2 ** 20, { min: 1 }),

@@ -25,6 +25,8 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   Replay,
+  restingPlace,
+  restsAt,
   startingAt,
   trustedAt,
 } from './core/pg-checkpoint.js';
@@ -71,7 +73,7 @@ export {
 const RECONNECT = { minMs: 50, maxMs: 2_000 };
 /** A version of the server, as in `server_version_num`. */
 const MESSAGES_SINCE = 140_000;
-const RESHAPED = 'tables or columns were added, changed or dropped';
+const RESHAPED = 'tables, partitions or columns were added, changed or dropped';
 
 type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
 
@@ -201,7 +203,7 @@ class SlotReader {
     server: Server,
     text: string | undefined,
   ): Batches<Start> {
-    const { slot, snapshot = true, report } = this.#settings;
+    const { slot, snapshot = true, restorable, report } = this.#settings;
     const { shape } = await Publication.read(session, this.#settings);
     const confirmed = server.slot;
     const hasNone = text === undefined || text === '';
@@ -217,6 +219,8 @@ class SlotReader {
       else if (saved.copying !== undefined) why = 'the last copy was interrupted';
       else if (confirmed > saved.position)
         why = 'the consumer went back in time, or somebody else moved the slot';
+      else if (restorable && !restsAt(saved, confirmed))
+        why = 'the slot has followed another history than the consumer, or somebody else moved it';
       else if (!(await reaches(session, server, saved))) why = SET_BACK;
       else return { checkpoint: saved, confirmed };
     }
@@ -249,14 +253,17 @@ class SlotReader {
     const settings = this.#settings;
     const { slot, signal, runtime } = settings;
     const isKept = settings.checkpoint !== undefined;
+    const copiesAnew = isKept && settings.snapshot !== false;
     let checkpoint = { ...start.checkpoint, timeline: server.timeline };
     let publication: Publication | undefined;
     let checkedAt = 0;
+    const partitions = new Set<string>();
     const checkTables = async (on: ReplicationSession): Promise<void> => {
+      const written = [...partitions];
+      partitions.clear();
       publication = await Publication.read(on, settings);
       checkedAt = runtime.monotonic();
-      if (isKept && settings.snapshot !== false && !publication.continues(checkpoint.shape))
-        throw new OutdatedError(RESHAPED);
+      if (copiesAnew && !publication.continues(checkpoint.shape, written)) throw new OutdatedError(RESHAPED);
       checkpoint = { ...checkpoint, shape: publication.shape };
     };
     if (isKept || settings.tables !== undefined) await checkTables(session);
@@ -271,6 +278,8 @@ class SlotReader {
       replay: new Replay(checkpoint, start.confirmed),
       progress,
       publication,
+      partitions,
+      copiesAnew,
     });
     await session.stream(stream);
     try {
@@ -291,6 +300,7 @@ class SlotReader {
           };
           progress.delivered = position;
         }
+        const reached = checkpoint;
         yield {
           changes,
           first,
@@ -301,6 +311,7 @@ class SlotReader {
           acknowledge() {
             if (position === undefined || position <= progress.acknowledged) return;
             progress.acknowledged = position;
+            if (settings.restorable) progress.resting = restingPlace(reached);
             stream.acknowledged();
           },
         };
@@ -316,6 +327,7 @@ class SlotReader {
       this.#progress = { delivered: position, acknowledged: position };
     // Beyond the last transaction nothing proves that the log is still the same.
     else if (this.#progress.acknowledged > position) this.#progress.acknowledged = position;
+    if (this.#settings.restorable) this.#progress.resting = restingPlace(checkpoint);
     this.#reached = checkpoint;
     return this.#progress;
   }

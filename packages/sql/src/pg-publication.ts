@@ -20,6 +20,14 @@ interface CatalogColumn {
   readonly filled: boolean;
 }
 
+interface CatalogPartition {
+  readonly oid: string;
+  /** Its file, and the transaction that attached it. */
+  readonly state: string;
+  /** Whether the log has all of its rows: it began as an empty partition, and still has its first file. */
+  readonly isLogged: boolean;
+}
+
 interface CatalogTable extends PgPublishedTable {
   readonly oid: string;
   readonly columns: readonly CatalogColumn[];
@@ -28,6 +36,9 @@ interface CatalogTable extends PgPublishedTable {
   readonly parents: readonly string[];
   /** The files that hold its rows, or those of its partitions. */
   readonly files: readonly string[];
+  /** At all levels, in the order of their object ids. */
+  readonly partitions: readonly CatalogPartition[];
+  readonly defersKey: boolean;
 }
 
 /** Of column `a`, through arrays, domains, composite types and ranges. Types below 16384 are built in. */
@@ -45,6 +56,19 @@ const FILES = `case when c.relkind <> 'p' then array[c.relfilenode::text] else a
   with recursive tree (id) as (select c.oid union select inhrelid from tree join pg_inherits on inhparent = id)
   select relfilenode::text from pg_class where oid = any(array(select id from tree)) order by oid) end`;
 
+/**
+ * Of table `c`. ATTACH rewrites the catalog's rows of all columns but the system's, so one that is as old as those shows a table
+ * that was created as a partition. The size takes a lock, and is asked only of attached tables that may be empty.
+ */
+const PARTITIONS = `case when c.relkind <> 'p' then '{}' else array(
+  with recursive tree (id, attached) as (select c.oid, '' union select inhrelid, i.xmin::text from tree join pg_inherits i on inhparent = id)
+  select json_build_object('oid', l.oid::text, 'state', concat(l.relfilenode, ' ', attached), 'isLogged', case
+    when l.relkind <> 'p' and l.relfilenode <> l.oid then false
+    when exists (select from pg_attribute own join pg_attribute sys on sys.attrelid = l.oid and sys.attnum = -1
+      where own.attrelid = l.oid and own.attnum > 0 and own.xmin = sys.xmin and own.cmin = sys.cmin) then true
+    when l.relkind = 'r' and l.relpages = 0 then pg_relation_size(l.oid) = 0 else false end)
+  from tree join pg_class l on l.oid = id where id <> c.oid order by l.oid) end`;
+
 /** `attnames` and `rowfilter` exist from PostgreSQL 15 on, and stored generated columns can be published from 18 on. */
 const catalog = (publication: string): string => `
   select (select json_agg(json_build_object(
@@ -55,7 +79,8 @@ const catalog = (publication: string): string => `
     'root', (select json_build_object('schema', rn.nspname, 'name', r.relname) from pg_class r
       join pg_namespace rn on rn.oid = r.relnamespace where c.relispartition and r.oid = pg_partition_root(c.oid)),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
-    'files', ${FILES},
+    'files', ${FILES}, 'partitions', ${PARTITIONS},
+    'defersKey', exists (select from pg_constraint where conrelid = c.oid and contype = 'p' and condeferrable),
     'generated', array(select attname from pg_attribute where attrelid = c.oid and attgenerated <> '' and not attisdropped order by attnum),
     'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
       where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
@@ -90,6 +115,24 @@ const rewriteMarks = ({ files, columns }: CatalogTable): readonly string[] => [
   ),
 ];
 
+/** The number of partitions, and a hash of them. */
+const partitionMarks = (partitions: readonly CatalogPartition[]): readonly string[] => [
+  String(partitions.length),
+  hashOf(
+    partitions.map(({ oid, state }) => [oid, state]),
+    8,
+  ),
+];
+
+/**
+ * Whether the partitions that had some marks are as they were, and the log has the rows of all later ones. It has none for a
+ * partition that is attached, detached, dropped or truncated alone. VACUUM FULL looks like the last.
+ */
+function keepsPartitions({ partitions }: CatalogTable, [count = '0', hash]: readonly string[]): boolean {
+  const [, now] = partitionMarks(partitions.slice(0, Number(count)));
+  return (hash ?? now) === now && partitions.slice(Number(count)).every(({ isLogged }) => isLogged);
+}
+
 /** The error for a publication that does not exist. */
 export function missingPublication(publication: string): PgChangesError {
   return new PgChangesError(
@@ -104,6 +147,7 @@ export class Publication {
   readonly #tables: ReadonlyMap<string, CatalogTable>;
   /** Published tables that the consumer did not pick. */
   readonly #ignored: ReadonlySet<string>;
+  readonly #deferring: readonly PgTable[];
   /** A fingerprint: a hash, the number of columns of each table, and after semicolons the marks of each table. */
   readonly shape: string;
 
@@ -112,9 +156,12 @@ export class Publication {
     const tables = all.filter((table) => names.has(nameOf(table)));
     this.#tables = new Map(tables.map((table) => [nameOf(table), table]));
     this.#ignored = new Set(all.map(nameOf).filter((name) => !names.has(name)));
+    this.#deferring = tables.filter(({ defersKey }) => defersKey);
     this.shape = [
       this.#shapeWith(tables.map(({ columns }) => columns.length)),
-      ...tables.map((table) => rewriteMarks(table).join()),
+      ...tables.map((table) =>
+        [...rewriteMarks(table), ...(table.partitioned ? partitionMarks(table.partitions) : [])].join(),
+      ),
     ].join(';');
   }
 
@@ -129,18 +176,28 @@ export class Publication {
     return new Publication(all, pick?.(all) ?? all);
   }
 
-  /** Whether a copy of that shape only lacks columns that were added without values. */
-  continues(shape: string): boolean {
-    const [layout = '', ...marks] = shape.split(';');
+  /**
+   * Whether a copy of that shape only lacks columns that were added without values. `written` are partitions that the stream
+   * has met, which may have come and gone between two checks.
+   */
+  continues(shape: string, written: readonly string[]): boolean {
+    const [layout = '', ...rest] = shape.split(';');
+    const marks = rest.map((text) => text.split(','));
     const widths = layout.split(',').slice(1).map(Number);
     const tables = [...this.#tables.values()];
     const added = tables.flatMap(({ columns }, index) => columns.slice(widths[index]));
     const isRewritten = tables.some((table, index) =>
-      marks[index]?.split(',').every((mark, place) => mark !== rewriteMarks(table)[place]),
+      marks[index]?.slice(0, 2).every((mark, place) => mark !== rewriteMarks(table)[place]),
     );
+    const present = new Set(
+      tables.flatMap(({ oid, partitions }) => [oid, ...partitions.map((one) => one.oid)]),
+    );
+    const hasPartitions =
+      written.every((oid) => present.has(oid)) &&
+      tables.every((table, index) => keepsPartitions(table, marks[index]?.slice(2) ?? []));
     // A label that is new here may have had another name in the log, so new labels count like renamed ones.
     const hasValues = added.some(({ filled, labels }) => filled || labels !== null);
-    return this.#shapeWith(widths) === layout && !hasValues && !isRewritten;
+    return this.#shapeWith(widths) === layout && !hasValues && !isRewritten && hasPartitions;
   }
 
   /** Whether the stream describes a table as the catalog did. */
@@ -150,6 +207,15 @@ export class Publication {
     const list = ({ columns }: PgTable): string =>
       JSON.stringify(columns.map(({ name, typeOid }) => [name, typeOid]));
     return list(known) === list(table);
+  }
+
+  isPartitioned(table: PgTable): boolean {
+    return this.#tables.get(nameOf(table))?.partitioned === true;
+  }
+
+  /** Whether the primary key of a table is deferrable. */
+  defersKey({ schema, name }: PgTable): boolean {
+    return this.#deferring.some((table) => table.name === name && table.schema === schema);
   }
 
   /** The primary key of a table that is read; undefined for other tables. */

@@ -2,6 +2,7 @@
 import { DeadlineError, type Deferred, deferred, type Timer } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Commit, Replay } from './core/pg-checkpoint.js';
+import { SharedKeys } from './core/pg-shared-keys.js';
 import { MalformedMessageError, type PgChange, PgoutputDecoder, type PgTable } from './core/pgoutput.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
 import type { Publication } from './pg-publication.js';
@@ -20,6 +21,8 @@ export interface Progress {
   delivered: bigint;
   /** Everything up to here is done and need not come again. */
   acknowledged: bigint;
+  /** The position that the slot takes instead, where it has to stay behind. */
+  resting?: bigint;
 }
 
 /** Committed transactions, or a part of a large one. */
@@ -43,6 +46,10 @@ interface StreamStart {
   readonly replay: Replay;
   readonly progress: Progress;
   readonly publication: Publication | undefined;
+  /** Gets the object ids of the partitions that changes come from. */
+  readonly partitions: Set<string>;
+  /** Whether the consumer takes a new copy in the place of changes that it cannot follow. */
+  readonly copiesAnew: boolean;
 }
 
 /** The stream cannot continue what the consumer has. The message says why. */
@@ -51,6 +58,7 @@ export class OutdatedError extends Error {}
 export const SET_BACK =
   'the server went back in time, as after a restore or a fail-over to a standby that was behind';
 
+const SHARED_KEY = 'rows may have shared a deferrable primary key, so their changes cannot be told apart';
 const STATUS_MS = 10_000;
 /** A consumer that is behind loses no more progress than this with its connection. */
 const ACKNOWLEDGE_MS = 50;
@@ -92,16 +100,25 @@ export class ReplicationStream {
   #count = 0;
   #isFirst = true;
   #surprises = false;
+  #keys: SharedKeys | undefined;
+  /** The server describes a partition right after the table under whose name it is published. */
+  #awaitsPartition = false;
 
   constructor(settings: ReaderSettings, start: StreamStart) {
     this.#settings = settings;
     this.#start = start;
     this.statusMs = Math.min(STATUS_MS, start.senderTimeoutMs / 3);
     const { types } = settings;
-    this.#decoder = new PgoutputDecoder(types && ((typeOid) => types.getTypeParser(typeOid)), (table) => {
-      if (start.publication?.knows(table) === false) this.#surprises = true;
-      return start.publication?.primaryKeyOf(table);
-    });
+    this.#decoder = new PgoutputDecoder(
+      types && ((typeOid) => types.getTypeParser(typeOid)),
+      (table, oid) => {
+        if (start.publication?.knows(table) === false) this.#surprises = true;
+        const isRoot = start.publication?.isPartitioned(table) === true;
+        if (this.#awaitsPartition && !isRoot) start.partitions.add(String(oid));
+        this.#awaitsPartition = isRoot;
+        return start.publication?.primaryKeyOf(table);
+      },
+    );
   }
 
   /** The next part, in order; undefined once the server has ended the stream. Rejects when the connection is lost. */
@@ -213,7 +230,7 @@ export class ReplicationStream {
       this.#sent = end;
     }
     const isDone =
-      this.#isIdle() && progress.acknowledged >= progress.delivered && end > progress.acknowledged;
+      this.#isIdle() && progress.acknowledged >= progress.delivered && end >= progress.acknowledged;
     // The slot never passes a stored checkpoint. That is how a consumer that went back in time is recognised.
     const mayPass = this.#settings.checkpoint === undefined;
     if (isDone && mayPass) progress.acknowledged = end;
@@ -227,7 +244,7 @@ export class ReplicationStream {
     this.#acknowledgeTimer?.cancel();
     this.#acknowledgeTimer = undefined;
     const { replay, progress } = this.#start;
-    const position = replay.isOver ? progress.acknowledged : 0n;
+    const position = replay.isOver ? (progress.resting ?? progress.acknowledged) : 0n;
     this.#send(position, position, wantsAnswer);
   }
 
@@ -275,7 +292,9 @@ export class ReplicationStream {
     // Three numbers of 64 bits come before the message.
     const message = this.#decoder.decode(chunk, 25);
     if (message === undefined) return;
+    this.#awaitsPartition = false;
     if (message.kind === 'begin') {
+      this.#keys = undefined;
       this.#commit = { commitPosition: message.commitPosition, committedAtMs: message.committedAtMs };
       this.#isFirst = true;
       this.#count = 0;
@@ -291,6 +310,7 @@ export class ReplicationStream {
     const { replay, progress } = this.#start;
     const verdict = replay.change(commit);
     if (verdict === 'diverged') throw new OutdatedError(SET_BACK);
+    if (this.#sharesKey(change)) throw new OutdatedError(SHARED_KEY);
     this.#count++;
     if (verdict === 'repeated') {
       // The consumer has the first parts of this transaction, and needs its end.
@@ -301,6 +321,12 @@ export class ReplicationStream {
     this.#bytes += bytes + CHANGE_OVERHEAD_BYTES;
     const { maxChanges, maxBufferedBytes } = this.#settings;
     if (this.#changes.length >= maxChanges || this.#bytes >= maxBufferedBytes / 4) this.#hand(undefined);
+  }
+
+  #sharesKey(change: PgChange): boolean {
+    const { copiesAnew, publication } = this.#start;
+    if (!copiesAnew || change.kind === 'message' || change.kind === 'truncate') return false;
+    return publication?.defersKey(change.table) === true && (this.#keys ??= new SharedKeys()).add(change);
   }
 
   /** Leaves out tables that the consumer did not pick. Only those that it picked have a `primaryKey`. */

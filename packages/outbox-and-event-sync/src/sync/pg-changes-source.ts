@@ -11,7 +11,10 @@ import {
 import type { ChangeBatch, SyncSource } from './contract.js';
 import { LogTable, pickTable } from './log-table.js';
 
-type StreamOptions = Omit<PgChangesOptions, 'signal' | 'checkpoint' | 'tables' | 'timeZone' | 'combine'>;
+type StreamOptions = Omit<
+  PgChangesOptions,
+  'signal' | 'checkpoint' | 'restorable' | 'tables' | 'timeZone' | 'combine'
+>;
 
 /** Options of {@link pgChangesSource}: those of `pgChanges`, and the table. */
 export interface PgChangesSourceOptions extends StreamOptions {

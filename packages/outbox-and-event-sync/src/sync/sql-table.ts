@@ -1,5 +1,15 @@
 /** A table as the source or the target of a synchronisation. */
-import { choiceOption, integerOption, InvalidOptionError, numberOption, optionNames } from '@quorate/runtime';
+import {
+  booleanOption,
+  choiceOption,
+  errorReporter,
+  type ErrorReportOptions,
+  integerOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  systemRuntime,
+} from '@quorate/runtime';
 import {
   quoteIdentifier,
   type SqlConnection,
@@ -12,7 +22,7 @@ import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } f
 import { mergeRows, type Rule } from './merge-rows.js';
 import type { Merge } from './merge.js';
 import { loadRows, replayChanges } from './replay-log.js';
-import { clearTables, sqlTarget, TIMEOUT_MS } from './sql-target.js';
+import { clearTables, explainConstraint, sqlTarget, TIMEOUT_MS } from './sql-target.js';
 import { borrowingSettings, useExactText } from './statements.js';
 import { ALL_KEYS, readDigests, readHashes } from './table-hashes.js';
 import { checkHistory } from './table-history.js';
@@ -22,7 +32,7 @@ import { Table } from './table.js';
 import { versionOf } from './version.js';
 
 /** Options of {@link sqlTable}. */
-export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'> {
+export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'>, ErrorReportOptions {
   /** PostgreSQL, MySQL or MariaDB. */
   readonly db: SqlDatabase;
   /** @defaultValue the connection's */
@@ -58,6 +68,12 @@ export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'> {
    * @defaultValue 30_000
    */
   readonly timeoutMs?: number;
+  /**
+   * Accepts a target that has triggers, which may do again what those of the source have done.
+   * @defaultValue false: `onError` gets `TABLE_HAS_TRIGGERS` before the first write. A plain copy of a log, without `version`
+   * or a function as `merge`, is refused with it
+   */
+  readonly allowTriggers?: boolean;
 }
 
 /** Options of {@link sqlTable} for a table with one key column and a version. */
@@ -114,6 +130,9 @@ const OPTIONS = {
   merge: true,
   batchSize: true,
   timeoutMs: true,
+  allowTriggers: true,
+  onError: true,
+  logger: true,
 } as const;
 
 /**
@@ -130,6 +149,23 @@ export function sqlTable(options: TableOptions): SqlTable {
   if (!Array.isArray(columns)) throw new InvalidOptionError('columns', columns, 'an array of names');
   for (const name of [options.table, key, version, options.columns ?? []].flat())
     quoteIdentifier(db.dialect, name);
+
+  const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
+  const report = errorReporter(systemRuntime, options);
+
+  let isWarned = allowTriggers;
+  function mergeInto(
+    tx: SqlTransaction,
+    table: Table,
+    changes: readonly Change<SqlRow>[],
+    rule: Rule,
+  ): Promise<readonly Conflict<SqlRow>[]> {
+    if (!isWarned && table.layout.triggers.length > 0) {
+      isWarned = true;
+      report(table.triggerError(), `writing to ${table.path} fires triggers`);
+    }
+    return mergeRows(tx, table, changes, rule);
+  }
 
   let known: Table | undefined;
   /** After a failure the catalog is read again, because somebody may have changed the table. */
@@ -158,7 +194,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     signal?: AbortSignal,
   ): Promise<T> => exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
   const write = (changes: readonly Change<SqlRow>[], rule: Rule): Promise<readonly Conflict<SqlRow>[]> =>
-    inTable((tx, table) => mergeRows(tx, table, changes, rule));
+    inTable((tx, table) => mergeInto(tx, table, changes, rule)).catch(explainConstraint);
 
   async function store(
     tx: SqlTransaction,
@@ -172,9 +208,10 @@ export function sqlTable(options: TableOptions): SqlTable {
     const row = log === undefined ? undefined : changes.find((change) => change.row !== undefined)?.row;
     const excused = options.columns?.filter((name) => row === undefined || name in row) ?? [];
     for (const source of tables) table.checkSource({ ...source, columns: [...source.columns, ...excused] });
+    const merges = log === undefined || table.version !== undefined || typeof merge === 'function';
+    if (!merges && !allowTriggers) table.checkNoTriggers();
     await clearTables(tx, [table], batch, () => truncated.length > 0);
-    if (log === undefined || table.version !== undefined || typeof merge === 'function')
-      return mergeRows(tx, table, changes, merge);
+    if (merges) return mergeInto(tx, table, changes, merge);
     const copy = { tables: [table], tableOf: () => table };
     return log === 'rows' ? loadRows(tx, copy, changes).then(() => []) : replayChanges(tx, copy, changes);
   }
@@ -214,9 +251,11 @@ export function sqlTable(options: TableOptions): SqlTable {
     apply(changes, outer) {
       if (outer === undefined) return write(changes, merge);
       transactionOption('tx', outer, db.dialect);
-      return outer.savepoint((tx) =>
-        borrowingSettings(tx, () => withTable(tx, (target) => mergeRows(tx, target, changes, merge))),
-      );
+      return outer
+        .savepoint((tx) =>
+          borrowingSettings(tx, () => withTable(tx, (target) => mergeInto(tx, target, changes, merge))),
+        )
+        .catch(explainConstraint);
     },
     repair: (changes) => write(changes, 'version'),
     digests: () =>

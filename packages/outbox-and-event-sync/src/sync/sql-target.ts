@@ -14,6 +14,7 @@ import {
 } from '@quorate/sql';
 import { withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
+import { uniqueConflict } from './merge-rows.js';
 import { useExactText, verb } from './statements.js';
 import { historyToSave, savedHistory } from './table-history.js';
 import type { Table } from './table.js';
@@ -93,20 +94,22 @@ export function sqlTarget(
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
     receive: (name, batch, after, call) =>
-      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)).catch(explainForeignKey),
+      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)).catch(explainConstraint),
     receiveWhole: (name, batches, after, call) =>
       db
         .transaction((tx) => storeAll(tx, name, batches, after), { ...limits(call), retry: 0 })
-        .catch(explainForeignKey),
+        .catch(explainConstraint),
   };
 }
 
-/** Says what to do about a violated foreign key. It belongs around a whole transaction, as a deferred key objects at the commit. */
-export function explainForeignKey(cause: unknown): never {
+/** Says what to do about a violated key. It belongs around a whole transaction, as a deferred key objects at the commit. */
+export function explainConstraint(cause: unknown): never {
+  if (cause instanceof OutboxError) throw cause;
+  if (isUniqueViolation(cause)) throw uniqueConflict('the copy', cause);
   if (!isForeignKeyViolation(cause)) throw cause;
   throw new OutboxError(
     'FOREIGN_KEY_CONFLICT',
-    `a foreign key of the copy refuses a change: ${describeError(cause)}. Copy parents before their children. ` +
+    `a foreign key of the copy refuses a change: ${describeError(cause)}. Copy parents before their children, and delete children first. ` +
       'If tables refer to themselves or each other, drop the key in the copy and add it again after the load; ' +
       'for a first load from the log into PostgreSQL, `grant set on parameter session_replication_role` does too',
     { cause },

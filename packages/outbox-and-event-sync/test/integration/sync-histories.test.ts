@@ -86,6 +86,28 @@ it("a target that was set back or emptied is copied anew, and a stranger's is le
   expect(await rowsOf(copy)).toEqual([[1, 'theirs']]);
 });
 
+it('a slot that rests behind the last transaction is accepted only with its mark', async () => {
+  const { source, copy, log, reports, to } = await setUp();
+  const first = follow(source, to, { ...log, timeoutMs: 6_000 });
+  await first.caughtUp();
+  const [[end] = []] = await source.sql('select pg_current_wal_insert_lsn()::text');
+  await source.sql(`create table noise as select generate_series(1, 5000)`);
+  const passed = `select from pg_replication_slots where slot_name = '${log.slot}' and confirmed_flush_lsn > '${String(end)}'`;
+  await expect.poll(() => source.sql(passed), { timeout: 40_000 }).toHaveLength(1);
+  await first.stop();
+  const idle = (await to.position(log.slot)) ?? '';
+  // The same positions, from a history whose last transaction was another one.
+  const foreign = idle.replace(/\d+$/, (ms) => String(Number(ms) + 1));
+  const [[confirmed] = []] = await source.sql(
+    `select (confirmed_flush_lsn - '0/0')::text from pg_replication_slots where slot_name = '${log.slot}'`,
+  );
+  expect(BigInt(String(confirmed))).toBeLessThanOrEqual(BigInt(idle.split(' ')[4] ?? ''));
+  await copy.sql(`update sync_position set position = '${foreign}'; delete from item where id = 1`);
+  await follow(source, to, log).caughtUp();
+  expect(await rowsOf(copy)).toEqual(await rowsOf(source));
+  expect(reports.join()).toContain('another history');
+});
+
 it('a promoted standby that was behind is copied anew, and another server is refused', async () => {
   const { source, copy, log, reports, to } = await setUp();
   await using standby = await startStandby(server);

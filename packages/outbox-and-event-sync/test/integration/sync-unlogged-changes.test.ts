@@ -1,4 +1,4 @@
-// What the log does not carry: rewritten tables, labels of enums, generated columns, and an order for rows in a cycle.
+// What the log does not carry: rewritten tables, partitions, labels of enums, generated columns, and an order for rows in a cycle.
 import { main } from '@quorate/outbox-and-event-sync/cli';
 import { sqlTable, sqlTables } from '@quorate/outbox-and-event-sync/sync';
 import { isolated } from '@quorate/testing';
@@ -15,6 +15,8 @@ it.each([
   ['a table', ''],
   ['a partitioned table', 'partition by range (id); create table part partition of t default'],
 ])('%s is loaded anew after a change of values that the log lacks, and only then', async (_, parts) => {
+  // A new file of a partition may be a TRUNCATE of it alone.
+  const newFiles = parts === '' ? 0 : 1;
   const [source, copy] = await two();
   await copy.sql('create table t (id int primary key, n int, moods text, s int)');
   await source.sql(`create type mood as enum ('a', 'b'); create domain moods as mood[];
@@ -33,15 +35,87 @@ it.each([
   await loadsAfter('select');
   for (const [statement, loads] of [
     ['alter table t add s int default random() * 100; alter table t alter s drop default', 1],
-    ['vacuum full t', 0],
+    ['vacuum full t', newFiles],
     ['alter table t alter n set default 3', 0],
-    [`truncate t; insert into t values (2, 2, '{a,b}')`, 0],
+    [`truncate t; insert into t values (2, 2, '{a,b}')`, newFiles],
     ['alter table t alter n type int using n * 100', 1],
     [`alter type mood rename value 'a' to 'z'`, 1],
   ] as const) {
     expect(await loadsAfter(statement), statement).toBe(loads);
     expect(await rowsOf(copy), statement).toEqual(await source.sql('select id, n, moods::text, s from t'));
   }
+});
+
+/** Runs statements while nobody follows, catches up, compares, and returns the number of new loads. */
+function loader(source: Place, copy: Place, to = sqlTables({ db: copy.db })) {
+  let loads = 0;
+  const onError = ({ message }: Error) => void (loads += Number(message.includes('COPY_OUTDATED')));
+  const log = { ...logOf(source), onError };
+  return async (statements: string) => {
+    loads = 0;
+    await source.sql(statements);
+    const run = follow(source, to, log);
+    await run.caughtUp();
+    await run.stop();
+    expect(await rowsOf(copy), statements).toEqual(await rowsOf(source));
+    return loads;
+  };
+}
+
+it('partitions that bring or take rows cause a new load, and new empty ones do not', async () => {
+  const [source, copy] = await two();
+  await copy.sql('create table t (id int primary key, n int)');
+  const loadsAfter = loader(source, copy);
+  const part = (id: number) => `create table p${id} partition of t for values in (${id})`;
+  const apart = (id: number) => `create table p${id} (like t including all)`;
+  const attach = (id: number) => `alter table t attach partition p${id} for values in (${id})`;
+  await loadsAfter(`create table t (id int primary key, n int default 0) partition by list (id);
+    ${part(1)}; ${part(2)}; insert into t values (1), (2); create publication p for table t with (publish_via_partition_root)`);
+  for (const [statements, loads] of [
+    [`${part(3)}; insert into t values (3)`, 0],
+    [`${apart(4)}; ${attach(4)}`, 0],
+    ['insert into t values (4); analyze t', 0],
+    [`${apart(5)}; insert into p5 values (5); ${attach(5)}`, 1],
+    ['truncate p1', 1],
+    [`alter table t detach partition p2; update p2 set n = 7; ${attach(2)}`, 1],
+    ['alter table t detach partition p2', 1],
+    ['drop table p3', 1],
+    [`${part(6)}; insert into t values (6); drop table p6`, 1],
+  ] as const)
+    expect(await loadsAfter(statements), statements).toBe(loads);
+});
+
+it('rows that share a deferrable key for a moment are loaded anew', async () => {
+  const [source, copy] = await two();
+  await copy.sql('create table t (id int primary key, n int)');
+  const loadsAfter = loader(source, copy, sqlTable({ db: copy.db, table: 't', version: 'n' }));
+  await loadsAfter(`create table t (id int primary key deferrable initially deferred, n int);
+    alter table t replica identity full; insert into t values (1, 1), (2, 2), (3, 3); create publication p for table t`);
+  expect(await loadsAfter('update t set id = id + 1')).toBe(1);
+  expect(await loadsAfter('insert into t values (2, 9); delete from t where n = 1')).toBe(1);
+  expect(await loadsAfter('update t set id = id + 10; update t set n = n + 1')).toBe(0);
+});
+
+it('a table as a target tells of its triggers and explains its foreign keys', async () => {
+  const [source, copy] = await two();
+  await source.sql('create table t (id int primary key, n int); create publication p for table t');
+  await copy.sql(`create table t (id int primary key, n int references t);
+    create trigger same before update on t for each row execute function suppress_redundant_updates_trigger()`);
+  const reports: string[] = [];
+  const options = { db: copy.db, table: 't', onError: ({ message }: Error) => void reports.push(message) };
+  const row = (id: number, n: number) => [{ key: String(id), version: undefined, row: { id, n } }];
+  await expect(follow(source, sqlTable(options)).caughtUp()).rejects.toThrow(/TABLE_HAS_TRIGGERS/);
+  await sqlTable({ ...options, allowTriggers: true }).apply(row(1, 1));
+  expect(reports).toEqual([]);
+
+  const table = sqlTable(options);
+  const refused = { code: 'FOREIGN_KEY_CONFLICT' };
+  await expect(table.apply(row(2, 9))).rejects.toMatchObject(refused);
+  await expect(table.repair(row(2, 9))).rejects.toMatchObject(refused);
+  await expect(copy.db.transaction((tx) => table.apply(row(2, 9), tx))).rejects.toMatchObject(refused);
+  await table.apply(row(2, 1));
+  expect(await rowsOf(copy)).toHaveLength(2);
+  expect(reports).toEqual([expect.stringMatching(/TABLE_HAS_TRIGGERS.*same/)]);
 });
 
 it('a rewrite is noticed while the stream runs and no row follows', async () => {

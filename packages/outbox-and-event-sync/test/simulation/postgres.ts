@@ -35,8 +35,8 @@ export const newDisk = (system: string): Disk => ({
   slot: undefined,
 });
 
-/** All transactions are as long, so that two histories use the same positions. */
-const RECORD_BYTES = 100;
+/** All transactions are as long, so that two histories use the same positions, and so long that idle slots move on. */
+const RECORD_BYTES = 10_000;
 const lsn = (position: number) => `0/${position.toString(16)}`;
 
 export class SimulatedPostgres {
@@ -278,7 +278,7 @@ const TABLE = {
     filter: null,
     root: null,
   },
-  ...{ unpublished: [], parents: [], files: ['7'], primaryKey: ['id'] },
+  ...{ unpublished: [], parents: [], files: ['7'], partitions: [], primaryKey: ['id'] },
   columns: ['id', 'value'].map((name) => ({
     name,
     typeOid: 25,

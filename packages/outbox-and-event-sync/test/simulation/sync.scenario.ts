@@ -134,7 +134,6 @@ async function run(simulation: Simulation): Promise<void> {
   at(() => server.connections.forEach((connection) => (connection.isSilent = true)));
   nemesis(simulation, { durationMs: DURATION_MS, faults: ['crash'] });
   let systems = 1;
-  let reusedTimelines = 0;
   const replaceSource = (disk: Disk, writes: number) => {
     server.restart(disk);
     // The new history may pass the positions of the old one before anybody looks.
@@ -164,7 +163,6 @@ async function run(simulation: Simulation): Promise<void> {
           const backup = structuredClone(server.disk);
           return () => {
             const disk = restored(backup, simulation.random());
-            if (disk.timeline <= server.disk.timeline) reusedTimelines++;
             replaceSource(disk, simulation.random() < 0.5 ? 0 : 60);
           };
         },
@@ -176,11 +174,7 @@ async function run(simulation: Simulation): Promise<void> {
         swap: () => (world.copy = stranger()),
         snapshot() {
           const backup = structuredClone(world.copy);
-          return () => {
-            world.copy = backup;
-            // The manual's limit: after restores of both sides, a position may fit the wrong history. The operator drops the slot.
-            if (reusedTimelines > 0) server.restart({ ...server.disk, slot: undefined });
-          };
+          return () => void (world.copy = backup);
         },
       },
     ],

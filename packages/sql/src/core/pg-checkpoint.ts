@@ -9,7 +9,11 @@
  * log ─────────┼───── skipped ────────●─── nothing ────┼───── delivered ─────▶
  *                              must come again, with the same commit time
  * ```
+ *
+ * A slot that has passed that transaction cannot send it again. So it waits before it, and later rests only at positions that
+ * are marked with a hash of it.
  */
+import { createHash } from 'node:crypto';
 
 /** Identifies a transaction within and across histories. */
 export interface Commit {
@@ -38,6 +42,8 @@ export interface Checkpoint extends History {
 }
 
 const UNKNOWN = -1;
+/** One position in so many has the mark of a transaction. A slot is at most as many bytes behind. */
+const MARK_BYTES = 65_536n;
 const FORMAT =
   /^pg1 (\d+\/\d+) (\d+) (\S+) (\d+) (\d+)@(-?\d+)(?: part (\d+)@(-?\d+) (\d+))?(?: copying (\S+))?$/;
 
@@ -95,6 +101,26 @@ export function trustedAt(history: History, shape: string, position: bigint): Ch
 /** The furthest byte of the log that a checkpoint relies on. */
 export function reachOf({ position, part }: Checkpoint): bigint {
   return part === undefined ? position : part.commitPosition + 1n;
+}
+
+/** The furthest position that a slot may take, so that it still proves the history of a checkpoint. */
+export function restingPlace({ position, last }: Checkpoint): bigint {
+  const marked = position - ((position + MARK_BYTES - markOf(last)) % MARK_BYTES);
+  return marked > startOf(last) ? marked : startOf(last);
+}
+
+/** Whether a slot at `confirmed` sends the last transaction of a checkpoint again, or has its mark. */
+export function restsAt({ last }: Checkpoint, confirmed: bigint): boolean {
+  return confirmed <= startOf(last) || confirmed % MARK_BYTES === markOf(last);
+}
+
+/** Before the first transaction, `last` stands for the byte before the slot's beginning. */
+function startOf({ commitPosition, committedAtMs }: Commit): bigint {
+  return committedAtMs > 0 ? commitPosition : commitPosition + 1n;
+}
+
+function markOf({ commitPosition, committedAtMs }: Commit): bigint {
+  return BigInt(createHash('sha256').update(`${commitPosition}@${committedAtMs}`).digest().readUInt16BE());
 }
 
 /** Reads a position as PostgreSQL writes it, such as `16/B374D848`. */

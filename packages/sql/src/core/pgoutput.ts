@@ -70,7 +70,7 @@ export class MalformedMessageError extends SqlError {
   }
 }
 
-type PrimaryKeyOf = (table: PgTable) => readonly string[] | undefined;
+type PrimaryKeyOf = (table: PgTable, oid: number) => readonly string[] | undefined;
 
 interface KnownTable extends PgTable {
   /** One for each column; undefined where the text stays as it is. */
@@ -177,7 +177,7 @@ export class PgoutputDecoder {
     const parserOf = this.#parserOf;
     const parsers = parserOf === undefined ? undefined : columns.map(({ typeOid }) => parserOf(typeOid));
     const table = { schema: schema === '' ? 'pg_catalog' : schema, name, columns, parsers };
-    const primaryKey = this.#primaryKeyOf?.(table);
+    const primaryKey = this.#primaryKeyOf?.(table, id >>> 0);
     this.#tables.set(id, primaryKey === undefined ? table : { ...table, primaryKey });
   }
 
