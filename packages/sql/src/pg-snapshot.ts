@@ -12,6 +12,9 @@ import { createSlot, dropSlot, type Server, surviveFailOver } from './pg-slot.js
 const INSUFFICIENT_PRIVILEGE = '42501';
 /** The rows of a first fetch, whose size is not known yet. */
 const FIRST_ROWS = 32;
+/** After a large page the consumer has this long to pass it on, so that the next is parsed while it waits, not before. */
+const HEAD_START_MS = 5;
+const LARGE_PAGE_ROWS = 1_000;
 const FINISH_MS = 500;
 
 /**
@@ -76,7 +79,7 @@ export async function* copyTables(
 async function* pages(
   session: ReplicationSession,
   query: string,
-  { maxChanges, maxBufferedBytes, types, health }: ReaderSettings,
+  { maxChanges, maxBufferedBytes, types, health, runtime }: ReaderSettings,
 ): AsyncGenerator<PgRow[], void, undefined> {
   let bytes = 0;
   const parserOf: ParserOf = (typeOid) => {
@@ -94,9 +97,17 @@ async function* pages(
   await session.query(`declare quorate_copy no scroll cursor for ${query}`);
   for (let rows = await fetch(FIRST_ROWS); rows.length > 0;) {
     health.succeeded();
-    const next = fetch((rows.length * maxBufferedBytes) / 4 / bytes);
-    yield rows;
-    rows = await next;
+    const count = (rows.length * maxBufferedBytes) / 4 / bytes;
+    let next: Promise<PgRow[]> | undefined;
+    const fetchNext = (): Promise<PgRow[]> => (next ??= fetch(count));
+    if (rows.length < LARGE_PAGE_ROWS) void fetchNext();
+    const timer = next === undefined ? runtime.setTimer(HEAD_START_MS, () => void fetchNext()) : undefined;
+    try {
+      yield rows;
+    } finally {
+      timer?.cancel();
+    }
+    rows = await fetchNext();
   }
   await session.query('close quorate_copy');
 }

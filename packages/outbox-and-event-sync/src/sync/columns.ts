@@ -149,6 +149,7 @@ function wallClock(date: Date, kind: Kind): string {
 /** The parameter that writes a value to a column. Throws `VALUE_DOES_NOT_FIT` where the server would round it in silence. */
 export function toParameter(column: Column, value: unknown, table: string): unknown {
   const { dialect, kind } = column;
+  if (typeof value === 'string' && dialect === 'postgres' && takesAnyText(column)) return value;
   const isOwnDate = value instanceof Date && exactText(value) === undefined;
   if (dialect === 'mysql' && isOwnDate && kind !== 'instant') return value;
   if (dialect === 'mysql' && value instanceof Uint8Array && exactText(value) === undefined) return value;
@@ -165,6 +166,13 @@ export function toParameter(column: Column, value: unknown, table: string): unkn
       `column ${column.name} of ${table} would round ${describeValue(text)}; give it a type with as many digits as the source's`,
     );
   return dialect === 'postgres' ? text : forMysql(column, text, typeof value === 'string');
+}
+
+/** Whether PostgreSQL itself refuses every text that the column cannot hold exactly. */
+function takesAnyText({ kind, scale, length }: Column): boolean {
+  return (
+    scale === undefined && length === undefined && kind !== 'date' && kind !== 'float4' && kind !== 'float8'
+  );
 }
 
 /** Both servers refuse a text that is too long, unless the excess is spaces. */

@@ -48,6 +48,8 @@ export interface ChangeBatch<Row> {
   readonly expectsEmpty?: boolean;
   /** The next batch continues this one, and readers of the target should see both or neither. */
   readonly more?: boolean;
+  /** A part of a load that begins anew if it is interrupted. It need not survive a crash before a batch without this does. */
+  readonly provisional?: boolean;
   /** The changes come from a log, each exactly once: `rows` of a full load, or `changes` in the order in which they were made. */
   readonly log?: 'rows' | 'changes';
   /** The source's tables, if it has any. */

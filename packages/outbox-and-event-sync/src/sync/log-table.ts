@@ -90,6 +90,13 @@ export class LogTable {
 
   /** Appends the changes that stand for one of the log. */
   convert(change: Extract<PgChange, { readonly table: PgTable }>, changes: Change<SqlRow>[]): void {
+    if (change.kind === 'insert' && this.#version === undefined) {
+      // All rows of a load come this way, which builds no object but the change.
+      const key = this.#key.length > 0 ? this.#keyOf(change.row) : '';
+      const row = this.#parsed(change.table, change.row);
+      changes.push({ key, version: undefined, row, table: this.id, inserted: true });
+      return;
+    }
     const table = this.#version === undefined ? { table: this.id } : undefined;
     const old = change.kind === 'insert' ? undefined : change.old;
     const deletion = (key: string): Change<SqlRow> => ({ key, version: undefined, row: undefined, ...table });

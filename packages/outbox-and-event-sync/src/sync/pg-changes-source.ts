@@ -117,6 +117,7 @@ function logSource(
             position === undefined &&
             (form === 'many' || batch.again === true) && { expectsEmpty: true }),
           more: batch.position === undefined && (isReload || !batch.snapshot),
+          ...(batch.snapshot && batch.position === undefined && { provisional: true }),
           log: batch.snapshot ? 'rows' : 'changes',
           tables: tables.map((table) => table.describe()),
           position: (position = batch.checkpoint ?? ''),

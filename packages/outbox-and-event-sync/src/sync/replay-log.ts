@@ -51,8 +51,10 @@ export async function loadRows(
         // The rows may still come in an order that the keys accept.
         if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       });
-  for (const table of tables) {
-    const rows = tables.length === 1 ? changes : changes.filter((change) => tableOf(change) === table);
+  const byTable = new Map(tables.map((table): [Table, Change<SqlRow>[]] => [table, []]));
+  for (const change of changes) byTable.get(tableOf(change))?.push(change);
+  for (const [table, rows] of byTable) {
+    if (rows.length === 0) continue;
     await insertRows(tx, hasCycle ? table.unchecked() : table, rows).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });

@@ -69,6 +69,9 @@ export function sqlTarget(
       for (const conflict of await store(tx, batch)) conflicts.push(conflict);
       last = batch;
     }
+    // The last commit of the load waits for the disk, and with that for all before it.
+    if (last?.provisional === true && db.dialect === 'postgres')
+      await tx.query('set local synchronous_commit = off');
     await tx.query(UPDATE, [last?.position ?? after, name]);
     if (last?.history !== undefined) {
       const isNew = (await read(tx, historyName(name), 'for update')) === undefined;

@@ -1,4 +1,6 @@
 /** Statements on many rows, under settings that keep every value exact, whatever the connection's own are. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { describeValue } from '@quorate/runtime/internal';
 import type { ServerDialect, SqlConnection, SqlRow } from '@quorate/sql';
 import { type Column, toParameter } from './columns.js';
 
@@ -15,6 +17,8 @@ const POSTGRES_SETTINGS = {
   extra_float_digits: '3',
   bytea_output: 'hex',
 };
+const SPECIAL = /["\\\ud800-\udfff]/;
+const HALF_CHARACTER = /\p{Surrogate}/u;
 const MYSQL_SETTINGS = [`time_zone = '+00:00'`, `sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO'`];
 const MYSQL_MAX_ROWS = 512;
 const MYSQL_MAX_PARAMETERS = 60_000;
@@ -81,21 +85,43 @@ export async function overRows(
     for (const row of found) result.rows.push(row);
     result.rowCount += rowCount;
   };
+  if (table.dialect === 'postgres') {
+    // The subquery keeps the planner from parsing each array once more.
+    const list = columns.map(
+      ({ type }, index) => `unnest((select $${index + 1}::text)::text[])::${type} as c${index}`,
+    );
+    if (rows.length > 0)
+      await run(
+        `select ${list.join(', ')}`,
+        columns.map((column, index) => arrayOf(table, column, rows, index)),
+      );
+    return result;
+  }
   const tuples = rows.map((row) =>
     columns.map((column, index) => toParameter(column, row[index], table.path)),
   );
-  if (table.dialect === 'postgres') {
-    const list = columns.map(({ type }, index) => `(r ->> ${index})::${type} as c${index}`).join(', ');
-    const query = `select ${list} from jsonb_array_elements($1::text::jsonb) as r`;
-    if (tuples.length > 0) await run(query, [JSON.stringify(tuples)]);
-    return result;
-  }
   const tuple = `(${columns.map((column) => (compared ? mysqlParameter(column) : '?')).join(', ')})`;
   for (let from = 0; from < tuples.length;) {
     const part = tuples.slice(from, (from += partSize(tuples, from)));
     await run(part.map(() => tuple).join(', '), part.flat());
   }
   return result;
+}
+
+/** The values of one column as an array of texts, which PostgreSQL reads much faster than JSON. */
+function arrayOf(table: Table, column: Column, rows: readonly (readonly unknown[])[], index: number): string {
+  const elements = rows.map((row) => {
+    const text = toParameter(column, row[index], table.path) as string | null;
+    if (text === null) return 'NULL';
+    if (!SPECIAL.test(text)) return `"${text}"`;
+    if (HALF_CHARACTER.test(text))
+      throw new OutboxError(
+        'VALUE_DOES_NOT_FIT',
+        `column ${column.name} of ${table.path} cannot hold ${describeValue(text)}; remove its half of a surrogate pair`,
+      );
+    return `"${text.replace(/["\\]/g, '\\$&')}"`;
+  });
+  return `{${elements.join()}}`;
 }
 
 /** Parts are powers of two, so that the client prepares few statements. */

@@ -159,24 +159,29 @@ interface Group {
 
 function groupsOf(table: Table, changes: Changes): Group[] {
   const { writable } = table;
-  const inKey = writable.map(({ name }) => table.key.findIndex((column) => column.name === name));
+  const places = writable.map(({ name }, index) => ({
+    name,
+    index,
+    inKey: table.key.findIndex((column) => column.name === name),
+    isVersion: name === table.version?.name,
+  }));
   const groups = new Map<string, Group>();
   for (const { key, version, row = {} } of changes) {
     const parts = table.key.length === 0 ? [] : table.splitKey(key);
-    const values: unknown[] = [];
     let lacking = '';
-    for (const [index, { name }] of writable.entries()) {
-      const value =
-        parts[inKey[index] ?? -1] ?? (name === table.version?.name ? (version ?? row[name]) : row[name]);
+    const values = places.map(({ name, index, inKey, isVersion }) => {
+      const value = inKey >= 0 ? parts[inKey] : isVersion ? (version ?? row[name]) : row[name];
       if (value === undefined) lacking += `,${index},`;
-      else values.push(value);
-    }
+      return value;
+    });
     let group = groups.get(lacking);
     if (group === undefined) {
       group = { columns: writable.filter((_, index) => !lacking.includes(`,${index},`)), rows: [], keys: [] };
       groups.set(lacking, group);
     }
-    group.rows.push(values);
+    group.rows.push(
+      values.length === group.columns.length ? values : values.filter((value) => value !== undefined),
+    );
     group.keys.push(key);
   }
   return [...groups.values()];
