@@ -8,6 +8,10 @@ import { OutboxError } from '../errors.js';
  * - `BROKER_REFUSED`: it answered that it does not take the message, such as a queue that is full.
  * - `NO_SUBSCRIBER`: no group would get the message. Subscribe or `declare` first.
  * - `BROKER_CLOSED`: `close()` was called.
+ * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server
+ *   keep messages longer.
+ * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work goes on; change the setting that the
+ *   message names.
  */
 export class BrokerError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#BrokerError';

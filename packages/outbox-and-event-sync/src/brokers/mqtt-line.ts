@@ -25,6 +25,26 @@ export interface MqttBrokerClient {
 const NO_MATCHING_SUBSCRIBERS = 16;
 /** The most bytes of a PUBLISH without properties, besides its topic and payload. */
 const PUBLISH_HEADER_BYTES = 10;
+/** How long acknowledgements wait for that of an earlier message. */
+const OVERTAKE_MS = 250;
+
+/** The part of a CONNACK that the broker reads. */
+interface Connack {
+  readonly sessionPresent?: boolean;
+  readonly properties?: {
+    readonly receiveMaximum?: number;
+    readonly maximumPacketSize?: number;
+    readonly sessionExpiryInterval?: number;
+  };
+}
+
+/** A message that is not acknowledged yet. */
+interface Received {
+  readonly id: number;
+  isDone: boolean;
+  /** Whether later acknowledgements have stopped waiting for it. */
+  isOvertaken: boolean;
+}
 
 /** A connection, from its beginning to its end: it never connects again. */
 export class Line {
@@ -32,8 +52,13 @@ export class Line {
   readonly #connected = deferred();
   /** Ids of messages that were confirmed, and that nobody has subscribed to. */
   readonly #unmatched = new Set<number>();
-  /** Messages that were received, in their order. Acknowledgements must have the same (MQTT 5, section 4.6). */
-  readonly #received: { readonly id: number; isDone: boolean }[] = [];
+  /**
+   * Messages that were received, in their order. Acknowledgements should have the same (MQTT 5, section 4.6), but then one
+   * message that fails would use up the Receive Maximum and stop all keys. So they wait for it only briefly.
+   */
+  #received: Received[] = [];
+  #overtaking: { cancel(): void } | undefined;
+  readonly #listeners = new Map<string, (text: string) => void>();
   readonly #waiting: (() => void)[] = [];
   /** How many more messages the server takes before it has confirmed others: its Receive Maximum. */
   #quota = 65_535;
@@ -42,27 +67,35 @@ export class Line {
   #closed: Promise<void> | undefined;
   readonly lost: AbortSignal = this.#lost.signal;
   readonly connected: Promise<void>;
+  /** The server's answer to the connection. */
+  connack: Connack = {};
 
   constructor(
     readonly client: MqttBrokerClient,
     readonly limit: { readonly deadlines: Deadlines; readonly timeoutMs: number },
+    /** Whether messages wait for this client. None of those is acknowledged unless it was handled. */
+    readonly hasSession: boolean,
     receive: ((message: MqttMessage, line: Line) => void) | undefined,
   ) {
     // Each packet is small and awaited, so Nagle's algorithm would only delay it.
     client.stream.setNoDelay?.();
-    // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
     client.handleMessage = (message, done) => {
+      const listener = this.#listeners.get(dotless(message.topic));
+      if (listener !== undefined || !this.hasSession) {
+        done();
+        listener?.(Buffer.from(message.payload).toString());
+        return;
+      }
       if (message.messageId !== undefined) receive?.(message, this);
+      // Without an error the client would acknowledge the message now, and with none it would wait with the next one.
       done(new Error('acknowledged later'));
     };
-    client.on(
-      'connect',
-      ({ properties }: { properties?: { receiveMaximum?: number; maximumPacketSize?: number } }) => {
-        this.#quota = properties?.receiveMaximum ?? this.#quota;
-        this.#maxPacketBytes = properties?.maximumPacketSize ?? this.#maxPacketBytes;
-        this.#connected.resolve();
-      },
-    );
+    client.on('connect', (connack: Connack) => {
+      const { properties } = (this.connack = connack);
+      this.#quota = properties?.receiveMaximum ?? this.#quota;
+      this.#maxPacketBytes = properties?.maximumPacketSize ?? this.#maxPacketBytes;
+      this.#connected.resolve();
+    });
     client.on('packetreceive', (packet: { cmd: string; messageId?: number; reasonCode?: number }) => {
       if (packet.cmd === 'puback' && packet.reasonCode === NO_MATCHING_SUBSCRIBERS)
         this.#unmatched.add(packet.messageId ?? 0);
@@ -136,9 +169,20 @@ export class Line {
     await this.#answer(this.client.subscribeAsync(filters, { qos: 1 }));
   }
 
-  /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged. */
+  /** Subscribes to topics whose messages are acknowledged as they arrive. */
+  async listen(topics: readonly string[], listener: (text: string) => void): Promise<void> {
+    for (const topic of topics) this.#listeners.set(dotless(topic), listener);
+    await this.subscribe([...topics]);
+  }
+
+  async ignore(topic: string): Promise<void> {
+    this.#listeners.delete(dotless(topic));
+    await this.#answer(this.client.unsubscribeAsync(topic));
+  }
+
+  /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged or overtaken. */
   readonly acknowledgement = ({ messageId: id = 0 }: MqttMessage): (() => Promise<void>) => {
-    const message = { id, isDone: false };
+    const message = { id, isDone: false, isOvertaken: false };
     this.#received.push(message);
     return () => {
       message.isDone = true;
@@ -148,17 +192,39 @@ export class Line {
 
   /** Acknowledgements of one turn of the event loop share a write. */
   readonly #acknowledgeDone = coalesce<undefined, undefined>(() => {
-    const open = this.#received.findIndex(({ isDone }) => !isDone);
-    const done = this.#received.splice(0, open === -1 ? this.#received.length : open);
+    const open = this.#received.findIndex(({ isDone, isOvertaken }) => !isDone && !isOvertaken);
+    const ahead = this.#received.splice(0, open === -1 ? this.#received.length : open);
+    const done = ahead.filter(({ isDone }) => isDone);
+    this.#overtakeSoon();
+    this.#received = [...ahead.filter(({ isDone }) => !isDone), ...this.#received];
     // PUBACK with two bytes that follow, and no reason code: success.
     if (done.length > 0 && this.#closed === undefined)
       this.client.stream.write(Buffer.from(done.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
     return Promise.resolve([]);
   });
 
+  /** Lets the acknowledgements that wait now pass their predecessors, if those take long. */
+  #overtakeSoon(): void {
+    if (this.#overtaking !== undefined || this.#closed !== undefined) return;
+    const last = this.#received.findLastIndex(({ isDone }) => isDone);
+    if (last === -1) return;
+    const slow = this.#received.slice(0, last);
+    this.#overtaking = this.limit.deadlines.setTimer(OVERTAKE_MS, () => {
+      this.#overtaking = undefined;
+      for (const message of slow) message.isOvertaken = true;
+      void this.#acknowledgeDone(undefined);
+    });
+  }
+
   close(): Promise<void> {
+    this.#overtaking?.cancel();
     // The client may never report its own end when the connection is lost meanwhile.
     this.#closed ??= this.#answer(this.client.endAsync(this.lost.aborted)).catch(() => undefined);
     return this.#closed;
   }
+}
+
+/** RabbitMQ delivers each dot of a topic as a slash. */
+function dotless(topic: string): string {
+  return topic.replaceAll('.', '/');
 }

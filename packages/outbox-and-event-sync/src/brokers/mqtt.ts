@@ -5,13 +5,18 @@
  */
 import {
   booleanOption,
+  DeadlineError,
   deferred,
+  errorCode,
+  errorReporter,
+  type ErrorReporter,
   identifierOption,
   integerOption,
   numberOption,
   onAbort,
   optionNames,
   randomId,
+  retry,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
@@ -31,6 +36,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
 import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
+import { Presence } from './mqtt-presence.js';
 import { timeoutOption } from './timeout.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
@@ -61,7 +67,7 @@ export interface MqttBrokerOptions extends BrokerOptions {
    */
   readonly member?: string;
   /**
-   * How long messages wait for a group that is away, in seconds.
+   * How long messages wait for a group that is away, in seconds. `onError` hears of a server that grants less.
    * @defaultValue 604_800, a week
    */
   readonly sessionExpirySeconds?: number;
@@ -88,6 +94,8 @@ export interface MqttBrokerOptions extends BrokerOptions {
 
 /** The room for ids, keys and the packet's header. */
 const ENVELOPE_BYTES = 4_096;
+/** The longest wait for the answer of a session's holder. */
+const ANSWER_MS = 2_000;
 
 /**
  * MQTT 5 as a broker: `mqttBroker((options) => connect('mqtt://localhost', options))` with `connect` of `mqtt`.
@@ -113,7 +121,8 @@ export function mqttBroker<T extends object = Topics>(
     onError: true,
     logger: true,
   });
-  const driver = new MqttDriver(connect, common.runtime ?? systemRuntime, {
+  const { runtime = systemRuntime } = common;
+  const driver = new MqttDriver(connect, runtime, errorReporter(runtime, common), {
     prefix: encode(identifierOption('prefix', prefix ?? 'quorate')),
     member: member === undefined ? undefined : encode(identifierOption('member', member)),
     expiry: integerOption('sessionExpirySeconds', sessionExpirySeconds ?? 604_800, {
@@ -143,14 +152,24 @@ class MqttDriver implements BrokerDriver {
   readonly capabilities;
   readonly #lines = new Set<Line>();
   readonly #deadlines: Deadlines;
+  readonly #presence: Presence;
+  readonly #warnings = new Set<string>();
   #publisher: Promise<Line> | undefined;
 
   constructor(
     readonly connect: (options: MqttConnectOptions) => MqttBrokerClient,
     readonly runtime: Runtime,
+    readonly report: ErrorReporter,
     readonly settings: Settings,
   ) {
     this.#deadlines = new Deadlines(runtime);
+    const answerMs = Math.min(ANSWER_MS, settings.leaseMs);
+    this.#presence = new Presence(runtime, `${settings.prefix}-members`, answerMs, () => {
+      this.#warn(
+        'the server does not tell when nobody subscribes (reason code 16), or a client watches all topics, so a message ' +
+          'that no group waits for counts as published; declare each group before you publish for it',
+      );
+    });
     this.capabilities = { order: 'group', maxBytes: settings.maxBytes - ENVELOPE_BYTES } as const;
   }
 
@@ -168,15 +187,23 @@ class MqttDriver implements BrokerDriver {
   readonly declare: BrokerDriver['declare'] = async (topics, group, ordered) => {
     const session = this.#session(group, ordered);
     const publisher = await this.#publishing();
-    // Connecting to a session that is in use would interrupt its holder.
-    const held = await Promise.all(topics.map((topic) => publisher.publish(session.markerOf(topic), '')));
-    if (!held.includes(false)) return;
-    const line = await this.#open({ session: session.id, receiveMaximum: 1 });
-    try {
-      await line.subscribe(topics.map(session.filterOf));
-    } finally {
-      await line.close();
-    }
+    const declareOnce = async (): Promise<void> => {
+      // Connecting to a session that is in use would interrupt its holder.
+      if (await this.#presence.isHeld(publisher, topics.map(session.markerOf))) return;
+      const line = await this.#open({ session: session.id, receiveMaximum: 1 });
+      try {
+        await line.subscribe(topics.map(session.filterOf));
+      } finally {
+        await line.close();
+      }
+    };
+    // Replicas that start together take the session from each other. Not every server gives that as its reason.
+    await retry(this.runtime, declareOnce, {
+      attempts: 12,
+      minMs: 20,
+      maxMs: 500,
+      retryable: (error) => this.#lines.has(publisher) && isInterruption(error),
+    });
   };
 
   readonly consume: BrokerDriver['consume'] = (request) => {
@@ -210,15 +237,11 @@ class MqttDriver implements BrokerDriver {
           isHolder = false;
           // Always the same id, so that the server forgets an older connection of this member.
           presence = await this.#open({ clientId: `${session.id}/${token}`, receiveMaximum: 65_535 });
-          if (await presence.publish(`${session.markerOf('')}/${token}`, ''))
-            throw new BrokerError(
-              'BROKER_REFUSED',
-              'this MQTT server does not tell whether anybody subscribes (reason code 16), which groups need',
-            );
         }
-        const isHeld = await presence.publish(session.markerOf(''), '');
-        if (isHolder || isHeld) return isHolder;
-        await presence.subscribe(['', ...topics].map(session.markerOf));
+        // The confirmation shows that the server still has this connection.
+        if (isHolder) return presence.publish(session.markerOf(''), '').then(() => true);
+        if (await this.#presence.isHeld(presence, [session.markerOf('')])) return false;
+        await this.#presence.hold(presence, ['', ...topics].map(session.markerOf));
         isHolder = true;
         return true;
       },
@@ -231,6 +254,7 @@ class MqttDriver implements BrokerDriver {
         };
         const line = await this.#open({ session: session.id, receiveMaximum: maxInFlight }, receive);
         receiving = line;
+        if (line.connack.sessionPresent === false) request.failed(sessionLost(group));
         onAbort(
           line.lost,
           onAbort(held, () => void line.close()),
@@ -269,7 +293,15 @@ class MqttDriver implements BrokerDriver {
   }
 
   #nameOf(topic: string): string {
-    return decodeURIComponent(topic.slice(this.settings.prefix.length + 1));
+    // Slashes of the name are encoded. RabbitMQ makes these of dots.
+    return decodeURIComponent(topic.slice(this.settings.prefix.length + 1).replaceAll('/', '.'));
+  }
+
+  /** Tells once of a setting with which messages can be lost. */
+  #warn(message: string): void {
+    if (this.#warnings.has(message)) return;
+    this.#warnings.add(message);
+    this.report(new BrokerError('BROKER_UNSAFE', message), 'MQTT can lose messages');
   }
 
   /** The connection to publish on; a new one if the last was lost. */
@@ -300,13 +332,33 @@ class MqttDriver implements BrokerDriver {
     const line = new Line(
       client,
       { deadlines: this.#deadlines, timeoutMs: this.settings.timeoutMs },
+      session !== undefined,
       receive,
     );
     this.#lines.add(line);
     onAbort(line.lost, () => this.#lines.delete(line));
     await line.connected;
+    const granted = line.connack.properties?.sessionExpiryInterval ?? expiry;
+    if (session !== undefined && granted < expiry)
+      this.#warn(
+        `the server keeps the messages of a group that is away for ${granted} seconds, not ${expiry}; raise its limit, ` +
+          'or lower sessionExpirySeconds',
+      );
     return line;
   }
+}
+
+/** Whether the server ended a connection, as opposed to a refusal or silence. */
+function isInterruption(error: unknown): boolean {
+  return errorCode(error) === 'BROKER_UNAVAILABLE' && !((error as Error).cause instanceof DeadlineError);
+}
+
+function sessionLost(group: string): BrokerError {
+  return new BrokerError(
+    'MESSAGES_LOST',
+    `the MQTT server has forgotten group ${JSON.stringify(group)} and any messages that waited for it: its session has ` +
+      'expired, or the server has restarted without persistence',
+  );
 }
 
 /** A name as one level of a topic, without wildcards. */
