@@ -4,7 +4,16 @@
  * @packageDocumentation
  */
 import { createHash } from 'node:crypto';
-import { identifierOption, numberOption, onAbort, optionNames, sleep, systemRuntime } from '@quorate/runtime';
+import {
+  errorReporter,
+  identifierOption,
+  integerOption,
+  numberOption,
+  onAbort,
+  optionNames,
+  sleep,
+  systemRuntime,
+} from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import {
   type Broker,
@@ -21,6 +30,7 @@ import {
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import { awaitedSubjects, ensureConsumer, ensureStream, type JetStreamAdmin } from './nats-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -34,21 +44,7 @@ export interface JetStreamMessage {
   working(): void;
 }
 
-/** The methods of the manager of `@nats-io/jetstream` that the broker calls. */
-export interface JetStreamAdmin {
-  readonly streams: {
-    info(stream: string): Promise<unknown>;
-    add(config: Readonly<Record<string, unknown>> & { name: string }): Promise<unknown>;
-    getMessage(
-      stream: string,
-      query: { last_by_subj: string },
-    ): Promise<{ readonly seq: number; readonly data: Uint8Array } | null>;
-  };
-  readonly consumers: {
-    add(stream: string, config: object): Promise<unknown>;
-    list(stream: string): AsyncIterable<{ readonly config: { readonly filter_subject?: string } }>;
-  };
-}
+export type { JetStreamAdmin };
 
 /** The methods of `jetstream(connection)` of `@nats-io/jetstream` (3) that the broker calls. */
 export interface JetStream {
@@ -84,6 +80,11 @@ export interface NatsBrokerOptions extends BrokerOptions {
    * @defaultValue 10_000
    */
   readonly leaseMs?: number;
+  /**
+   * How many servers of a cluster keep each message, from 1 to 5. A stream that has fewer replicas gets more; none loses any.
+   * @defaultValue 3 for a new stream where there are three servers, else 1; a stream that exists stays as it is
+   */
+  readonly replicas?: number;
 }
 
 /** The default limit of a NATS server. */
@@ -108,16 +109,18 @@ type Consumer = Awaited<ReturnType<JetStream['consumers']['get']>>;
 /**
  * NATS JetStream as a broker: `natsBroker(jetstream(connection))`. It needs NATS 2.9 or newer.
  *
- * A message counts as published once JetStream has stored it. It is deleted when every group has acknowledged it.
+ * A message counts as published once JetStream has stored it, which is on disk only with `sync_interval: always` in the
+ * server's settings. It is deleted when every group has acknowledged it.
  */
 export function natsBroker<T extends object = Topics>(
   client: JetStream,
   options: NatsBrokerOptions = {},
 ): Broker<T> {
-  const { stream = 'quorate', leaseMs = 10_000, ...common } = options;
+  const { stream = 'quorate', leaseMs = 10_000, replicas, ...common } = options;
   optionNames('options', options, {
     stream: true,
     leaseMs: true,
+    replicas: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -125,18 +128,28 @@ export function natsBroker<T extends object = Topics>(
   });
   identifierOption('stream', stream);
   numberOption('leaseMs', leaseMs, { min: 1_000, max: 3_600_000 });
+  if (replicas !== undefined) integerOption('replicas', replicas, { min: 1, max: 5 });
   const { runtime = systemRuntime } = common;
+  const report = errorReporter(runtime, common);
   const timeout = timeoutOption(common, Math.max(MIN_PUBLISH_MS, leaseMs / 2));
 
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
   let ready: Promise<JetStreamAdmin> | undefined;
+  let hasWarned = false;
   const prepare = async (): Promise<JetStreamAdmin> => {
     const admin = await client.jetstreamManager();
-    const ensure = (name: string, config: object): Promise<unknown> =>
-      admin.streams.info(name).catch(() => admin.streams.add({ name, subjects: [`${name}.>`], ...config }));
-    await ensure(stream, { retention: 'interest' });
-    await ensure(leases, { max_msgs_per_subject: 1, max_age: leaseMs * NANOSECONDS });
+    const warning = [
+      await ensureStream(admin, stream, { retention: 'interest' }, replicas),
+      await ensureStream(
+        admin,
+        leases,
+        { max_msgs_per_subject: 1, max_age: leaseMs * NANOSECONDS },
+        replicas,
+      ),
+    ].find((one) => one !== undefined);
+    if (warning !== undefined && !hasWarned) report(warning, 'NATS can lose messages');
+    hasWarned ||= warning !== undefined;
     return admin;
   };
   const manager = (): Promise<JetStreamAdmin> => {
@@ -146,10 +159,9 @@ export function natsBroker<T extends object = Topics>(
   };
 
   const declare: BrokerDriver['declare'] = async (topics, group) => {
-    const { consumers } = await manager();
+    const admin = await manager();
     for (const topic of topics) {
-      await consumers.add(stream, {
-        durable_name: consumerName(group, topic),
+      await ensureConsumer(admin, stream, consumerName(group, topic), {
         description: `${group} receives ${topic}`,
         filter_subject: subjectOf(stream, topic),
         ack_policy: 'explicit',
@@ -159,15 +171,12 @@ export function natsBroker<T extends object = Topics>(
     }
   };
 
-  /** Subjects that some group waits for. JetStream confirms others too, and drops them. */
-  let awaited = new Set<string | undefined>();
+  /** Whether some consumer waits for a subject. JetStream confirms others too, and drops them. */
+  let isAwaited: (subject: string) => boolean = () => false;
   let listedAt = Number.NEGATIVE_INFINITY;
   const listConsumers = async (): Promise<void> => {
     const begun = runtime.monotonic();
-    const subjects = new Set<string | undefined>();
-    for await (const { config } of (await manager()).consumers.list(stream))
-      subjects.add(config.filter_subject);
-    [awaited, listedAt] = [subjects, begun];
+    [isAwaited, listedAt] = [await awaitedSubjects(await manager(), stream), begun];
   };
 
   const driver: BrokerDriver = {
@@ -178,7 +187,7 @@ export function natsBroker<T extends object = Topics>(
       const subjects = new Map([...topics].map((topic) => [topic, subjectOf(stream, topic)]));
       if (
         runtime.monotonic() - listedAt >= CONSUMERS_MS ||
-        [...subjects.values()].some((subject) => !awaited.has(subject))
+        [...subjects.values()].some((subject) => !isAwaited(subject))
       )
         await withDeadline(
           runtime,
@@ -187,7 +196,7 @@ export function natsBroker<T extends object = Topics>(
         ).catch(throwBrokerError);
       return publishByKey(records, async (record) => {
         const subject = subjects.get(record.topic);
-        if (subject === undefined || !awaited.has(subject)) throw noSubscriber(record.topic);
+        if (subject === undefined || !isAwaited(subject)) throw noSubscriber(record.topic);
         // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
         await client.publish(subject, toEnvelope(record), { timeout }).catch(throwBrokerError);
       });

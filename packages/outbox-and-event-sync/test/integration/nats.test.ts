@@ -203,3 +203,43 @@ it('serves other keys while over a thousand messages wait for another attempt', 
   await broker.publish([message('placed', 'good', 0)], NEVER);
   await expect.poll(() => seen).toEqual(['good']);
 });
+
+it.each([
+  ['order.>', 'published'],
+  ['*.placed', 'published'],
+  ['order.*', 'published'],
+  ['*', UNWANTED],
+  ['order.placed.>', UNWANTED],
+])('knows whether a consumer of %s waits for order.placed', async (filter, outcome) => {
+  const stream = newName();
+  await streams.add({ name: stream, subjects: [`${stream}.>`], retention: 'interest' });
+  await consumers.add(stream, {
+    durable_name: 'audit',
+    filter_subject: `${stream}.${filter}`,
+    ack_policy: 'explicit',
+  });
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  expect(await broker.publish([message('order.placed', 'a', 1)], NEVER)).toMatchObject([outcome]);
+  expect((await streams.info(stream)).state.messages).toBe(outcome === 'published' ? 1 : 0);
+});
+
+it('refuses more replicas than there are servers', async () => {
+  await using broker = natsBroker(client, { ...PATIENT, stream: newName(), replicas: 3 });
+  await expect(broker.declare(['placed'], 'mailer')).rejects.toMatchObject(REFUSED.failed);
+});
+
+it('changes the consumer of a group whose leaseMs changes, where creating it again is refused', async () => {
+  const stream = newName();
+  await using before = natsBroker(client, { ...PATIENT, stream });
+  await before.declare(['placed'], 'mailer');
+  // NATS answers so from 2.10 on. Debian's is older.
+  const newer = jetstream(connection, { timeout: 60_000 });
+  const admin = await newer.jetstreamManager();
+  const add = admin.consumers.add.bind(admin.consumers);
+  const exists = Object.assign(new Error('consumer already exists'), { code: 10_148 });
+  admin.consumers.add = (...given) => (given.length > 2 ? add(...given) : Promise.reject(exists));
+  newer.jetstreamManager = () => Promise.resolve(admin);
+  await using after = natsBroker(newer, { ...PATIENT, stream, leaseMs: 800_000 });
+  await after.declare(['placed'], 'mailer');
+  expect((await mailerOf(stream)).config.ack_wait).toBe(800_000e6);
+});
