@@ -34,6 +34,7 @@ export type {
   KafkaMember,
   KafkaOffset,
   KafkaPartition,
+  KafkaPosition,
   KafkaRecord,
 } from './kafka/client.js';
 export { confluentClient, type KafkaFactory, kafkajsClient } from './kafka/kafkajs.js';

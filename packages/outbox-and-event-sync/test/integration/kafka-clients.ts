@@ -66,6 +66,7 @@ const clients = {
     const kafka = new Kafka({ ...CONFIG, brokers, socketFactory });
     return kafkajsClient({
       producer: (config) => kafka.producer(config),
+      admin: (config) => kafka.admin(config),
       consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),
     });
   },

@@ -23,6 +23,14 @@ export interface FetchedRecord extends KafkaOffset {
   readonly headers: Iterable<readonly [name: unknown, value: unknown]>;
 }
 
+/** How far a group has come in a partition, and how far the server has deleted it. */
+export interface KafkaPosition extends KafkaPartition {
+  /** The offset that the group has committed; negative if it has none. */
+  readonly committed: bigint;
+  /** The oldest offset that the server still has. */
+  readonly oldest: bigint;
+}
+
 /** A request to join a consumer group, and the callbacks of the member. */
 export interface KafkaJoin {
   readonly group: string;
@@ -55,6 +63,8 @@ export interface KafkaClient {
   /** Gives up the connections of `send`, which have fallen silent. The next call opens new ones. */
   readonly reconnect?: () => void;
   readonly member: (request: KafkaJoin) => KafkaMember;
+  /** Reads the positions of a group in the partitions of a topic. Without it nobody hears of records lost to retention. */
+  readonly positions?: (group: string, topic: string) => Promise<readonly KafkaPosition[]>;
   readonly close: () => Promise<void>;
 }
 

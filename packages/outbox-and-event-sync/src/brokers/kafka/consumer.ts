@@ -23,6 +23,7 @@ import {
 import { BrokerError, type ConsumeRequest, type DriverConsumer } from '@quorate/outbox-and-event-sync';
 import type { FetchedRecord, KafkaClient, KafkaMember, KafkaOffset, KafkaPartition } from './client.js';
 import { fromKafka } from './records.js';
+import { RetentionWatch } from './retention.js';
 
 /** The progress in a partition, for as long as it is assigned to this member. */
 interface Progress extends KafkaPartition {
@@ -46,6 +47,7 @@ export class KafkaConsumer implements DriverConsumer {
   readonly #closed = deferred();
   readonly #heartbeatMs: number;
   readonly #health: HealthTracker;
+  readonly #retention: RetentionWatch;
   #member: KafkaMember | undefined;
   /** Ends the present member, after which another joins. */
   #ended = new AbortController();
@@ -60,6 +62,7 @@ export class KafkaConsumer implements DriverConsumer {
   ) {
     this.#heartbeatMs = Math.floor(sessionTimeoutMs / 10);
     this.#health = new HealthTracker(runtime);
+    this.#retention = new RetentionWatch(client, request, runtime, sessionTimeoutMs / 2);
   }
 
   /** Resolves with the first assignment, and rejects if the first member fails before it. */
@@ -84,6 +87,8 @@ export class KafkaConsumer implements DriverConsumer {
 
   /** The life of one member: it joins, receives until the close or until its client gives up, and leaves. */
   async #beMember(joined: () => void): Promise<void> {
+    // Before the join, because a client moves an offset that is out of range without a word.
+    await abortable(this.#retention.checkCommitted(this.request.topics), this.#stopping.signal);
     const ended = (this.#ended = new AbortController());
     const end = (error: unknown): void => {
       ended.abort(error);
@@ -96,6 +101,9 @@ export class KafkaConsumer implements DriverConsumer {
       heartbeatMs: this.#heartbeatMs,
       assigned: (partitions) => {
         if (this.#member === member) {
+          const isFirst = this.#lease === undefined;
+          const gained = partitions.filter((one) => !this.#partitions.has(nameOf(one)));
+          if (!isFirst) void this.#retention.checkCommitted(gained.map(({ topic }) => topic));
           this.#assign(partitions);
           this.#confirmed(this.runtime.monotonic());
         }
@@ -197,6 +205,8 @@ export class KafkaConsumer implements DriverConsumer {
     const { offset } = record;
     const progress = this.#partitions.get(nameOf(record));
     if (progress === undefined) return;
+    if (progress.next !== undefined && offset > progress.next)
+      this.#retention.checkGap(record, progress.next);
     progress.next = offset + 1n;
     // After a rebalance the client begins again at the committed offset, also in partitions that stayed. Once a finished
     // record is repeated, all later ones must follow it again, or its key would end with an old message.

@@ -6,6 +6,7 @@ import {
   type KafkaJoin,
   type KafkaMember,
   type KafkaPartition,
+  type KafkaPosition,
   type KafkaRecord,
   keyHash,
 } from './client.js';
@@ -14,6 +15,7 @@ import {
 export interface KafkaFactory {
   producer(config: never): object;
   consumer(config: never): object;
+  admin?(config: never): object;
 }
 
 interface Connected {
@@ -32,6 +34,11 @@ interface Consumer extends Connected {
   commitOffsets(offsets: readonly object[]): Promise<void>;
 }
 
+interface Admin extends Connected {
+  fetchOffsets(request: object): Promise<{ partitions: { partition: number; offset: string }[] }[]>;
+  fetchTopicOffsets(topic: string): Promise<{ partition: number; low: string }[]>;
+}
+
 interface EachMessage extends KafkaPartition {
   readonly message: { key: Buffer | null; value: Buffer | null; offset: string; headers?: object };
   readonly pause: () => () => void;
@@ -43,6 +50,7 @@ export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
     keyHash(sent.message.key) % sent.partitionMetadata.length;
   return {
     ...sender(() => kafka.producer({ createPartitioner } as never) as Producer, { acks: ALL_REPLICAS }),
+    positions: positionReader(kafka, { retry: { retries: 0 } }),
     member(request) {
       const consumer = kafka.consumer({
         ...groupSettings(request),
@@ -73,6 +81,7 @@ export function confluentClient(kafka: KafkaFactory): KafkaClient {
   const settings = { partitioner: 'murmur2', kafkaJS: { acks: ALL_REPLICAS, idempotent: true } };
   return {
     ...sender(() => kafka.producer(settings as never) as Producer),
+    positions: positionReader(kafka, {}),
     member(request) {
       const consumer = kafka.consumer({
         kafkaJS: { ...groupSettings(request), fromBeginning: true, autoCommit: false },
@@ -92,6 +101,27 @@ function groupSettings({ group, sessionTimeoutMs, heartbeatMs }: KafkaJoin): obj
     sessionTimeout: sessionTimeoutMs,
     heartbeatInterval: heartbeatMs,
     maxWaitTimeInMs: FETCH_WAIT_MS,
+  };
+}
+
+/** Reads positions on a connection of their own, which is needed too seldom to be kept. */
+function positionReader(kafka: KafkaFactory, settings: object): NonNullable<KafkaClient['positions']> {
+  return async (groupId, topic): Promise<KafkaPosition[]> => {
+    const admin = kafka.admin?.(settings as never) as Admin | undefined;
+    if (admin === undefined) return [];
+    try {
+      await admin.connect();
+      const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic] });
+      const committed = new Map(ofGroup?.partitions.map(({ partition, offset }) => [partition, offset]));
+      return (await admin.fetchTopicOffsets(topic)).map(({ partition, low }) => ({
+        topic,
+        partition,
+        committed: BigInt(committed.get(partition) ?? -1),
+        oldest: BigInt(low),
+      }));
+    } finally {
+      await admin.disconnect();
+    }
   };
 }
 

@@ -8,6 +8,7 @@ import {
   type KafkaClient,
   type KafkaJoin,
   type KafkaMember,
+  type KafkaPosition,
   type KafkaRecord,
   keyHash,
 } from './client.js';
@@ -33,6 +34,8 @@ interface Consumer extends EventEmitter {
   readonly assignments: readonly { topic: string; partitions: number[] }[] | null;
   consume(options: object): Promise<Readable>;
   commit(options: object): Promise<void>;
+  listOffsets(options: object): Promise<Map<string, bigint[]>>;
+  listCommittedOffsets(options: object): Promise<Map<string, bigint[]>>;
   close(force: boolean): Promise<void>;
 }
 
@@ -60,24 +63,64 @@ export function platformaticClient(classes: PlatformaticClasses, options: Platfo
         heartbeatInterval: request.heartbeatMs,
         maxWaitTime: FETCH_WAIT_MS,
       } as never) as Consumer;
-      return memberOf(consumer, request);
+      return memberOf(consumer, request, options['groupProtocol'] === 'consumer');
+    },
+    async positions(groupId, topic) {
+      const consumer = new classes.Consumer({ ...options, groupId, retries: 0 } as never) as Consumer;
+      return positionsOf(consumer, topic).finally(() => consumer.close(true));
     },
     close: () => producer.close(),
   };
 }
 
-function memberOf(consumer: Consumer, { topics, assigned, receive, ended }: KafkaJoin): KafkaMember {
+/** The timestamp that asks for the oldest offset. */
+const EARLIEST = -2n;
+
+async function positionsOf(consumer: Consumer, topic: string): Promise<KafkaPosition[]> {
+  const oldest = (await consumer.listOffsets({ topics: [topic], timestamp: EARLIEST })).get(topic) ?? [];
+  const committed = await consumer.listCommittedOffsets({
+    topics: [{ topic, partitions: [...oldest.keys()] }],
+  });
+  return oldest.map((offset, partition) => ({
+    topic,
+    partition,
+    committed: committed.get(topic)?.[partition] ?? -1n,
+    oldest: offset,
+  }));
+}
+
+function memberOf(
+  consumer: Consumer,
+  { topics, assigned, receive, ended }: KafkaJoin,
+  isIncremental: boolean,
+): KafkaMember {
   let stream: Readable | undefined;
+  let known = consumer.assignments;
+  // With the group protocol of Kafka 4 (KIP-848) partitions come and go with heartbeats, and the client has no event for that.
+  const hasChanged = (): boolean => isIncremental && consumer.assignments !== known;
+  const announce = (): void => {
+    known = consumer.assignments;
+    assigned(
+      (known ?? []).flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition }))),
+    );
+  };
   const receiveAll = async (records: AsyncIterable<FetchedRecord>): Promise<void> => {
-    for await (const record of records) await receive(record);
+    for await (const record of records) {
+      if (hasChanged()) announce();
+      await receive(record);
+    }
     throw new Error('the stream of records ended');
   };
-  consumer.on('error', ended).on('consumer:group:join', () => {
+  const rebalanced = (): void => {
     // Records that wait in the stream belong to the former assignment.
     for (let record: unknown; (record = stream?.read());) receive(record as FetchedRecord).catch(ended);
-    const all = consumer.assignments ?? [];
-    assigned(all.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition }))));
-  });
+    announce();
+  };
+  consumer.on('error', ended).on('consumer:group:join', rebalanced);
+  for (const event of ['start', 'end'])
+    consumer.on(`consumer:heartbeat:${event}`, () => {
+      if (hasChanged()) rebalanced();
+    });
   return {
     async join() {
       stream = await consumer.consume({
