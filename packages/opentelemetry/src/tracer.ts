@@ -42,6 +42,7 @@ const COUNTED = [
   'messaging.system',
   'messaging.operation.name',
   'messaging.destination.name',
+  'messaging.consumer.group.name',
   'db.system.name',
   'db.operation.name',
 ];

@@ -5,7 +5,13 @@ import { createLocks, lockEvents } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
 import { storageEvents } from '@quorate/durable-log';
 import { QuorateInstrumentation } from '@quorate/opentelemetry';
-import { createOutbox, createRelay, outboxEvents, outboxSchema } from '@quorate/outbox-and-event-sync';
+import {
+  createOutbox,
+  createRelay,
+  memoryBroker,
+  outboxEvents,
+  outboxSchema,
+} from '@quorate/outbox-and-event-sync';
 import { nodeEvents } from '@quorate/replicated-log';
 import { replicationEvents } from '@quorate/replication-adapters';
 import { deferred, QuorateError, traceHeaders, withSpan } from '@quorate/runtime';
@@ -138,6 +144,17 @@ it('an event of the outbox belongs to the trace of the transaction that publishe
   const parentOf = (name: string): string | undefined => recorder.span(name).parentSpanContext?.spanId;
   expect(parentOf('process order.placed')).toBe(recorder.span('send order.placed').spanContext().spanId);
   expect(parentOf('send order.placed')).toBe(recorder.span('POST /orders').spanContext().spanId);
+});
+
+it('the span of a subscription names its group', async () => {
+  const broker = memoryBroker();
+  const handled = deferred();
+  await broker.subscribe(['placed'], 'mailer', () => handled.resolve());
+  const message = { id: '1', topic: 'placed', key: 'a', payload: 7, headers: {}, createdAt: 0 };
+  await broker.publish([{ ...message, attempts: 0, partition: 0, seq: 0 }], new AbortController().signal);
+  await handled.promise;
+  await broker.close();
+  expect(recorder.span('process placed').attributes['messaging.consumer.group.name']).toBe('mailer');
 });
 
 it.each([

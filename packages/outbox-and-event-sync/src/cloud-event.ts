@@ -33,7 +33,7 @@ export function toCloudEvent<K extends string, P>(
     id,
     type: topic,
     source,
-    ...(key === id ? {} : { subject: key }),
+    ...(key === id || key === '' ? {} : { subject: key }),
     time: new Date(createdAt).toISOString(),
     datacontenttype: 'application/json',
     data: payload,

@@ -13,17 +13,24 @@ export function sendSpan(topics: readonly unknown[]): SpanOptions {
   };
 }
 
-/** The span of handling one message. */
-export function processSpan(message: {
-  readonly id: string;
-  readonly topic: string;
-  readonly headers: Readonly<Record<string, string>>;
-}): SpanOptions {
+/** The span of handling one message, by a relay or by a member of `group`. */
+export function processSpan(
+  message: {
+    readonly id: string;
+    readonly topic: string;
+    readonly headers: Readonly<Record<string, string>>;
+  },
+  group?: string,
+): SpanOptions {
   const { name, attributes } = messageSpan('process', message.topic);
   return {
     name,
     kind: 'consumer',
-    attributes: { ...attributes, 'messaging.message.id': message.id },
+    attributes: {
+      ...attributes,
+      'messaging.message.id': message.id,
+      ...(group !== undefined && { 'messaging.consumer.group.name': group }),
+    },
     causes: [message.headers],
   };
 }
