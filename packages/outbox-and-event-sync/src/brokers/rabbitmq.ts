@@ -83,6 +83,21 @@ const NO_DELIVERY_LIMIT = 2 ** 31 - 1;
 const KEY_HEADER = 'quorate-key';
 /** In milliseconds; AMQP's own timestamp has seconds. */
 const CREATED_HEADER = 'quorate-created-at';
+/** Goes before the names of users' headers that mean something to RabbitMQ or to us. */
+const ESCAPE = 'quorate-header-';
+/** RabbitMQ routes by `CC` and `BCC`, and ends the channel if one is a string. Quorum queues write their counts. */
+const RESERVED = new Set([
+  'CC',
+  'BCC',
+  'x-delivery-count',
+  'x-acquired-count',
+  'topic',
+  KEY_HEADER,
+  CREATED_HEADER,
+]);
+/** Reply codes of AMQP. */
+const ACCESS_REFUSED = 403;
+const PRECONDITION_FAILED = 406;
 
 /**
  * RabbitMQ as a broker, with a durable queue for each group. `connect` opens a connection, such as `() => connect(url)` of
@@ -161,17 +176,19 @@ class RabbitmqDriver implements BrokerDriver {
   }
 
   /** Resolves when a queue has the record. */
-  #send({ channel }: Line, record: BrokerRecord): Promise<void> {
+  #send({ channel, lost }: Line, record: BrokerRecord): Promise<void> {
     const confirmed = deferred();
     const { exchange, withoutSubscriber } = this.layout;
     const fail = (cause: unknown): void => {
+      // The client tells each publish only that the channel has closed, and the channel's listeners why.
+      const reason = lost.aborted ? ((lost.reason as Error).cause ?? cause) : cause;
       confirmed.reject(
         // All other errors of the client tell of a channel that has ended.
         describeError(cause).includes('nacked')
           ? new BrokerError('BROKER_REFUSED', 'RabbitMQ did not take the message; is a queue full?', {
               cause,
             })
-          : unavailable('the connection was lost before RabbitMQ confirmed the message', cause),
+          : failureOf(reason, 'the connection was lost before RabbitMQ confirmed the message'),
       );
     };
     const options = {
@@ -182,7 +199,9 @@ class RabbitmqDriver implements BrokerDriver {
       persistent: true,
       mandatory: withoutSubscriber === 'fail',
       headers: {
-        ...record.headers,
+        ...renamed(record.headers, (name) =>
+          RESERVED.has(name) || name.startsWith(ESCAPE) ? ESCAPE + name : name,
+        ),
         topic: record.topic,
         [KEY_HEADER]: record.key,
         [CREATED_HEADER]: record.createdAt,
@@ -239,6 +258,11 @@ class RabbitmqDriver implements BrokerDriver {
         },
       });
     } catch (cause) {
+      if (replyCodeOf(cause) !== PRECONDITION_FAILED) throw failureOf(cause);
+      if (!describeError(cause).includes('inequivalent'))
+        throw new BrokerError('BROKER_REFUSED', `RabbitMQ refuses the queue: ${describeError(cause)}`, {
+          cause,
+        });
       throw new BrokerError(
         'BROKER_REFUSED',
         `RabbitMQ has a queue ${JSON.stringify(group)} that was made with another orderBy, queueType or ` +
@@ -248,13 +272,17 @@ class RabbitmqDriver implements BrokerDriver {
     }
     // A fanout would bring every topic to every group, also a dead letter back to the group that gave it up.
     const source = exchangeType === 'fanout' ? `${exchange}.topics` : exchange;
-    if (source !== exchange) {
-      await channel.assertExchange(source, 'direct', { durable: true, internal: true });
-      await channel.bindExchange(source, exchange, '');
-    }
-    for (const topic of topics) {
-      const matching = exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
-      await channel.bindQueue(group, source, topic, matching);
+    try {
+      if (source !== exchange) {
+        await channel.assertExchange(source, 'direct', { durable: true, internal: true });
+        await channel.bindExchange(source, exchange, '');
+      }
+      for (const topic of topics) {
+        const matching = exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
+        await channel.bindQueue(group, source, topic, matching);
+      }
+    } catch (cause) {
+      throw failureOf(cause);
     }
   }
 
@@ -308,7 +336,7 @@ class RabbitmqDriver implements BrokerDriver {
       return line;
     } catch (error) {
       await line.close();
-      throw unavailable('RabbitMQ cannot be used', error);
+      throw failureOf(error);
     }
   }
 }
@@ -365,7 +393,10 @@ class RabbitmqConsumer implements DriverConsumer {
       }
     };
     await answer(channel.prefetch(maxInFlight));
-    this.#tag = (await answer(channel.consume(group, receive))).consumerTag;
+    const consuming = channel.consume(group, receive).catch((cause: unknown) => {
+      throw failureOf(cause);
+    });
+    this.#tag = (await answer(consuming)).consumerTag;
     this.#hasStarted = true;
     this.#started.resolve();
     using open = linkSignals(stopping, lost);
@@ -392,6 +423,26 @@ class RabbitmqConsumer implements DriverConsumer {
   };
 }
 
+const replyCodeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
+
+/** Tells a permission that is missing from a request whose outcome is unknown. */
+function failureOf(cause: unknown, what = 'RabbitMQ cannot be used'): BrokerError {
+  if (replyCodeOf(cause) !== ACCESS_REFUSED) return unavailable(what, cause);
+  return new BrokerError(
+    'BROKER_REFUSED',
+    'RabbitMQ denies access; the user needs the permissions configure, write and read on the exchange and on the queues of ' +
+      `the group and of its dead letters: ${describeError(cause)}`,
+    { cause },
+  );
+}
+
+function renamed(
+  headers: BrokerRecord['headers'],
+  rename: (name: string) => string,
+): BrokerRecord['headers'] {
+  return Object.fromEntries(Object.entries(headers).map(([name, value]) => [rename(name), value]));
+}
+
 /** A message as the broker contract has it, whoever has published it. */
 function toRecord({ content, fields, properties }: AmqpMessage): BrokerRecord {
   const { topic, [KEY_HEADER]: key, [CREATED_HEADER]: createdAt, ...headers } = properties.headers ?? {};
@@ -401,7 +452,9 @@ function toRecord({ content, fields, properties }: AmqpMessage): BrokerRecord {
     topic: typeof topic === 'string' ? topic : fields.routingKey,
     key: typeof key === 'string' ? key : id,
     payload: content.toString(),
-    headers: stringsOf(headers),
+    headers: renamed(stringsOf(headers), (name) =>
+      name.startsWith(ESCAPE) ? name.slice(ESCAPE.length) : name,
+    ),
     createdAt: typeof createdAt === 'number' ? createdAt : 1_000 * Number(properties.timestamp ?? 0),
   };
 }

@@ -30,14 +30,14 @@ import {
   FairShare,
   HealthTracker,
   type Slot,
-  validate,
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
-import type { PayloadSchema } from '../payload-schema.js';
+import { type PayloadSchema, readPayload } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, Delivery, DriverConsumer } from './contract.js';
+import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterPublisher } from './dead-letter.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 
@@ -176,6 +176,7 @@ export class GroupSubscription implements Subscription {
   /** The attempts that wait for a slot, by topic. No list is empty. */
   readonly #waiting = new Map<string, (() => void)[]>();
   readonly #life: HealthTracker;
+  readonly #failed = new AttemptCounts();
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
   readonly #underWay = new Set<Promise<void>>();
@@ -305,6 +306,7 @@ export class GroupSubscription implements Subscription {
     await predecessor;
     try {
       await this.#handle(delivery);
+      this.#failed.forget(delivery.record);
       await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
@@ -329,13 +331,14 @@ export class GroupSubscription implements Subscription {
   /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
   async #handle(delivery: Delivery): Promise<void> {
     const { attempts, growth } = this.#settings;
-    for (let attempt = 1; ; attempt++) {
+    for (let attempt = this.#failed.of(delivery.record) + 1; ; attempt++) {
       const failure = await this.#attempt(delivery, attempt);
       if (failure === undefined) return;
       using open = linkSignals(delivery.signal, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
+      this.#failed.remember(delivery.record, attempt);
       if (attempt >= attempts || error instanceof UnusableMessageError) {
         await this.#bury(delivery, attempt, error, open.signal);
         return;
@@ -357,7 +360,7 @@ export class GroupSubscription implements Subscription {
       this.#closing.signal.throwIfAborted();
       const message = await this.#read(record, attempt);
       await withSpan(
-        () => processSpan(record),
+        () => processSpan(record, this.#settings.group),
         () => this.#settings.handler(message as never, ending.signal),
       );
       return undefined;
@@ -404,7 +407,7 @@ export class GroupSubscription implements Subscription {
     }
     if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
     const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
-    const checked = schema && (await validate(schema, parsed.payload));
+    const checked = schema && (await readPayload(schema, parsed.payload));
     if (checked?.problem !== undefined)
       throw new UnusableMessageError(
         'SCHEMA_VIOLATION',
