@@ -154,7 +154,7 @@ it('the span of a subscription names its group', async () => {
   await broker.publish([{ ...message, attempts: 0, partition: 0, seq: 0 }], new AbortController().signal);
   await handled.promise;
   await broker.close();
-  expect(recorder.span('process placed').attributes['messaging.consumer.group.name']).toBe('mailer');
+  expect(recorder.span('process placed').attributes['quorate.messaging.consumer.group.name']).toBe('mailer');
 });
 
 it.each([

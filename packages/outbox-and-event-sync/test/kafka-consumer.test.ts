@@ -1,4 +1,11 @@
-import { kafkaBroker, type KafkaClient, type KafkaJoin } from '@quorate/outbox-and-event-sync/kafka';
+import { EventEmitter, once } from 'node:events';
+import { PassThrough } from 'node:stream';
+import {
+  kafkaBroker,
+  type KafkaClient,
+  type KafkaJoin,
+  platformaticClient,
+} from '@quorate/outbox-and-event-sync/kafka';
 import { deferred } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 
@@ -42,4 +49,33 @@ it('a key ends with its newest message when a rebalance repeats a partition that
   rebalanced.resolve();
   await expect.poll(() => committed).toBe(3n);
   expect(seen).toEqual([1, 2, 1, 2]);
+});
+
+// The client needs Node 22, and its protocol a newer server than the tests have. It changes `assignments` without an event.
+it('follows partitions that come and go after the join, as with the group protocol of Kafka 4', async () => {
+  const records = new PassThrough({ objectMode: true });
+  const consumer = Object.assign(new EventEmitter(), {
+    assignments: [] as { topic: string; partitions: number[] }[],
+    consume() {
+      consumer.emit('consumer:group:join');
+      return Promise.resolve(records);
+    },
+    commit: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+  });
+  const Client = new Proxy(EventEmitter, { construct: () => consumer });
+  const options = { clientId: 'tests', bootstrapBrokers: [], groupProtocol: 'consumer' };
+  await using broker = kafkaBroker(platformaticClient({ Producer: Client, Consumer: Client }, options));
+  const signals: AbortSignal[] = [];
+  await broker.subscribe(['t'], 'g', (_, signal) => {
+    signals.push(signal);
+    return once(signal, 'abort');
+  });
+
+  consumer.assignments = [{ topic: 't', partitions: [0] }];
+  records.write({ topic: 't', partition: 0, offset: 0n, key: null, value: null, headers: [] });
+  await expect.poll(() => signals).toHaveLength(1);
+  consumer.assignments = [];
+  consumer.emit('consumer:heartbeat:start');
+  expect(signals[0]?.aborted).toBe(true);
 });
