@@ -29,7 +29,7 @@ async function backlogRate(contender: Contender, count = MESSAGES): Promise<numb
 }
 
 /** Sends one message at a time, about 10 ms apart, and takes the milliseconds from its commit to its handler. */
-async function latencyOf({ send, consume }: Contender): Promise<object> {
+async function latencyOf({ send, consume }: Contender): Promise<Record<string, string>> {
   let handled = deferred<number>();
   const stop = await consume(() => handled.resolve(systemRuntime.monotonic()));
   const latencies: number[] = [];
@@ -47,7 +47,7 @@ async function latencyOf({ send, consume }: Contender): Promise<object> {
   return { 'p50 ms': quantile(latencies, 0.5).toFixed(1), 'p99 ms': quantile(latencies, 0.99).toFixed(1) };
 }
 
-async function notifiedLatency(): Promise<object> {
+async function notifiedLatency(): Promise<Record<string, string>> {
   await using listener = pgListener(pool);
   return await latencyOf(ours((publish) => createRelay({ db, publish, listener })));
 }
@@ -63,7 +63,7 @@ export async function drain(): Promise<void> {
 
 export async function peers(): Promise<void> {
   await using opened = await openPeers();
-  const latencies: Record<string, object> = {
+  const latencies: Record<string, Record<string, string>> = {
     'relay, listener': await notifiedLatency(),
     'relay, polling': await latencyOf(tableRelay),
     'log relay': await withSlot(() => latencyOf(logRelay)),
