@@ -148,6 +148,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     bars = [],
     charts = [],
     find,
+    empty,
     actions = {},
   }: Panel): object => ({
     name,
@@ -155,9 +156,12 @@ export function createInspector(options: InspectorOptions): Inspector {
     description,
     bars,
     charts,
+    empty,
     searchable: find !== undefined,
     actions: Object.entries(actions).map(([label, action]) => ({
       label,
+      title: action.title,
+      warning: action.warning,
       right: action.right,
       inRow: action.inRow === true,
       allowed: mayRun(action),

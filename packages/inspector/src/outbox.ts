@@ -17,13 +17,15 @@ const MAX_FOUND = 10_000;
 /**
  * A panel of the outbox in `db`: how far relays are behind, and the messages that were given up, with their errors. The search
  * finds messages by a part of their payload, those that still wait as well. `retry` (right `outbox.retry`) puts a dead message
- * back to its place; `skip` (right `outbox.skip`) deletes it for good, so that its key goes on without it.
+ * back to its place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it.
  */
 export function outboxPanel(db: Parameters<typeof listDead>[0]): Panel {
   const outbox = createOutbox();
   return {
     name: 'Outbox',
     columns: ['id', 'state', 'topic', 'key', 'attempts', 'reason', 'published'],
+    empty:
+      'No dead letters. Messages that are pending are not listed: search for a part of their payload to find them.',
     charts: ['pending', 'oldest, s'],
     read: async ({ after, limit: wanted }) => {
       // One more is read, to learn whether there is a next page.
@@ -56,7 +58,12 @@ export function outboxPanel(db: Parameters<typeof listDead>[0]): Panel {
     },
     actions: {
       retry: { right: 'outbox.retry', run: async (id) => refuseNone(id, await redrive(db, [id])) },
-      skip: { right: 'outbox.skip', run: async (id) => refuseNone(id, await discardDead(db, [id])) },
+      skip: {
+        right: 'outbox.skip',
+        title: 'delete',
+        warning: 'A deleted message is never delivered, and its key goes on without it.',
+        run: async (id) => refuseNone(id, await discardDead(db, [id])),
+      },
     },
   };
 }

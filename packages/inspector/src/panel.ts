@@ -50,6 +50,10 @@ export interface PanelAction {
   readonly run: (id: string) => Promise<unknown>;
   /** Gives each row a button of its own, instead of one for the selection. @defaultValue false */
   readonly inRow?: boolean;
+  /** The text of its button. @defaultValue its name */
+  readonly title?: string;
+  /** For what cannot be undone: says what happens to the rows. The page then asks first, with this sentence and their number. */
+  readonly warning?: string;
 }
 
 /** A table of the page. */
@@ -60,6 +64,8 @@ export interface Panel {
   readonly columns: readonly string[];
   /** A sentence above the rows. */
   readonly description?: string;
+  /** Says why there are no rows, when there are none and nobody searches. @defaultValue 'Nothing here.' */
+  readonly empty?: string;
   /** Columns whose numbers from 0 to 1 are drawn as bars. */
   readonly bars?: readonly string[];
   /** Figures of the summary that are plotted while somebody looks. */
@@ -73,7 +79,7 @@ export interface Panel {
   readonly read: (request: PageRequest) => PanelPage | Promise<PanelPage>;
   /** Reads rows whose content contains `text`. Without it the panel has no search. */
   readonly find?: (text: string, request: PageRequest) => PanelPage | Promise<PanelPage>;
-  /** Actions by their name, which is the label of their button. */
+  /** Actions by their name. */
   readonly actions?: Readonly<Record<string, PanelAction>>;
   /** Begins to record, if the panel has to; returns a function that ends it. Called once, by `createInspector`. */
   readonly start?: () => () => void;

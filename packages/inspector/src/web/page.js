@@ -67,17 +67,28 @@ function follow() {
     });
 }
 
+const rowsOf = (count) => `${count} ${count === 1 ? 'row' : 'rows'}`;
+
+/** How many rows an action touches, as far as the page knows. */
+function extentOf(ids) {
+  if (ids !== undefined) return rowsOf(ids.length);
+  const { text, page, number } = state;
+  const isWhole = number === 1 && page?.next === undefined;
+  const count = `${isWhole ? '' : 'more than '}${rowsOf(page?.rows?.length ?? 0)}`;
+  return `all that ${text === '' ? 'is listed' : `matches "${text}"`}, ${count}`;
+}
+
 /** Runs an action on rows, some at a time, since they travel in the address; without `ids` on all that the search finds. */
-async function run(label, ids) {
+async function run({ label, title = label, warning }, ids) {
   const { panel, text } = state;
   if (
-    ids === undefined &&
-    !confirm(`${label} all rows${text === '' ? '' : ` that contain "${text}"`}, on every page?`)
+    (ids === undefined || warning !== undefined) &&
+    !confirm(`${title} ${extentOf(ids)}? ${warning ?? ''}`.trim())
   )
     return;
   let [done, more] = [0, false];
   const failures = [];
-  update({ result: `${label} …` });
+  update({ result: `${title} …` });
   try {
     do {
       const query = new URLSearchParams({ panel: panel.name, action: label });
@@ -98,7 +109,7 @@ async function run(label, ids) {
   const [first] = failures;
   const failed = first === undefined ? '' : `, ${failures.length} failed: ${first.id}: ${first.error}`;
   update({
-    result: `${label}: ${done} done${failed}${more ? '; there may be more' : ''}`,
+    result: `${title}: ${done} done${failed}${more ? '; there may be more' : ''}`,
     selected: new Set(failures.map(({ id }) => id)),
     all: false,
   });
@@ -157,14 +168,15 @@ function Tools({ panel, selected, all, result }) {
   </div>`;
 }
 
-function Action({ label, right, allowed, ids, name }) {
+function Action({ label, title = label, warning, right, allowed, ids, name }) {
   return html`<button
     aria-label=${name}
+    class=${warning === undefined ? undefined : 'final'}
     title=${allowed ? undefined : `This takes the right ${right}`}
     disabled=${!allowed || ids?.length === 0}
-    onClick=${() => run(label, ids?.slice())}
+    onClick=${() => run({ label, title, warning }, ids?.slice())}
   >
-    ${label}
+    ${title}
   </button>`;
 }
 
@@ -202,12 +214,13 @@ function Rows({ panel, page, text, selected, all, scrolled }) {
   const line = (row) =>
     html`<tr key=${row.id} class=${row.alert ? 'alert' : ''}>
       <td>${box(`Select ${row.id}`, [row])}</td>
-      ${row.cells.map((value, index) => html`<td class=${String(value).length < 25 ? 'short' : ''}>${content(row, value, index)}</td>`)}
+      ${row.cells.map((value, index) => html`<td data-column=${panel.columns[index]} class=${String(value).length < 25 ? 'short' : ''}>${content(row, value, index)}</td>`)}
       <td class="buttons">
-        ${buttons.map((action) => h(Action, { ...action, ids: [row.id], name: `${action.label} ${row.id}` }))}
+        ${buttons.map((action) => h(Action, { ...action, ids: [row.id], name: `${action.title ?? action.label} ${row.id}` }))}
       </td>
     </tr>`;
-  const nothing = page === undefined ? 'Reading …' : text === '' ? 'Nothing here.' : 'Nothing found.';
+  const nothing =
+    page === undefined ? 'Reading …' : text === '' ? (panel.empty ?? 'Nothing here.') : 'Nothing found.';
   return html`<div
     id="scroll"
     tabindex="0"
@@ -250,7 +263,7 @@ function Pages({ page, number, limit }) {
     >
       ${PAGE_SIZES.map((size) => html`<option value=${size}>${size} a page</option>`)}
     </select>
-    <span id="range">${`page ${number}, ${count} ${count === 1 ? 'row' : 'rows'}`}</span>
+    <span id="range">${`page ${number}, ${rowsOf(count)}`}</span>
   </div>`;
 }
 

@@ -49,7 +49,7 @@ describe('the page', () => {
     await page.keyboard.press('Escape');
     expect(await page.title()).toBe('Quorate inspector');
 
-    expect(await page.getByRole('button', { name: 'skip' }).isDisabled()).toBe(true);
+    expect(await page.getByRole('button', { name: 'delete' }).isDisabled()).toBe(true);
     await rows.first().getByRole('checkbox').check();
     await page.getByRole('button', { name: 'retry' }).click();
     await expect.poll(() => page.locator('#result').textContent()).toBe('retry: 1 done');
@@ -74,9 +74,34 @@ describe('the page', () => {
     await page.keyboard.press('Enter');
     await page.getByLabel('all that match').press('Space');
     page.once('dialog', (dialog) => void dialog.accept());
-    await page.getByRole('button', { name: 'skip' }).press('Enter');
-    await expect.poll(() => page.locator('#result').textContent()).toBe('skip: 120 done');
+    await page.getByRole('button', { name: 'delete' }).press('Enter');
+    await expect.poll(() => page.locator('#result').textContent()).toBe('delete: 120 done');
     expect((await panel.read({ after: undefined, limit: 10_000 })).rows).toHaveLength(10);
+    expect(complaints).toEqual([]);
+    await page.close();
+    await inspector.close();
+  });
+
+  it('asks before it deletes, shows the cause on a phone, and says why its list is empty', async () => {
+    const panel = outboxPanel(await databaseWithDead([{}]));
+    const inspector = createInspector({ token: TOKEN, panels: [panel], rights: ['outbox.skip'] });
+    const { page, complaints } = await enter(await inspector.listen(0));
+    await page.setViewportSize({ width: 390, height: 800 });
+    await page.locator('tbody').getByRole('checkbox').check();
+    const reason = await page.locator('td[data-column=reason]').boundingBox();
+    expect(Number(reason?.x) + Number(reason?.width)).toBeLessThanOrEqual(390);
+
+    const questions: string[] = [];
+    page.on(
+      'dialog',
+      (dialog) => void (questions.push(dialog.message()) === 1 ? dialog.dismiss() : dialog.accept()),
+    );
+    await page.getByRole('button', { name: 'delete' }).click();
+    expect(questions).toEqual([expect.stringMatching(/^delete 1 row\? .*never delivered/)]);
+    expect(await page.locator('#result').textContent()).toBe('');
+    await page.getByRole('button', { name: 'delete' }).click();
+    await expect.poll(() => page.locator('#result').textContent()).toBe('delete: 1 done');
+    await expect.poll(() => page.locator('#empty').textContent()).toContain('No dead letters');
     expect(complaints).toEqual([]);
     await page.close();
     await inspector.close();
