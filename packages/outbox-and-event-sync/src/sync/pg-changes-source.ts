@@ -11,7 +11,10 @@ import {
 import type { ChangeBatch, SyncSource } from './contract.js';
 import { LogTable, pickTable } from './log-table.js';
 
-type StreamOptions = Omit<PgChangesOptions, 'signal' | 'checkpoint' | 'tables' | 'timeZone' | 'combine'>;
+type StreamOptions = Omit<
+  PgChangesOptions,
+  'signal' | 'checkpoint' | 'restorable' | 'tables' | 'timeZone' | 'combine'
+>;
 
 /** Options of {@link pgChangesSource}: those of `pgChanges`, and the table. */
 export interface PgChangesSourceOptions extends StreamOptions {
@@ -114,6 +117,7 @@ function logSource(
             position === undefined &&
             (form === 'many' || batch.again === true) && { expectsEmpty: true }),
           more: batch.position === undefined && (isReload || !batch.snapshot),
+          ...(batch.snapshot && batch.position === undefined && { provisional: true }),
           log: batch.snapshot ? 'rows' : 'changes',
           tables: tables.map((table) => table.describe()),
           position: (position = batch.checkpoint ?? ''),
