@@ -1,6 +1,6 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient, type KvItem } from '@quorate/replicated-log/kv';
-import { type Health, identifierOption, systemRuntime } from '@quorate/runtime';
+import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
 import type {
   CallOptions,
@@ -12,7 +12,9 @@ import type {
   WriteOptions,
   WriteResult,
 } from './contract.js';
+import { foreignToken, foreignVersion, splitToken, withOrigin } from './core/group-token.js';
 import { ReplicationError, type ReplicationErrorCode } from './errors.js';
+import { ensureOrigin, readOrigin } from './log-origin.js';
 
 const DEFAULT_TIMEOUT_MS = 5_000;
 /**
@@ -23,21 +25,31 @@ const DELETED = Uint8Array.of(0);
 const VALUE = Uint8Array.of(1);
 const TOMBSTONE_MS = 3_600_000;
 
+interface Settings<T> {
+  readonly codec: Codec<T>;
+  readonly originInTokens: boolean;
+  readonly runtime: Runtime;
+}
+
+/** The options for the next step of a call: all steps share its time. */
+type NextStep = () => CallOptions;
+
 /** Keys and values over a replicated log: every write is one entry, in the same order on all nodes. */
 export class ConsensusReplica<T> implements Replicated<T> {
   readonly #kv: KvClient;
-  readonly #health = new HealthTracker(systemRuntime);
+  readonly #health: HealthTracker;
   #closed = false;
 
   constructor(
     private readonly log: ConsensusOptions<T>['log'],
-    private readonly codec: Codec<T>,
+    private readonly settings: Settings<T>,
   ) {
     this.#kv = createKvClient(log);
+    this.#health = new HealthTracker(settings.runtime);
   }
 
   write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
-    return this.#put(key, Buffer.concat([VALUE, this.codec.encode(value)]), undefined, options);
+    return this.#put(key, Buffer.concat([VALUE, this.settings.codec.encode(value)]), undefined, options);
   }
 
   delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
@@ -49,23 +61,32 @@ export class ConsensusReplica<T> implements Replicated<T> {
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
     const { level = 'eventual' } = options;
-    const item = await this.#call(key, options, (call) =>
-      this.#kv.get(key, { ...call, level: levelOf(level) }),
-    );
+    const { codec, originInTokens } = this.settings;
+    const { item, atLeast, origin } = await this.#call(key, options, async (step) => {
+      const atLeast = typeof level === 'object' ? await this.#indexOf(level.atLeast, foreignToken, step) : 0;
+      const plain = level === 'newest' ? 'linearizable' : 'stale';
+      const item = await this.#kv.get(key, {
+        ...step(),
+        level: typeof level === 'object' ? { atLeast } : plain,
+      });
+      const origin = originInTokens ? await readOrigin(this.#kv, { ...step(), level: 'stale' }) : undefined;
+      return { item, atLeast, origin };
+    });
     const value = valueOf(item);
     const version = item?.version ?? 0;
-    // The key may be older than the token, which must go on covering the other keys.
-    const token = String(Math.max(version, typeof level === 'object' ? indexOf(level.atLeast) : 0));
     return {
-      value: value === undefined ? undefined : this.codec.decode(value),
-      version: value === undefined ? null : String(version),
-      token,
+      value: value === undefined ? undefined : codec.decode(value),
+      version: value === undefined ? null : withOrigin(String(version), origin),
+      // The key may be older than the token, which must go on covering the other keys.
+      token: withOrigin(String(Math.max(version, atLeast)), origin),
     };
   }
 
   health(): Health {
     const { stopped, id } = this.log;
+    const lost = this.#lostLog();
     if (this.#closed || stopped.aborted) this.#health.stopped(stopped.reason);
+    else if (lost !== undefined) this.#health.stopped(lost);
     else if (this.log.status().leader !== undefined) this.#health.succeeded();
     else this.#health.failed(new ReplicationError('NO_PRIMARY', `${id} knows no leader`));
     return this.#health.health();
@@ -94,29 +115,59 @@ export class ConsensusReplica<T> implements Replicated<T> {
         `the mode consensus acknowledges when a majority has a write, never ${ack}`,
       );
     }
-    const { applied, version } = await this.#call(key, options, async (call) => {
+    const { originInTokens, runtime } = this.settings;
+    return this.#call(key, options, async (step) => {
+      const origin = originInTokens ? await ensureOrigin(this.#kv, runtime, step) : undefined;
       const expected =
-        ifVersion === undefined ? {} : { ifVersion: await this.#expected(key, ifVersion, call) };
-      return this.#kv.put(key, value, { ...call, ...expected, ...(ttlMs !== undefined && { ttlMs }) });
+        ifVersion === undefined ? {} : { ifVersion: await this.#expected(key, ifVersion, step) };
+      const { applied, version } = await this.#kv.put(key, value, {
+        ...step(),
+        ...expected,
+        ...(ttlMs !== undefined && { ttlMs }),
+      });
+      if (!applied) throw conflict(key);
+      const token = withOrigin(String(version), origin);
+      return { token, version: token, degraded: false };
     });
-    if (!applied) throw conflict(key);
-    return { token: String(version), version: String(version), degraded: false };
   }
 
   /** The version that the log must find. A deleted key has one too, although users do not see it. */
-  async #expected(key: string, ifVersion: string | null, call: CallOptions): Promise<number> {
-    if (ifVersion !== null) return indexOf(ifVersion);
-    const item = await this.#kv.get(key, call);
+  async #expected(key: string, ifVersion: string | null, step: NextStep): Promise<number> {
+    if (ifVersion !== null) return this.#indexOf(ifVersion, foreignVersion, step);
+    const item = await this.#kv.get(key, step());
     if (valueOf(item) !== undefined) throw conflict(key);
     return item?.version ?? 0;
   }
 
-  async #call<R>(key: string, options: CallOptions, work: (call: CallOptions) => Promise<R>): Promise<R> {
+  /** Reads a token or a version. A node that has not applied the origin yet asks the leader. */
+  async #indexOf(token: string, foreign: (token: string) => Error, step: NextStep): Promise<number> {
+    const { place, origin } = splitToken(token);
+    const index = indexOf(place);
+    if (origin === undefined) return index;
+    const own =
+      (await readOrigin(this.#kv, { ...step(), level: 'stale' })) ?? (await readOrigin(this.#kv, step()));
+    if (own !== origin) throw foreign(token);
+    return index;
+  }
+
+  /** A member that has lost its log gets no entries any more, so its copy would stay old for good. */
+  #lostLog(): ReplicationError | undefined {
+    const cause = this.log.status().troubles.find(({ kind }) => kind === 'lost-log')?.error;
+    return cause && new ReplicationError('STORE_DIVERGED', cause.message, { cause });
+  }
+
+  async #call<R>(key: string, options: CallOptions, work: (step: NextStep) => Promise<R>): Promise<R> {
     identifierOption('key', key);
     if (this.#closed) throw new ReplicationError('CLOSED', 'this replica is closed');
+    const lost = this.#lostLog();
+    if (lost !== undefined) throw lost;
     const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options;
+    const { runtime } = this.settings;
+    const beganMs = runtime.monotonic();
+    const leftMs = (): number =>
+      Math.max(Math.min(1, timeoutMs), timeoutMs - (runtime.monotonic() - beganMs));
     try {
-      return await work({ timeoutMs, ...(signal !== undefined && { signal }) });
+      return await work(() => ({ timeoutMs: leftMs(), ...(signal !== undefined && { signal }) }));
     } catch (error) {
       if (!(error instanceof ReplicatedLogError)) throw error;
       throw new ReplicationError(codeOf(error), error.message, { cause: error });
@@ -129,11 +180,6 @@ function codeOf({ code, definite }: ReplicatedLogError): ReplicationErrorCode {
   if (code === 'CLOSED') return 'CLOSED';
   if (code === 'QUEUE_FULL') return 'OVERLOADED';
   return code === 'TOO_LARGE' || code === 'MESSAGE_TOO_LARGE' ? 'TOO_LARGE' : 'NO_PRIMARY';
-}
-
-function levelOf(level: ReadLevel): 'stale' | 'linearizable' | { readonly atLeast: number } {
-  if (typeof level === 'object') return { atLeast: indexOf(level.atLeast) };
-  return level === 'newest' ? 'linearizable' : 'stale';
 }
 
 function indexOf(token: string): number {

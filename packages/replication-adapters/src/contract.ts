@@ -1,4 +1,4 @@
-import type { ErrorReportOptions, Health } from '@quorate/runtime';
+import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { ReplicatedLog } from '@quorate/replicated-log';
 import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
@@ -191,6 +191,12 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
    * @defaultValue 10_000
    */
   readonly keepEntries?: number;
+  /**
+   * Adds the group's origin to each token and version, as in `7.1042@mZ3x0b_Qk1Aa`, so that another group refuses them.
+   * Turn it on once every node has this option: they read both forms, whatever its value.
+   * @defaultValue false
+   */
+  readonly originInTokens?: boolean;
 }
 
 /** The status of a node in a group with one primary. */
@@ -360,4 +366,13 @@ export interface ConsensusOptions<T> {
   readonly log: ReplicatedLog<KvResult, KvQuery, KvAnswer>;
   /** @defaultValue JSON */
   readonly codec?: Codec<T>;
+  /**
+   * Gives the log a random name with the next write, and adds it to each token and version, so that another log refuses
+   * them, also one that was restored from a backup. Turn it on once every node has this option: they read both forms,
+   * whatever its value.
+   * @defaultValue false
+   */
+  readonly originInTokens?: boolean;
+  /** The source of time and randomness. @defaultValue the system's */
+  readonly runtime?: Runtime;
 }

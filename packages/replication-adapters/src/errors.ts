@@ -7,7 +7,7 @@ import { QuorateError } from '@quorate/runtime';
  * - `UNKNOWN_OUTCOME`: the write may have taken effect, may still do so, or may never
  * - `NOT_CONFIRMED`: too few nodes answered in time to know that a value is the newest
  * - `NOT_CAUGHT_UP`: this node did not reach the token in time; ask again, or another node
- * - `TOKEN_LOST`: a fail-over took back the write that returned the token; go on without the token
+ * - `TOKEN_LOST`: a fail-over took back the write that returned the token, or it is of another group; go on without the token
  * - `INVALID_TOKEN`: this is not a token of this mode
  * - `VERSION_CONFLICT`: another write changed the key first; read it again
  * - `TOO_LARGE`: the value is above `maxValueBytes`

@@ -7,6 +7,7 @@ import {
   InvalidOptionError,
   numberOption,
   optionNames,
+  systemRuntime,
 } from '@quorate/runtime';
 import { STORE_TIMEOUT_MS } from './bounded-store.js';
 import { CausalNode } from './causal/node.js';
@@ -76,8 +77,18 @@ export function replicate<T = unknown>(
 export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T>): Promise<Replicated<T>> {
   choiceOption('mode', options.mode, ['primary', 'quorum', 'multi-primary', 'causal', 'consensus']);
   if (options.mode === 'consensus') {
-    optionNames('options', options, { mode: true, log: true, codec: true });
-    return new ConsensusReplica(options.log, options.codec ?? (json as Codec<T>));
+    optionNames('options', options, {
+      mode: true,
+      log: true,
+      codec: true,
+      originInTokens: true,
+      runtime: true,
+    });
+    return new ConsensusReplica(options.log, {
+      codec: options.codec ?? (json as Codec<T>),
+      originInTokens: originInTokensOption(options),
+      runtime: options.runtime ?? systemRuntime,
+    });
   }
   checkNames(options);
   const { transport, codec = json as Codec<T> } = options;
@@ -126,6 +137,7 @@ function checkNames<T>(options: StoreOptions<T>): void {
       heartbeatMs: true,
       suspectMs: true,
       maxQueueBytes: true,
+      originInTokens: true,
       keepEntries: true,
     });
   }
@@ -156,6 +168,7 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
       report,
       heartbeatMs,
       suspectMs: numberOption('suspectMs', options.suspectMs ?? 2_000, { min: 2 * heartbeatMs }),
+      originInTokens: originInTokensOption(options),
       degradeAfterMs: numberOption('degradeAfterMs', options.degradeAfterMs ?? 1_000),
       maxQueueBytes: integerOption('maxQueueBytes', options.maxQueueBytes ?? 16 * 1024 * 1024, { min: 1 }),
     },
@@ -179,6 +192,10 @@ async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promis
   const parts = { ...common, runtime: common.transport.runtime, keepEntries: keepEntriesOption(options) };
   const start = (life: Life): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...life });
   return new Replica<T, CausalNode<T>>(await Supervisor.start({ ...common, layout: 'causal', start }));
+}
+
+function originInTokensOption({ originInTokens = false }: { readonly originInTokens?: boolean }): boolean {
+  return booleanOption('originInTokens', originInTokens);
 }
 
 function keepEntriesOption({ keepEntries = 10_000 }: { readonly keepEntries?: number }): number {

@@ -1,11 +1,13 @@
 import { createMemoryLog } from '@quorate/durable-log';
 import { createRaft, raftCodec } from '@quorate/raft-core';
-import { replicate, type Replicated } from '@quorate/replication-adapters';
+import { type ConsensusOptions, replicate, type Replicated } from '@quorate/replication-adapters';
 import { startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { expect, it } from 'vitest';
+
+type Log = ConsensusOptions<number>['log'];
 
 it('has one order of all writes over a replicated log, with the same calls as the other modes', async () => {
   const runtime = createVirtualRuntime();
@@ -66,6 +68,28 @@ it('has one order of all writes over a replicated log, with the same calls as th
   const older = await settled(two.read('x', { level: { atLeast: later.token } }));
   expect(older.token).toBe(later.token);
   expect(Number(older.version)).toBeLessThan(Number(later.version));
+  // With the origin in tokens: every node reads both forms, and refuses another origin.
+  const naming = await replicate<number>({
+    mode: 'consensus',
+    log: logs[0] as Log,
+    originInTokens: true,
+    runtime,
+  });
+  const named = await settled(naming.write('y', 2, { ifVersion: later.version }));
+  expect([later.token, named.token]).toEqual([
+    expect.stringMatching(/^\d+$/),
+    expect.stringMatching(/^\d+@/),
+  ]);
+  expect((await settled(two.read('y', { level: { atLeast: named.token } }))).value).toBe(2);
+  expect(await settled(naming.read('y', { level: { atLeast: later.token } }))).toEqual({
+    value: 2,
+    version: named.version,
+    token: named.token,
+  });
+  await expect(
+    settled(two.read('y', { level: { atLeast: `${later.token}@another` } })),
+  ).rejects.toMatchObject({ code: 'TOKEN_LOST' });
+  await settled(two.write('y', 3, { ifVersion: named.version }));
   expect(one.health().status).toBe('working');
   await expect(one.write('x', 5, { ack: 'async' })).rejects.toMatchObject({ code: 'UNSUPPORTED' });
   await expect(one.read('x', { level: { atLeast: '1.2' } })).rejects.toMatchObject({ code: 'INVALID_TOKEN' });

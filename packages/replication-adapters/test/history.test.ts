@@ -232,6 +232,36 @@ it('a store that is being refilled does not count in a quorum', async () => {
   expect(await group.read('c', 'order', { level: 'newest' })).toBe('paid');
 });
 
+it('a causal node on an earlier copy serves no deleted key, even if the member that it reaches lags', async () => {
+  const group = await virtualGroup({ mode: 'causal' });
+  await group.write('a', 'album', 'public');
+  await group.runtime.advance(100);
+  const snapshot = await copyOf(group.disk('a'));
+  await group.stop('c');
+  await group.settled(group.at('a').delete('album'));
+  await group.runtime.advance(100);
+  await group.stop('a');
+  // The one member that has the deletion greets the node, and cannot read its log.
+  const { read } = group.disk('b');
+  group.disk('b').read = () => Promise.reject(new Error('the disk cannot be read'));
+  await group.start('c');
+  await group.start('a', snapshot);
+  expect(await group.read('a', 'album')).toBe('NOT_CAUGHT_UP');
+  expect(group.at('a').health().status).toBe('degraded');
+  group.disk('b').read = read;
+  expect(await group.read('a', 'album')).toBeUndefined();
+});
+
+it('a causal node that is refilled does not wait for a member that is away', async () => {
+  const group = await virtualGroup({ mode: 'causal' });
+  const { token } = await group.write('a', 'x', 1);
+  await group.read('b', 'x', { level: { atLeast: token } });
+  await group.stop('c');
+  group.disk('a').content = memoryStore();
+  await group.runtime.advance(2_000);
+  expect(await group.read('a', 'x')).toBe(1);
+});
+
 it('a causal node keeps its name over restarts that all members see, so tokens do not grow', async () => {
   const group = await virtualGroup({ mode: 'causal' });
   const { token } = await group.write('a', 'x', 0);

@@ -5,6 +5,7 @@
 import { createKvClient, type KvAnswer } from '@quorate/replicated-log/kv';
 import { type ConsensusOptions, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import { chain } from '../core/position.js';
+import { ORIGIN_KEY } from '../log-origin.js';
 import type { LogNotes } from '../notes.js';
 import { BackupError } from './series.js';
 
@@ -22,8 +23,10 @@ const PAGE_BYTES = 64 * 1024;
 const PAGE_KEYS = 256;
 
 /** Reads all keys in one linearizable query. The values are shared with the state machine, not copied. */
-const itemsOf = (log: Log): Promise<KvAnswer> =>
-  createKvClient(log).list('', { limit: Number.MAX_SAFE_INTEGER });
+async function itemsOf(log: Log): Promise<KvAnswer> {
+  const items = await createKvClient(log).list('', { limit: Number.MAX_SAFE_INTEGER });
+  return items.filter(([key]) => key !== ORIGIN_KEY);
+}
 
 function restoringIn(items: KvAnswer): string | undefined {
   const value = items.find(([key]) => key === RESTORING)?.[1].value;
@@ -75,7 +78,13 @@ export async function fillLog(
     if (end === undefined) break;
     await Promise.all(
       page.map(async ({ key, value, seq }) => {
-        if (value === undefined || present.has(key) || (await restored.get(key))?.seq !== seq) return;
+        if (
+          value === undefined ||
+          key === ORIGIN_KEY ||
+          present.has(key) ||
+          (await restored.get(key))?.seq !== seq
+        )
+          return;
         // A proposal that arrives late must not replace what a user has written since.
         await kv.put(key, value, { ifVersion: 0 });
       }),

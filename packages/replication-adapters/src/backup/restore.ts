@@ -4,6 +4,7 @@ import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication
 import { boundedStore } from '../bounded-store.js';
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
+import { splitToken } from '../core/group-token.js';
 import { chain, formatToken, parseToken, type Position } from '../core/position.js';
 import { randomName } from '../random-name.js';
 import { type LogNotes, notesOf } from '../notes.js';
@@ -197,13 +198,15 @@ function placeOf(token: string): Position {
 /** Finds the files for a place, and checks all of them. */
 async function find(storage: BackupStorage, to: string | Date | undefined): Promise<Place> {
   const all = await listSeries(storage);
-  const wanted = typeof to === 'string' ? placeOf(to) : undefined;
+  const token = typeof to === 'string' ? splitToken(to) : undefined;
+  const wanted = token && placeOf(token.place);
   const known: string[] = [];
   for (const series of to === undefined ? [...all].reverse() : all) {
     let found: Place | undefined;
     for (const file of to === undefined ? series.points.slice(-1) : series.points) {
       const point = await readPoint(storage, file);
       known.push(`${formatToken(point)} (${new Date(point.atMs).toISOString()})`);
+      if (token?.origin !== undefined && token.origin !== (point.origin ?? token.origin)) continue;
       if (wanted !== undefined && point.seq < wanted.seq) continue;
       if (to instanceof Date && point.atMs < to.getTime()) continue;
       let end: Pick<Entry, 'epoch' | 'seq'> = { epoch: 0, seq: 0 };

@@ -41,6 +41,7 @@ import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../notes.js';
 import { stretchOf } from '../stretch.js';
 import { Compaction } from './compaction.js';
+import { Refill } from './refill.js';
 import { formatApplied, parseApplied, parseToken } from './tokens.js';
 
 /** The parts of a node in a causal group. */
@@ -80,6 +81,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   /** The highest number of a change that was seen of each disk. It may be above what is applied. */
   readonly #highest = new Map<string, number>();
   readonly #compaction: Compaction;
+  readonly #refill: Refill;
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
@@ -96,6 +98,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#others = parts.members.filter((id) => id !== parts.transport.self);
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
+    this.#refill = new Refill(parts, this.#others);
     this.#compaction = new Compaction(parts, this.#others.length, {
       applied: () => this.#applied,
       notes: () => this.#notes,
@@ -146,7 +149,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   trouble(): Error | undefined {
-    return this.#notes.ready ? undefined : this.#notCaughtUp();
+    return this.#notes.ready && !this.#refill.isDue ? undefined : this.#notCaughtUp();
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -260,13 +263,24 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   // Following the other members.
 
   async #follow(member: string): Promise<number> {
+    // A pull that began before the two had met says nothing about the member.
+    const hadMet = this.parts.membership.trusts(member);
     try {
-      if (await this.#pullFrom(member)) return 0;
+      const hasMore = await this.#pullFrom(member);
+      await this.#finishRefill();
+      if (hasMore) return 0;
     } catch (error) {
+      if (hadMet) this.#refill.note(member, 'failed');
       if (this.#source === member) this.#source = undefined;
       if (!this.#closing.signal.aborted) this.parts.report(error);
     }
     return (POLL_MS / 4) * (0.5 + this.parts.runtime.random());
+  }
+
+  async #finishRefill(): Promise<void> {
+    if (!this.#notes.ready || !this.#refill.isDue || !this.#refill.isDone) return;
+    await this.parts.log.caughtUp();
+    this.#changed.notifyAll();
   }
 
   /** Applies the next changes of a member. Returns false if it has to be asked again later. */
@@ -284,6 +298,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     );
     if (answer.stretch === undefined) {
       this.#alsoNew.add(member);
+      this.#refill.note(member, 'new');
       // Nobody has any data: this is a new group.
       if (copying && this.#alsoNew.size === this.#others.length)
         await this.#inTurn(() => this.#extend([], this.#applied, { ready: true }));
@@ -337,7 +352,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       pulled: { ...this.#notes.pulled, [member]: { disk, after } },
       gap: next.descends(gap) ? undefined : formatApplied(gap),
     });
-    if (complete) await log.caughtUp();
+    if (complete) this.#refill.note(member, 'read');
   }
 
   async #answer(from: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
@@ -367,9 +382,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     return Math.max(this.#highest.get(disk) ?? 0, this.#applied.get(disk));
   }
 
-  /** Whether the copy has the causes of all its changes. */
+  /** Whether the copy has the causes of all its changes, and what its store had before. */
   #isWhole(): boolean {
-    return this.#notes.ready && this.#notes.gap === undefined;
+    return this.#notes.ready && this.#notes.gap === undefined && !this.#refill.isDue;
   }
 
   #notCaughtUp(): ReplicationError {

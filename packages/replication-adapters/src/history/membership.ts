@@ -68,6 +68,8 @@ export class Membership {
   readonly #greetings = new Map<string, Promise<Card | undefined>>();
   /** Peers that have said how far they have seen this store. */
   readonly #answered = new Set<string>();
+  /** Peers that have seen this store further than it was found. */
+  readonly #witnesses = new Set<string>();
   /** Peers that have sent messages, but take no cards. */
   readonly #earlierRelease = new Set<string>();
   readonly #news: Condition;
@@ -76,7 +78,6 @@ export class Membership {
   #found: Trace & { readonly writer?: string | undefined };
   #isSettled: boolean;
   #metKin = false;
-  #wentBack = false;
   #outdated: ReplicationError | undefined;
   /** Called when the store turns out to lack writes. */
   onBehind: (() => void) | undefined;
@@ -130,7 +131,7 @@ export class Membership {
     // A store that is refused stays as it is.
     if (this.refusal !== undefined) return;
     const isConfirmed = this.#others.every((id) => this.#answered.has(id) && this.#relation(id) === 'kin');
-    if (!isConfirmed || this.#wentBack || this.parts.log.wentBack) await this.#writer?.rename();
+    if (!isConfirmed || this.#witnesses.size > 0 || this.parts.log.wentBack) await this.#writer?.rename();
     this.#isSettled = true;
     this.#news.notifyAll();
   }
@@ -184,6 +185,11 @@ export class Membership {
       () => this.trusts(peer),
       () => false,
     );
+  }
+
+  /** Whether a peer has seen this store further than it was found. */
+  hasSeenFurther(peer: string): boolean {
+    return this.#witnesses.has(peer);
   }
 
   /** Notes that a peer runs this group. */
@@ -337,8 +343,8 @@ export class Membership {
   #isEarlierCopy(peer: string, { seen }: Card): boolean {
     if (seen === undefined || this.#answered.has(peer) || this.#outdated !== undefined) return false;
     if (!isBeyond(seen, this.#found)) return false;
-    if (!this.#wentBack && !this.parts.log.wentBack) this.parts.report(storeWentBack(peer));
-    this.#wentBack = true;
+    if (this.#witnesses.size === 0 && !this.parts.log.wentBack) this.parts.report(storeWentBack(peer));
+    this.#witnesses.add(peer);
     return true;
   }
 

@@ -22,4 +22,5 @@ export interface Group {
   /** After this many milliseconds a semi-synchronous write no longer waits for replicas. */
   readonly degradeAfterMs: number;
   readonly maxQueueBytes: number;
+  readonly originInTokens: boolean;
 }

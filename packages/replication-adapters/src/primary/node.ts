@@ -18,7 +18,8 @@ import {
   surveyRequest,
 } from '../core/messages.js';
 import { campaignQuorum } from '../core/election.js';
-import { formatToken } from '../core/position.js';
+import { withOrigin } from '../core/group-token.js';
+import { formatToken, type Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
@@ -119,6 +120,12 @@ export class PrimaryNode<T> {
   /** Resolves when a primary came or went, when this node has new entries, or after `timeoutMs`. */
   news(timeoutMs: number, signal: AbortSignal): Promise<void> {
     return this.#news.wait(timeoutMs, signal);
+  }
+
+  /** A place in the log as the token or version that users get. */
+  tokenOf(position: Position): string {
+    const origin = this.#group.originInTokens ? this.#log.lineage.origin : undefined;
+    return withOrigin(formatToken(position), origin?.id);
   }
 
   /** Stops leading, and lets the others know. */
@@ -308,7 +315,7 @@ export class PrimaryNode<T> {
     const writes = entries.map((entry): LostWrite<T> => ({
       key: entry.key,
       value: entry.value === undefined ? undefined : codec.decode(entry.value),
-      version: formatToken(entry),
+      version: this.tokenOf(entry),
       atMs: entry.atMs,
     }));
     await onLostWrites?.(writes);

@@ -12,6 +12,7 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
+import { foreignToken, foreignVersion, splitToken } from '../core/group-token.js';
 import { changeAnswer, changeRequest, type Found, foundAnswer, keyRequest } from '../core/messages.js';
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
@@ -49,16 +50,17 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   ): Promise<ReadResult<T>> {
     identifierOption('key', key);
     const { level = 'eventual' } = options;
-    const { entry, position } = await this.#within(options, (limit) => {
+    const { entry, position } = await this.#within(options, async (limit) => {
       if (level === 'newest') return this.#readNewest(key, limit);
-      const token = level === 'eventual' ? undefined : parseToken(level.atLeast);
+      const token =
+        level === 'eventual' ? undefined : await this.#placeOf(level.atLeast, foreignToken, limit);
       return this.node.log.withoutCut(() => this.#readCopy(key, token, limit));
     });
     const value = entry?.value;
     return {
       value: value === undefined ? undefined : this.settings.codec.decode(value),
-      version: entry === undefined || value === undefined ? null : formatToken(entry),
-      token: formatToken(position),
+      version: entry === undefined || value === undefined ? null : this.node.tokenOf(entry),
+      token: this.node.tokenOf(position),
     };
   }
 
@@ -108,21 +110,37 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
     identifierOption('key', key);
     const { ack = this.settings.ack, ifVersion } = options;
-    const change = {
-      key,
-      value,
-      ack,
-      ifVersion: typeof ifVersion === 'string' ? parseToken(ifVersion) : ifVersion,
-    };
-    const { position, degraded } = await this.#within(options, (limit) =>
-      this.#atPrimary(limit, false, {
+    const { position, degraded } = await this.#within(options, async (limit) => {
+      const expected =
+        typeof ifVersion === 'string' ? await this.#placeOf(ifVersion, foreignVersion, limit) : ifVersion;
+      const change = { key, value, ack, ifVersion: expected };
+      return this.#atPrimary(limit, false, {
         here: (leadership) => leadership.write(change),
         there: async (primary) =>
           changeAnswer.decode(await this.#ask(primary, 'write', changeRequest.encode(change), limit)),
-      }),
-    );
-    const token = formatToken(position);
+      });
+    });
+    const token = this.node.tokenOf(position);
     return { token, version: token, degraded };
+  }
+
+  /** Reads a token or a version. A restored group continues the log of its backup, so there the epochs decide. */
+  async #placeOf(token: string, foreign: (token: string) => Error, { signal }: Deadline): Promise<Position> {
+    const { place, origin } = splitToken(token);
+    const position = parseToken(place);
+    while (origin !== undefined) {
+      const own = this.node.log.lineage.origin;
+      if (own?.id === origin || own?.parent === origin) break;
+      if (own !== undefined) throw foreign(token);
+      if (signal.reason instanceof DeadlineError)
+        throw new ReplicationError(
+          'NOT_CAUGHT_UP',
+          `${this.group.self} does not know its group's origin yet`,
+        );
+      signal.throwIfAborted();
+      await this.node.news(this.group.heartbeatMs, signal);
+    }
+    return position;
   }
 
   async #readCopy(key: string, token: Position | undefined, limit: Deadline): Promise<Found> {

@@ -8,6 +8,8 @@ export type Mode = 'primary' | 'quorum' | 'multi-primary' | 'causal';
 export interface Change {
   readonly key: string;
   readonly value: string | undefined;
+  /** The node that took it. */
+  readonly by: string;
   /** The nodes whose stores have it, or had it until a later change. */
   readonly holders: Set<string>;
   token?: string;
@@ -27,8 +29,8 @@ export function valueOf(mode: Mode, entry: Entry | undefined): string | undefine
 export class Ledger {
   readonly changes = new Map<string, Change[]>();
 
-  begin(key: string, value: string | undefined): Change {
-    const change = { key, value, holders: new Set<string>() };
+  begin(key: string, value: string | undefined, by: string): Change {
+    const change = { key, value, by, holders: new Set<string>() };
     this.changes.set(key, [...(this.changes.get(key) ?? []), change]);
     return change;
   }
@@ -43,6 +45,16 @@ export class Ledger {
       change.holders.delete(node);
       if (acknowledgesAlone && change.holders.size === 0) change.mayBeLost = true;
     }
+  }
+
+  /** The last acknowledged change of each key that a node has, and at least `others` more. */
+  heldBy(node: string, others: number): readonly Change[] {
+    return [...this.changes.values()].flatMap(
+      (changes) =>
+        changes.findLast(
+          ({ token, holders }) => token !== undefined && holders.has(node) && holders.size > others,
+        ) ?? [],
+    );
   }
 
   /** The last change of a key that must not be lost. */

@@ -20,7 +20,7 @@ import {
 import { createTransport } from '@quorate/transport';
 import { ChangingDisk, copyOf } from '../changing-disk.js';
 import { backUpRegularly } from './history-backups.js';
-import { Ledger, type Mode, valueOf } from './history-ledger.js';
+import { type Change, Ledger, type Mode, valueOf } from './history-ledger.js';
 import { simStore } from './sim-store.js';
 
 /*
@@ -31,6 +31,7 @@ import { simStore } from './sim-store.js';
  * - no acknowledged write is lost, unless the mode acknowledges with one copy and no other store had it
  * - under the same condition, no deleted key is back
  * - a read of the newest value, or with a token, is right or fails; no read returns a stranger's value
+ * - a causal node that can know that its store went back answers no read from before what it had, if the others have that
  * - the stranger's store is left as it is, and no healthy store is refused
  *
  * A node cannot know that its store changed while it was down, unless it reaches a member that knows. So in such a run
@@ -114,6 +115,8 @@ export class World {
   readonly #added = { begun: 0, by: new Map<string, number>(), excused: 0 };
   #values = 0;
   #isRepaired = false;
+  /** What the changed store had when it changed, and can get again from the members. */
+  #had: readonly Change[] = [];
 
   constructor(
     private readonly simulation: Simulation,
@@ -134,6 +137,7 @@ export class World {
         });
         if (node === undefined) return;
         this.#nodes.set(id, { node, sinceMs: simulation.nowMs });
+        if (process.restarts > 0) void this.#reread(process, false);
         await this.#client(node, process);
       });
     }
@@ -177,6 +181,9 @@ export class World {
 
   #replace(id: string, content: ReplicaStore): void {
     this.#disk(id).content = content;
+    // Any member that the node reaches must have it.
+    if (this.mode === 'causal' && this.faults[0]?.kind !== 'swapped' && !this.#isRepaired)
+      this.#had = this.ledger.heldBy(id, this.isQuiet ? 1 : 2);
     this.ledger.lose(id, this.mode !== 'quorum' && this.ack !== 'sync');
     this.#added.excused = (this.#added.by.get(id) ?? 0) + 1;
   }
@@ -194,24 +201,22 @@ export class World {
     return { load, append, truncate, get, at, read, compact };
   }
 
-  #replicate(
-    { link, runtime }: SimProcess,
-    disk: ReplicaStore,
-    members: string[],
-  ): Promise<Replicated<string>> {
+  #replicate(process: SimProcess, disk: ReplicaStore, members: string[]): Promise<Replicated<string>> {
     const { mode, ack = 'sync' } = this;
+    const { link, runtime } = process;
     const common = {
       members,
       store: members.length > 1 ? simStore(disk, runtime, () => false) : disk,
       transport: createTransport(link, { runtime }),
       onError: ({ cause }: Error) => {
         if (cause instanceof TypeError) this.simulation.fail('errors', String(cause.stack));
+        if (errorCode(cause) === 'STORE_CHANGED') void this.#reread(process, true);
       },
     };
     if (mode === 'causal') return replicate({ ...common, mode, keepEntries: 2 });
     if (mode !== 'primary') return replicate({ ...common, mode, antiEntropyMs: 600, keepDeletionsMs: 200 });
     return replicate<string>({
-      ...{ ...common, mode, ack, heartbeatMs: 150, suspectMs: 400, keepEntries: 2 },
+      ...{ ...common, mode, ack, heartbeatMs: 150, suspectMs: 400, keepEntries: 2, originInTokens: true },
       onLostWrites: (writes) => {
         for (const { key, value } of ack === 'async' ? writes : [])
           Object.assign(this.ledger.find(key, value) ?? {}, { mayBeLost: true });
@@ -224,7 +229,7 @@ export class World {
     const written: string[] = [];
     const options = { timeoutMs: 1_200 };
     const change = async (key: string, value: string | undefined): Promise<void> => {
-      const begun = this.ledger.begin(key, value);
+      const begun = this.ledger.begin(key, value, id);
       const done = await (value === undefined ? node.delete(key, options) : node.write(key, value, options));
       begun.token = done.token;
     };
@@ -264,6 +269,32 @@ export class World {
       'wrong answer',
       `${id} read ${String(value)} of ${key} after ${String(promised?.value)}`,
     );
+  }
+
+  /**
+   * Reads what the changed store had, as soon as its node answers. If it has not reported the change, that is only required
+   * of its own writes in a quiet run: the members know their numbers.
+   */
+  async #reread({ id, runtime }: SimProcess, hasReported: boolean): Promise<void> {
+    if (this.faults[0]?.store !== id) return;
+    const due = this.#had.filter(({ by }) => hasReported || (this.isQuiet && by === id));
+    const reads = due.map(async (had) => {
+      for (let waitMs = 1; waitMs < 1_000; waitMs *= 2) {
+        await sleep(runtime, waitMs);
+        const found = await this.#nodes
+          .get(id)
+          ?.node.read(had.key)
+          .catch(() => undefined);
+        if (found === undefined) continue;
+        if (!this.ledger.allows(had.key, found.value, had))
+          this.simulation.fail(
+            'went back',
+            `${id} read ${String(found.value)} of ${had.key}, and had ${String(had.value)}`,
+          );
+        return;
+      }
+    });
+    await Promise.all(reads);
   }
 
   /** Whether a node has started on a changed store while the members may have been out of its reach. */

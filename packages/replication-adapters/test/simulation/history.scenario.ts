@@ -1,3 +1,4 @@
+import { consensusScenario } from './history-consensus.js';
 import { historyScenario } from './history-world.js';
 
 const modes = ['primary', 'quorum', 'multi-primary', 'causal'] as const;
@@ -5,4 +6,5 @@ const modes = ['primary', 'quorum', 'multi-primary', 'causal'] as const;
 export const scenarios = [
   ...modes.map((mode) => historyScenario({ name: `history-${mode}`, modes: [mode] })),
   historyScenario({ name: 'history-backup', modes, backups: true }),
+  consensusScenario,
 ];

@@ -1,6 +1,7 @@
 import { checkSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { backupCounts } from './history-backups.js';
+import { consensusCounts } from './history-consensus.js';
 import { counts } from './history-world.js';
 import { scenarios } from './history.scenario.js';
 
@@ -15,5 +16,17 @@ describe('a group whose store is emptied, set back or swapped', () => {
       [...faults, 'earlier copy refused', 'stranger refused'].sort(),
     );
     expect(Math.min(backupCounts.made, backupCounts.refused)).toBeGreaterThan(0);
+  });
+
+  it('met every fault of the mode consensus, and both refusals', () => {
+    expect(Object.keys(consensusCounts).sort()).toEqual([
+      'all emptied',
+      'all restored',
+      'all swapped',
+      'follower emptied',
+      'follower set back',
+      'log refused',
+      'token refused',
+    ]);
   });
 });

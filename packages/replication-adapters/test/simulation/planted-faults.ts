@@ -43,4 +43,28 @@ export const faults = [
     scenario: 'history-backup',
     found: /backup: it has/,
   },
+  {
+    what: 'a causal node answers from a store that is being refilled',
+    file: 'causal/node.ts',
+    find: 'this.#notes.gap === undefined && !this.#refill.isDue',
+    replace: 'this.#notes.gap === undefined',
+    scenario: 'history-causal',
+    found: /went back/,
+  },
+  {
+    what: 'the token of another log counts as an index of this one',
+    file: 'consensus.ts',
+    find: 'own !== origin',
+    replace: 'false',
+    scenario: 'history-consensus',
+    found: /of another history/,
+  },
+  {
+    what: 'a member that has lost its log goes on answering',
+    file: 'consensus.ts',
+    find: "kind === 'lost-log'",
+    replace: 'false',
+    scenario: 'history-consensus',
+    found: /convergence/,
+  },
 ];
