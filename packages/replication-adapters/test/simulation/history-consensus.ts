@@ -153,7 +153,9 @@ class World {
     const { simulation } = this;
     await simulation.runUntil(() => this.#nodes.get('n1')?.log.status().leader !== undefined, 30_000);
     let isDone = false;
-    void work(this.#nodes.get('n1') as Member)
+    const member = this.#nodes.get('n1');
+    if (member === undefined) throw new Error('n1 does not run');
+    void work(member)
       .catch((error: unknown) => {
         simulation.fail('errors', String(error), error);
       })
