@@ -271,6 +271,15 @@ describe('in PostgreSQL', async () => {
     await (await locks.acquire('job')).release();
   });
 
+  test('advisory locks are refused on an engine that fakes them', async () => {
+    await plain.query(`create schema fake;
+      create function fake.version() returns text language sql as $$ select 'CockroachDB CCL v24.1.0' $$`);
+    const fake = pgDatabase(poolWith('-c search_path=fake,pg_catalog,public'));
+    await expect(fake.transaction((tx) => transactionLock(tx, 'a'))).rejects.toThrow(/refuses CockroachDB/);
+    await using locks = createLocks(sessionLockBackend(fake), { onError: () => undefined });
+    await expect(locks.tryAcquire('a')).rejects.toThrow(/refuses CockroachDB/);
+  });
+
   test.each(['', 'Billing', 'a"b', 'pg_x', 'x'.repeat(31), 7])('the name %j is refused', (schema) => {
     expect(() => inSchema(plain, schema as string)).toThrow(/schema/);
   });

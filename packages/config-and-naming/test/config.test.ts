@@ -241,6 +241,7 @@ describe('while the backend is away', () => {
     backend.away = true;
     await expect(during(runtime, open())).rejects.toMatchObject({
       code: 'CONFIG_UNREACHABLE',
+      message: expect.stringMatching(/could not be read \(.*away\)/),
       cause: new Error('away'),
     });
   });

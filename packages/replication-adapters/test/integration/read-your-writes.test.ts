@@ -37,6 +37,20 @@ afterAll(async () => {
   await Promise.all(servers.map((server) => server.stop()));
 });
 
+it('refuses Aurora by name when it declines a position', async () => {
+  await pool(PRIMARY).query(`create schema aurora;
+    create function aurora.pg_current_wal_insert_lsn() returns pg_lsn language plpgsql
+    as $$ begin raise feature_not_supported using message = 'not supported for Aurora'; end $$`);
+  const aurora = new pg.Pool({
+    connectionString: servers[0]?.url,
+    options: '-c search_path=aurora,pg_catalog',
+  });
+  pools.push(aurora);
+  const reads = readYourWrites(aurora, [pool(FIRST)], { answerMs: 20_000 });
+  await expect(reads.token()).rejects.toMatchObject({ code: 'ENGINE_UNSUPPORTED' });
+  await expect(reads.reader('0/1')).rejects.toMatchObject({ code: 'ENGINE_UNSUPPORTED' });
+});
+
 describe('a user of read replicas sees their own writes', () => {
   it('from a replica that has caught up, else from the primary', async () => {
     const db = readYourWrites(pool(PRIMARY), [pool(FIRST), pool(SECOND)], { answerMs: 60_000 });
