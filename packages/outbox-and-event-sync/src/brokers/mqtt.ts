@@ -96,6 +96,8 @@ export interface MqttBrokerOptions extends BrokerOptions {
 const ENVELOPE_BYTES = 4_096;
 /** The longest wait for the answer of a session's holder. */
 const ANSWER_MS = 2_000;
+/** The reason code with which RabbitMQ answers a message for a subscriber that is just leaving. */
+const IMPLEMENTATION_SPECIFIC = 131;
 
 /**
  * MQTT 5 as a broker: `mqttBroker((options) => connect('mqtt://localhost', options))` with `connect` of `mqtt`.
@@ -348,8 +350,9 @@ class MqttDriver implements BrokerDriver {
   }
 }
 
-/** Whether the server ended a connection, as opposed to a refusal or silence. */
+/** Whether the server ended a connection, ours or a holder's, as opposed to a refusal or silence. */
 function isInterruption(error: unknown): boolean {
+  if ((error as { code?: unknown } | undefined)?.code === IMPLEMENTATION_SPECIFIC) return true;
   return errorCode(error) === 'BROKER_UNAVAILABLE' && !((error as Error).cause instanceof DeadlineError);
 }
 

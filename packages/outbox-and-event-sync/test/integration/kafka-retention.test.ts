@@ -4,9 +4,10 @@ import { deferred, describeError } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
 import { it } from 'vitest';
 import { message, NEVER } from './broker-messages.js';
-import { clientOf } from './kafka-clients.js';
+import { clientOf, name } from './kafka-clients.js';
 
-it.concurrent.for(['away', 'slow'])(
+// The other clients fetch so far ahead that a slow group loses nothing here.
+it.concurrent.for(name === 'kafkajs' ? ['away', 'slow'] : ['away'])(
   'names the records that retention took from a group that was %s',
   { timeout: 200_000 },
   async (group, { expect }) => {

@@ -140,3 +140,14 @@ it('keeps the name of a topic whose dots the server delivers as slashes', async 
   );
   await expect.poll(() => seen.toSorted()).toEqual(topics);
 });
+
+it('declares a group although the server fails a marker, as RabbitMQ does while a holder leaves', async () => {
+  let failures = 1;
+  const { broker } = open({ prefix: newName() }, (client) =>
+    client.on('packetreceive', (packet) => {
+      if (packet.cmd === 'puback' && failures-- > 0) packet.reasonCode = 131;
+    }),
+  );
+  await broker.declare(['placed'], 'mailer');
+  expect(await broker.publish(placed(1), NEVER)).toEqual(['published']);
+});
