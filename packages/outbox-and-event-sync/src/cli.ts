@@ -35,8 +35,8 @@ const status: CliCommand = {
   options: { database },
   run: (values) =>
     withDatabase(values, async (db) => {
-      const { relays, ...counts } = await createOutbox().status(db);
-      return { ...counts, relays: relays.join(', ') };
+      const { relays, unhandledTopics, ...counts } = await createOutbox().status(db);
+      return { ...counts, relays: relays.join(', '), unhandledTopics: unhandledTopics.join(', ') };
     }),
 };
 

@@ -14,12 +14,18 @@ import { isRetried, Lanes } from './core/lanes.js';
 import { LeaseLostError, RelayClosedError } from './errors.js';
 import { outboxEvents } from './events.js';
 import type { RelaySettings } from './relay-options.js';
-import type { Fetched, Judged, PageRequest, RelayStore, Settlement } from './relay-store.js';
+import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
 
 interface Call<T extends object> {
   readonly messages: readonly Fetched<T>[];
   readonly slot: Slot;
   readonly deadline: Deadline;
+}
+
+/** The size of a page, and the topics that it leaves out. */
+export interface NextPage {
+  readonly limit: number;
+  readonly withoutTopics: readonly string[];
 }
 
 /** A topic whose calls have waited this long has had its share, and other topics are fetched past it. */
@@ -79,7 +85,7 @@ export class Courier<T extends object> {
    * ones that hold more messages than there is room left. Beside those, a page takes at most half of the room, so that some
    * always remains for one more topic.
    */
-  nextPage(): Pick<PageRequest, 'limit' | 'withoutTopics'> | undefined {
+  nextPage(): NextPage | undefined {
     const { concurrency, batchSize, maxInFlight, runtime, shape } = this.#settings;
     const room = maxInFlight - this.#inFlight.messages;
     const hadShare = ([topic, messages]: readonly [string, number]): boolean =>
@@ -94,6 +100,12 @@ export class Courier<T extends object> {
 
   health(): Health {
     return worstHealth(this.#writes.health(), this.#publishes.health());
+  }
+
+  /** Throws the error of the last attempt to write verdicts down, if that failed. */
+  throwIfUnwritable(): void {
+    const { status, lastError } = this.#writes.health();
+    if (status !== 'working' && this.#writing && lastError !== undefined) throw lastError as Error;
   }
 
   /** Takes calls whose messages were admitted as in flight. */

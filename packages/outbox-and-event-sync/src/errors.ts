@@ -26,8 +26,8 @@ export class OutboxNotMigratedError extends OutboxError {
 export class RelayStateError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#RelayStateError';
 
-  constructor(state: string) {
-    super('RELAY_STATE', `start() was called on a relay that is ${state}; create a new relay`);
+  constructor(state: string, method = 'start') {
+    super('RELAY_STATE', `${method}() was called on a relay that is ${state}; create a new relay`);
   }
 }
 
@@ -56,7 +56,7 @@ export class RelayClosedError extends OutboxError {
   }
 }
 
-/** No handler is registered for a message's topic: it fails and is tried again. Code `NO_HANDLER`. */
+/** A relay on the log has no handler for a message's topic: it fails and is tried again. Code `NO_HANDLER`. */
 export class NoHandlerError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#NoHandlerError';
 

@@ -52,7 +52,7 @@ export {
   replayPublished,
 } from './published-messages.js';
 export type { Handlers, MessageHandler, PublishBatch } from './publisher.js';
-export { createRelay, type Relay, type RelayStatus } from './relay.js';
+export { createRelay, type Relay, type RelayStatus, type TableRelay } from './relay.js';
 export type { NotificationListener, RelayOptions } from './relay-options.js';
 export type { OutboxStatus } from './status.js';
 export * from './deprecated.js';

@@ -8,16 +8,20 @@ import {
 } from '@quorate/sql';
 import { OutboxNotMigratedError } from './errors.js';
 import type { Topics } from './message.js';
+import { plainPages } from './plain-pages.js';
 import { listOf, lockHeld, NEVER, runPlain, textOf } from './plain-sql.js';
 import { hasEnded, processIdentity } from './process-identity.js';
 import {
   type Failure,
   type Fetched,
   fetchedMessage,
+  forgetTopics,
   type Heartbeat,
   type Judged,
   type Leases,
+  liveRelay,
   MAX_REASON_CHARACTERS,
+  type MessageColumns,
   type PageRequest,
   type RelayStore,
   type RelayStoreOptions,
@@ -29,33 +33,21 @@ import { sql } from './sql.gen.js';
 
 type Text = string | Uint8Array;
 
-interface Columns {
-  readonly partition: number;
-  readonly priority: number;
-  readonly seq: number | string;
-  readonly key_hash: number;
-  readonly id: Text;
-  readonly topic: Text;
-  readonly key: Text;
-  readonly payload: string;
-  readonly headers: string;
-  readonly attempts: number;
-  readonly created_at: number | string;
-}
-
 /** The statements of a relay on MySQL, MariaDB and SQLite: short transactions that lock the partitions they write to. */
 export class PlainRelayStore<T extends object = Topics> implements RelayStore<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<Dialect>>;
   readonly #owner: string;
+  readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
 
   constructor(options: RelayStoreOptions<SqlDatabase<Dialect>>) {
     this.#options = options;
     this.#owner = options.owner;
+    this.#readPage = plainPages(options.db);
   }
 
   async check(): Promise<void> {
     try {
-      await this.#query('select 1 from outbox_published limit 1');
+      await this.#query('select 1 from outbox_claim limit 1');
     } catch (error) {
       if (!isUndefinedTable(error)) throw error;
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
@@ -76,6 +68,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         ]);
         await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
       });
+    await forgetTopics(this.#options.db);
   }
 
   heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
@@ -85,9 +78,13 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         this.#options.leaseMs,
         processIdentity() ?? null,
       ]);
-      const relays = await runPlain<{ owner: Text; left_ms: number | string }>(
+      await runPlain(tx, 'replace into outbox_relay_topics (owner, topics) values (?, ?)', [
+        this.#owner,
+        JSON.stringify(this.#options.topics),
+      ]);
+      const relays = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string }>(
         tx,
-        'select owner, lease_until - {now} as left_ms from outbox_relay',
+        'select owner, topics, lease_until - {now} as left_ms from outbox_relay left join outbox_relay_topics using (owner)',
       );
       const partitions = await runPlain<{
         partition: number;
@@ -122,9 +119,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         held,
         free: free.length - held.length,
         partitions: partitions.rows.length,
-        relays: relays.rows.flatMap(({ owner, left_ms }) =>
-          Number(left_ms) > 0 && !isOurs(owner) ? [textOf(owner)] : [],
-        ),
+        relays: relays.rows.filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner)).map(liveRelay),
       };
     }, signal);
   }
@@ -160,45 +155,21 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async leave(leases: Leases): Promise<void> {
     await this.release(leases);
-    await this.#transaction((tx) => runPlain(tx, 'delete from outbox_relay where owner = ?', [this.#owner]));
+    await this.#transaction(async (tx) => {
+      await runPlain(tx, 'delete from outbox_relay where owner = ?', [this.#owner]);
+      await runPlain(tx, 'delete from outbox_relay_topics where owner = ?', [this.#owner]);
+    });
   }
 
-  /** Asks first where something waits: each of those places is then read in the order of its index. */
   async fetch(request: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { partitions, keysInFlight, limit, withoutTopics } = request;
-    const { db } = this.#options;
-    const places = await runPlain<{ partition: number; priority: number }>(
-      db,
-      sql['places.plain'].replace('{partitions}', listOf(partitions)),
-    );
-    const turn = new Map(partitions.map((partition, index) => [partition, index]));
-    const inTurn = [...places.rows].sort(
-      (a, b) => b.priority - a.priority || (turn.get(a.partition) ?? 0) - (turn.get(b.partition) ?? 0),
-    );
-    const page: Fetched<T>[] = [];
-    for (const { partition, priority } of inTurn) {
-      if (page.length === limit) break;
-      const { rows } = await runPlain<Columns>(
-        db,
-        sql['fetch.plain']
-          .replace(
-            '{in_flight}',
-            keysInFlight.length === 0 ? '' : `and m.key_hash not in (${listOf(keysInFlight)})`,
-          )
-          .replace('{without_topics}', ' and m.topic <> ?'.repeat(withoutTopics.length))
-          .replace('{limit}', String(limit - page.length)),
-        [partition, priority, ...withoutTopics],
-      );
-      page.push(...rows.map((row) => fetchedMessage<T>(columnsOf(row), leases)));
-    }
-    return page;
+    return (await this.#readPage(request)).map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted = acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked));
+    const deleted = acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, holder));
     const { fenced, refused } = await writeFailures(failed, (some) =>
-      this.#transaction((tx) => this.#fail(tx, some)),
+      this.#transaction((tx) => this.#fail(tx, some, holder)),
     );
     return { fenced: acked.length - deleted + fenced, refused };
   }
@@ -229,8 +200,8 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return 0;
   }
 
-  async #ack(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[]): Promise<number> {
-    const ours = await this.#stillOurs(tx, acked, (fetched) => fetched);
+  async #ack(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[], holder: string): Promise<number> {
+    const ours = await this.#stillOurs(tx, holder, acked, (fetched) => fetched);
     if (ours.length === 0) return 0;
     const numbers = ours.map(({ seq }) => seq);
     const ids = ours.map(({ message }) => message.id);
@@ -250,8 +221,8 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   /** Attempts are written as a number, not counted up, so that this may run twice. */
-  async #fail(tx: SqlTransaction<Dialect>, failures: readonly Failure<T>[]): Promise<number> {
-    const ours = await this.#stillOurs(tx, failures, ({ fetched }) => fetched);
+  async #fail(tx: SqlTransaction<Dialect>, failures: readonly Failure<T>[], holder: string): Promise<number> {
+    const ours = await this.#stillOurs(tx, holder, failures, ({ fetched }) => fetched);
     let settled = 0;
     for (const { fetched, delayMs, error, block } of ours) {
       const { partition, topic, key, seq, attempts } = fetched;
@@ -286,6 +257,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   /** Those whose partition has not changed hands. It cannot until the transaction ends. */
   async #stillOurs<Item>(
     tx: SqlTransaction<Dialect>,
+    holder: string,
     items: readonly Item[],
     fetchedOf: (item: Item) => Fetched<T>,
   ): Promise<Item[]> {
@@ -295,7 +267,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         return [partition, fence];
       }),
     );
-    const held = await lockHeld(tx, this.#owner, fences);
+    const held = await lockHeld(tx, holder, fences);
     return items.filter((item) => {
       const { partition, fence } = fetchedOf(item);
       return held.has(partition) && fences.get(partition) === fence;
@@ -340,16 +312,4 @@ async function deleteRows(
 ): Promise<number> {
   const target = tx.dialect === 'mysql' ? table : '';
   return (await runPlain(tx, `delete ${target} from ${rows}`, values)).rowCount;
-}
-
-function columnsOf({ key_hash, created_at, seq, id, topic, key, ...same }: Columns) {
-  return {
-    ...same,
-    seq: Number(seq),
-    keyHash: key_hash,
-    createdAt: Number(created_at),
-    id: textOf(id),
-    topic: textOf(topic),
-    key: textOf(key),
-  };
 }

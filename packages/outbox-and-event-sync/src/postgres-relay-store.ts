@@ -2,14 +2,17 @@ import { describeError } from '@quorate/runtime';
 import type { SqlDatabase, SqlResult } from '@quorate/sql';
 import { OutboxNotMigratedError } from './errors.js';
 import type { Topics } from './message.js';
+import { arrayOf, postgresPages } from './postgres-pages.js';
 import { hasEnded, processIdentity } from './process-identity.js';
 import {
   type Failure,
   type Fetched,
   fetchedMessage,
+  forgetTopics,
   type Heartbeat,
   type Judged,
   type Leases,
+  liveRelay,
   MAX_REASON_CHARACTERS,
   type MessageColumns,
   type PageRequest,
@@ -22,25 +25,23 @@ import {
 import { QueueStart } from './queue-start.js';
 import { sql } from './sql.gen.js';
 
-/** Writes a long array of integers. `pg` would escape each of them, which takes a tenth of a busy relay's time. */
-const arrayOf = (integers: readonly number[]): string => `{${integers.join()}}`;
-
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
   readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
   readonly #owner: string;
+  readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
   #start: QueueStart;
 
   constructor(options: RelayStoreOptions<SqlDatabase<'postgres'>>) {
     this.#options = options;
     this.#owner = options.owner;
+    this.#readPage = postgresPages(options.db);
     this.#start = this.#newStart();
   }
 
   async check(): Promise<void> {
     const { rows } = await this.#query<{ found: unknown }>(
-      `select (to_regclass('outbox_message') is not null and to_regclass('outbox_published') is not null
-         and to_regprocedure('outbox_fetch(integer[], integer[], integer, text[])') is not null)::int as found`,
+      `select (to_regclass('outbox_claim') is not null and to_regclass('outbox_message_key') is not null)::int as found`,
     );
     if (Number(rows[0]?.found) !== 1)
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
@@ -52,6 +53,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     );
     const ended = rows.filter(({ process }) => hasEnded(process)).map(({ owner }) => owner);
     if (ended.length > 0) await this.#query(sql['bury-relays'], [ended]);
+    await forgetTopics(this.#options.db);
   }
 
   async heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
@@ -64,11 +66,15 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
         [...leases.values()],
         processIdentity() ?? null,
         this.#options.listener !== undefined,
+        JSON.stringify(this.#options.topics),
       ],
       signal,
     );
     void this.#start.checkIfDue();
-    return JSON.parse(rows[0]?.view ?? '') as Heartbeat;
+    const view = JSON.parse(rows[0]?.view ?? '') as Omit<Heartbeat, 'relays'> & {
+      readonly relays: readonly Parameters<typeof liveRelay>[0][];
+    };
+    return { ...view, relays: view.relays.map(liveRelay) };
   }
 
   async acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
@@ -87,26 +93,20 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async leave(leases: Leases): Promise<void> {
     await this.release(leases);
-    await this.#query('delete from outbox_relay where owner = $1', [this.#owner]);
+    await this.#query('with gone as (delete from outbox_relay where owner = $1) delete from outbox_relay_topics where owner = $1', [this.#owner]);
   }
 
   async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
-    const { partitions, keysInFlight, limit, withoutTopics } = page;
-    const { rows } = await this.#query<MessageColumns>(sql.fetch, [
-      partitions,
-      arrayOf(keysInFlight),
-      limit,
-      withoutTopics,
-    ]);
-    this.#start.looked(partitions);
+    const rows = await this.#readPage(page);
+    this.#start.looked(page.partitions);
     if (rows.length === 0) await this.#start.moveIfDue('idle');
     return rows.map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted = acked.length === 0 ? 0 : await this.#ack(acked);
-    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some));
+    const deleted = acked.length === 0 ? 0 : await this.#ack(acked, holder);
+    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, holder));
     this.#start.deleted(deleted);
     await this.#start.moveIfDue('busy');
     return { fenced: acked.length - deleted + fenced, refused };
@@ -121,7 +121,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return nextMs === undefined ? undefined : Number(nextMs);
   }
 
-  async #ack(acked: readonly Fetched<T>[]): Promise<number> {
+  async #ack(acked: readonly Fetched<T>[], holder: string): Promise<number> {
     const sorted = acked.toSorted(
       (a, b) => a.partition - b.partition || a.priority - b.priority || a.seq - b.seq,
     );
@@ -137,7 +137,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     const { rows } = await this.#query<{ deleted: unknown }>(
       'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean) as deleted',
       [
-        this.#owner,
+        holder,
         ...columns,
         arrayOf(sorted.map(({ seq }) => seq)),
         JSON.stringify(sorted.map(({ message }) => message.id)),
@@ -147,8 +147,9 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return Number(rows[0]?.deleted ?? 0);
   }
 
-  async #fail(failed: readonly Failure<T>[]): Promise<number> {
+  async #fail(failed: readonly Failure<T>[], holder: string): Promise<number> {
     const { rows } = await this.#query<{ settled: unknown }>(sql.fail, [
+      holder,
       ...this.#places(failed.map(({ fetched }) => fetched)),
       failed.map(({ error }) => describeError(error, MAX_REASON_CHARACTERS)),
       failed.map(({ delayMs }) => delayMs),
@@ -169,7 +170,6 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   #places(messages: readonly Fetched<T>[]): unknown[] {
     return [
-      this.#owner,
       messages.map(({ partition }) => partition),
       messages.map(({ fence }) => fence),
       messages.map(({ seq }) => seq),

@@ -103,7 +103,7 @@ export async function replayPublished(
 
 /** Starts to delete kept messages when their time is over, in short transactions. */
 export function startPruning<T extends object>(settings: RelaySettings<T>): Loop {
-  const { db, runtime, timeoutMs, keepPublishedMs, failures } = settings;
+  const { runtime, timeoutMs, failures } = settings;
   return startLoop({
     runtime,
     what: 'deleting old published messages',
@@ -112,18 +112,20 @@ export function startPruning<T extends object>(settings: RelaySettings<T>): Loop
     report(error) {
       failures.report(error, 'the relay could not delete old published messages, and tries again');
     },
-    async turn() {
-      const { rows } = await runPlain<Pick<Columns, 'seq'>>(
-        db,
-        `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
-        [keepPublishedMs],
-      );
-      const numbers = listOf(rows.map(({ seq }) => Number(seq)));
-      if (rows.length > 0)
-        await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
-      return rows.length === PRUNE.rows ? 0 : PRUNE.everyMs;
-    },
+    turn: async () => ((await prunePublished(settings)) ? 0 : PRUNE.everyMs),
   });
+}
+
+/** Deletes one batch of old published messages, and returns whether there may be more. */
+export async function prunePublished<T extends object>({ db, keepPublishedMs }: RelaySettings<T>): Promise<boolean> {
+  const { rows } = await runPlain<Pick<Columns, 'seq'>>(
+    db,
+    `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
+    [keepPublishedMs],
+  );
+  const numbers = listOf(rows.map(({ seq }) => Number(seq)));
+  if (rows.length > 0) await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
+  return rows.length === PRUNE.rows;
 }
 
 async function readPage(

@@ -1,4 +1,4 @@
-import { withSpan } from '@quorate/runtime';
+import { type Runtime, withSpan } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { PublishOutcome } from './core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from './errors.js';
@@ -33,7 +33,7 @@ export type Handlers<T extends object = Topics> = {
 /** Receives the outcome of each message as soon as it is known. */
 export type Report = (index: number, outcome: PublishOutcome) => void;
 
-/** Publishes one call. Reports every outcome before it resolves; when it rejects the rest has failed. */
+/** Publishes one call. What it has not reported is skipped when it resolves, and has failed when it rejects. */
 export type PublishCall<T extends object> = (
   messages: readonly Message<T>[],
   signal: AbortSignal,
@@ -55,12 +55,20 @@ export function callBatch<T extends object>(publish: PublishBatch<T>): PublishCa
   };
 }
 
-/** Handlers as the relay calls them, with the messages of one key. */
-export function callHandlers<T extends object>(handlers: Handlers<T>): PublishCall<T> {
+/**
+ * Handlers as the relay calls them, with the messages of one key. The key's turn is over once it has had both that many
+ * messages and that much time; the rest is skipped.
+ */
+export function callHandlers<T extends object>(
+  handlers: Handlers<T>,
+  turn: { readonly runtime: Runtime; readonly messages: number; readonly ms: number },
+): PublishCall<T> {
   const known = Object.keys(handlers);
   return async (messages, signal, report) => {
+    const endsAt = turn.runtime.monotonic() + turn.ms;
     for (const [index, message] of messages.entries()) {
       signal.throwIfAborted();
+      if (index >= turn.messages && turn.runtime.monotonic() >= endsAt) return;
       // The handler of a message's topic takes that topic's messages: the pair that the index type cannot express.
       const handler = Object.hasOwn(handlers, message.topic)
         ? (handlers[message.topic] as MessageHandler | undefined)

@@ -35,7 +35,7 @@ export interface NotificationListener {
 export interface RelayOptions<T extends object = Topics> extends ErrorReportOptions {
   /** The database with the outbox. The relay uses up to three of its connections at a time, and two more for upkeep. */
   readonly db: SqlDatabase<Dialect>;
-  /** The destination of messages: one function for batches, or a handler per topic. */
+  /** The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics. */
   readonly publish: PublishBatch<T> | Handlers<T>;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
@@ -126,6 +126,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
 export interface RelaySettings<T extends object> {
   readonly db: SqlDatabase<Dialect>;
   readonly publish: PublishCall<T>;
+  /** The topics of the handlers, sorted; null if one function takes all. */
+  readonly topics: readonly string[] | null;
   readonly shape: CallShape;
   readonly policy: RetryPolicy;
   readonly runtime: Runtime;
@@ -145,6 +147,8 @@ export interface RelaySettings<T extends object> {
 const MAX_BATCH = 10_000;
 const MAX_OWNER_BYTES = 200;
 const MAX_PER_KEY = 16;
+/** The time for which a key with quick handlers keeps its slot. */
+const KEY_TURN_MS = 250;
 
 /** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
 export function relaySettings<T extends object>(options: RelayOptions<T>): RelaySettings<T> {
@@ -185,12 +189,20 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   backoffDelayMs(runtime, 1, growth);
   const { maxAttempts = 25 } = options;
   const leaseMs = numberOption('leaseMs', options.leaseMs ?? 10_000, { min: 100, max: 3_600_000 });
+  const maxInFlight = integerOption('maxInFlight', options.maxInFlight ?? Math.max(2_000, batchSize), {
+    min: batchSize,
+    max: 10 * MAX_BATCH,
+  });
+  const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
+  const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
   return {
     db,
-    publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish)),
+    publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish), turn),
+    topics: typeof publish === 'function' ? null : Object.keys(publish).sort(),
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
       maxPerKey: MAX_PER_KEY,
+      longCallsUpTo: (maxInFlight - batchSize) / 2,
     },
     policy: {
       maxAttempts:
@@ -209,15 +221,12 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
       max: 3_600_000,
     }),
     batchSize,
-    maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? Math.max(2_000, batchSize), {
-      min: batchSize,
-      max: 10 * MAX_BATCH,
-    }),
+    maxInFlight,
     concurrency: integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: MAX_BATCH }),
     pollMs: numberOption('pollMs', options.pollMs ?? (options.listener === undefined ? 200 : 5_000), {
       min: 1,
     }),
-    publishTimeoutMs: numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 }),
+    publishTimeoutMs,
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
     listener: listenerOption(options),
   };

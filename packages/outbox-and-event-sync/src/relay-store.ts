@@ -1,8 +1,10 @@
 import type { Runtime } from '@quorate/runtime';
-import { isDataError } from '@quorate/sql';
+import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
 import type { Deliverable, Verdict } from './core/delivery.js';
+import type { LiveRelay, TopicSet } from './core/topics.js';
 import type { Message, Topics } from './message.js';
 import { parsePayload } from './payload-json.js';
+import { runPlain, textOf } from './plain-sql.js';
 
 /** A message in the hands of a relay. */
 export interface Fetched<T extends object = Topics> extends Deliverable {
@@ -33,7 +35,8 @@ export interface Heartbeat {
   readonly held: readonly number[];
   readonly free: number;
   readonly partitions: number;
-  readonly relays: readonly string[];
+  /** The other relays. */
+  readonly relays: readonly LiveRelay[];
 }
 
 /** A page to read. */
@@ -44,8 +47,9 @@ export interface PageRequest {
   readonly keysInFlight: readonly number[];
   /** The most messages. */
   readonly limit: number;
-  /** Topics that the page leaves out. */
-  readonly withoutTopics: readonly string[];
+  /** The number of messages in flight, by partition. */
+  readonly inFlight: ReadonlyMap<number, number>;
+  readonly topics: TopicSet;
 }
 
 /**
@@ -69,8 +73,11 @@ export interface RelayStore<T extends object = Topics> {
   leave(leases: Leases): Promise<void>;
   /** The next messages: high priorities first, without the keys that are in flight or blocked. */
   fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]>;
-  /** Writes the verdicts down. A verdict that the database refuses concerns its own message only. */
-  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
+  /**
+   * Writes the verdicts down. A verdict that the database refuses concerns its own message only. `holder` is the
+   * owner of their partitions, if that is not the relay.
+   */
+  settle(judged: readonly Judged<T>[], holder?: string): Promise<Settlement<T>>;
   /**
    * Hands scheduled messages over that are due. Returns the milliseconds until the next one is; 0 after messages were handed
    * over, undefined when there is none.
@@ -86,6 +93,23 @@ export interface RelayStoreOptions<Database> {
   readonly leaseMs: number;
   readonly keepPublishedMs: number;
   readonly listener: unknown;
+  readonly topics: readonly string[] | null;
+}
+
+/** A relay as its rows describe it. `topics` is null if it has no row that says them. */
+export function liveRelay(row: { readonly owner: string | Uint8Array; readonly topics: string | null }): LiveRelay {
+  const topics = row.topics === null ? undefined : (JSON.parse(row.topics) as LiveRelay['topics']);
+  return { owner: textOf(row.owner), topics };
+}
+
+/** Deletes the topics of relays that are not listed any more. A heartbeat would write them again. */
+export async function forgetTopics(db: SqlDatabase<Dialect>): Promise<void> {
+  const { rows } = await runPlain<{ owner: unknown }>(
+    db,
+    'select owner from outbox_relay_topics where owner not in (select owner from outbox_relay)',
+  );
+  for (const { owner } of rows)
+    await db.transaction((tx) => runPlain(tx, 'delete from outbox_relay_topics where owner = ?', [owner]));
 }
 
 /** A verdict on a message that failed, as it is written down. */

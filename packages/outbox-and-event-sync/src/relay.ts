@@ -1,4 +1,4 @@
-import { DeadlineError, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
+import { DeadlineError, deferred, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   drainOption,
@@ -12,23 +12,24 @@ import {
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
+import { ClaimStore } from './claims.js';
 import { InFlight } from './core/delivery.js';
-import { BACKED_UP_MS, Courier } from './courier.js';
+import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
 import { RelayStateError } from './errors.js';
-import { LeaseKeeper } from './leases.js';
+import { HANDOVER_MS, type Hold, LeaseKeeper } from './leases.js';
 import type { Topics } from './message.js';
 import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
-import { startPruning } from './published-messages.js';
-import type { Fetched, PageRequest, RelayStore } from './relay-store.js';
+import { prunePublished, startPruning } from './published-messages.js';
+import type { Fetched, Judged, RelayStore } from './relay-store.js';
 
 /** The state of a relay. */
 export interface RelayStatus {
   readonly state: 'new' | 'running' | 'paused' | 'closing' | 'closed';
   /** Its name in the tables. */
   readonly owner: string;
-  /** The partitions that it holds. */
+  /** The partitions that it holds, in whole or for some topics. */
   readonly partitions: readonly number[];
   /** Messages that are fetched and not settled. */
   readonly inFlight: number;
@@ -70,8 +71,19 @@ export interface Relay extends AsyncDisposable, HealthSource {
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
-/** A relay, not yet started. Run one per process; any number share the partitions fairly. */
-export function createRelay<T extends object = Topics>(options: RelayOptions<T>): Relay {
+/** A relay that reads the outbox's table, and so can tell when nothing is left. */
+export interface TableRelay extends Relay {
+  /**
+   * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
+   * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
+   * again. Messages stay that are scheduled for later, pause before another attempt, or are the business of another relay.
+   * Rejects like `start`, with the database's error or `LeaseLostError` at any time, and with {@link RelayStateError} once the relay closes.
+   */
+  drain(): Promise<void>;
+}
+
+/** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
+export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay {
   return new OutboxRelay<T>(relaySettings<T>(options));
 }
 
@@ -82,7 +94,7 @@ const MAX_LATE_MS = 200;
 /** The pause after a search past the backlog of some topics, as a multiple of its duration. */
 const SEARCH_PAUSE_FACTOR = 4;
 
-class OutboxRelay<T extends object> implements Relay {
+class OutboxRelay<T extends object> implements TableRelay {
   readonly #settings: RelaySettings<T>;
   readonly #store: RelayStore<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
@@ -97,6 +109,14 @@ class OutboxRelay<T extends object> implements Relay {
   #loop: Loop | undefined;
   #pruning: Loop | undefined;
   #closed: Promise<void> | undefined;
+  /** The last call of `start` or `drain`, which take turns. Never rejects. */
+  #lastCall: Promise<unknown> = Promise.resolve();
+  /** The last page that was read. Two at a time could hold the same messages. Never rejects. */
+  #lastPage: Promise<unknown> = Promise.resolve();
+  /** Whether it may have rows in the tables. */
+  #hasJoined = false;
+  /** Resolves when messages are settled or partitions acquired. */
+  #change = deferred();
   #stopListening: (() => Promise<void>) | undefined;
   /** Whether nothing is fetched because too much is in flight. */
   #full = false;
@@ -122,15 +142,18 @@ class OutboxRelay<T extends object> implements Relay {
       ? new PostgresRelayStore<T>({ ...settings, db })
       : new PlainRelayStore<T>({ ...settings, db });
     this.#inFlight = new InFlight(settings.shape);
-    this.#courier = new Courier(settings, this.#store, this.#inFlight, () => {
+    const verdicts = { settle: (judged: readonly Judged<T>[]) => this.#leases.settle(judged) };
+    this.#courier = new Courier(settings, verdicts, this.#inFlight, () => {
+      this.#change.resolve();
       this.#loop?.wake(this.#full ? 0 : MIN_POLL_MS);
       this.#leases.releaseDrained().catch((error: unknown) => {
         this.#settings.failures.error('settle', error);
       });
     });
-    this.#leases = new LeaseKeeper(this.#store, settings, {
+    this.#leases = new LeaseKeeper(this.#store, new ClaimStore(settings), settings, {
       busy: (partition) => this.#inFlight.holds(partition),
       acquired: () => {
+        this.#change.resolve();
         this.wake();
       },
       lost: (partitions) => {
@@ -145,9 +168,7 @@ class OutboxRelay<T extends object> implements Relay {
     this.#state = 'running';
     using starting = linkSignals(options.signal, this.#abandon.signal);
     try {
-      await this.#store.check();
-      await this.#store.buryRelays();
-      await this.#leases.start(starting.signal);
+      await this.#inTurn(() => this.#join(starting.signal, false));
     } catch (error) {
       await this.close();
       throw error;
@@ -167,6 +188,21 @@ class OutboxRelay<T extends object> implements Relay {
       },
     });
     if (keepPublishedMs > 0) this.#pruning = startPruning(this.#settings);
+  }
+
+  drain(): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#refuseWhenClosed();
+      if (this.#hasJoined) return this.#publishDue();
+      try {
+        await this.#join(this.#abandon.signal, true);
+        await this.#publishDue();
+        let mayPrune = this.#settings.keepPublishedMs > 0;
+        while (mayPrune) mayPrune = await prunePublished(this.#settings);
+      } finally {
+        if (this.#closed === undefined) await this.#leave();
+      }
+    });
   }
 
   health(): Health {
@@ -212,12 +248,12 @@ class OutboxRelay<T extends object> implements Relay {
 
   async #close(drainMs: number): Promise<void> {
     const { runtime, failures } = this.#settings;
-    const begun = this.#state !== 'new';
     this.#state = 'closing';
     this.#life.stopped();
+    this.#change.resolve();
     const leave = async (): Promise<void> => {
       await Promise.all([this.#loop?.stop(Infinity), this.#courier.close(drainMs)]);
-      if (begun) await this.#leases.stop();
+      if (this.#hasJoined) await this.#leases.stop();
     };
     const report = (error: unknown): void => {
       failures.error('close', error);
@@ -231,6 +267,59 @@ class OutboxRelay<T extends object> implements Relay {
     await settleWithin(runtime, limitMs, Promise.all(steps));
     this.#abandon.abort(new DeadlineError(limitMs, 'closing the relay'));
     this.#state = 'closed';
+  }
+
+  #inTurn(call: () => Promise<void>): Promise<void> {
+    const done = this.#lastCall.then(call);
+    this.#lastCall = done.catch(() => undefined);
+    return done;
+  }
+
+  #refuseWhenClosed(): void {
+    if (this.#closed !== undefined) throw new RelayStateError(this.#state, 'drain');
+  }
+
+  async #join(signal: AbortSignal, takesAll: boolean): Promise<void> {
+    await this.#store.check();
+    await this.#store.buryRelays();
+    if (this.#closed !== undefined) return;
+    this.#hasJoined = true;
+    await this.#leases.start(signal, takesAll);
+  }
+
+  /** Ends a drain. Never rejects: if the database cannot be told, the partitions become free when the leases end. */
+  async #leave(): Promise<void> {
+    if (!this.#hasJoined) return;
+    this.#courier.drop([...this.#leases.held.keys()]);
+    await this.#leases.stop().catch((error: unknown) => {
+      this.#settings.failures.error('close', error);
+    });
+    this.#hasJoined = false;
+  }
+
+  /** Reads pages until one is empty that was read with nothing in flight and nothing missing. */
+  async #publishDue(): Promise<void> {
+    for (;;) {
+      this.#refuseWhenClosed();
+      this.#leases.throwIfLost();
+      this.#change = deferred();
+      const isQuiet = this.#inFlight.messages === 0 && !this.#leases.awaitsClaims;
+      const page = this.#paused ? undefined : this.#courier.nextPage();
+      if (page !== undefined && (await this.#fetch(page, this.#abandon.signal)) > 0) continue;
+      if (!isQuiet) {
+        this.#courier.throwIfUnwritable();
+        await settleWithin(this.#settings.runtime, HANDOVER_MS, this.#change.promise);
+      } else if (page === undefined || (await this.#isDone(page))) return;
+    }
+  }
+
+  /** Looks once more after the scheduled messages, which the loop of a started relay may have moved or taken meanwhile. */
+  async #isDone(page: NextPage): Promise<boolean> {
+    if ((await this.#deliverDue()) === 0) return false;
+    const fetched = await this.#fetch(page, this.#abandon.signal);
+    this.#refuseWhenClosed();
+    this.#leases.throwIfLost();
+    return fetched + this.#inFlight.messages === 0 && !this.#leases.awaitsClaims;
   }
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. */
@@ -273,32 +362,50 @@ class OutboxRelay<T extends object> implements Relay {
   }
 
   /** Puts scheduled messages that are due into the outbox, and sees to it that the next one is not late. */
-  async #deliverDue(): Promise<void> {
-    const dueMs = await this.#store.deliverDue(this.#leases.usable());
+  async #deliverDue(): Promise<number | undefined> {
+    const dueMs = await this.#store.deliverDue(this.#leases.usable().map(({ partition }) => partition));
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
     this.#lookForDueAt = this.#settings.runtime.monotonic() + MAX_LATE_MS;
+    return dueMs;
   }
 
   /**
    * Reads a page and passes on the messages that are still ours when it arrives. Returns the number of rows in the
    * page.
    */
-  async #fetch(request: Pick<PageRequest, 'limit' | 'withoutTopics'>, signal: AbortSignal): Promise<number> {
-    const usable = this.#leases.usable().sort((a, b) => a - b);
-    if (usable.length === 0) return 0;
-    const first = usable.findIndex((partition) => partition > this.#lastPartition);
-    const turn = first > 0 ? [...usable.slice(first), ...usable.slice(0, first)] : usable;
-    const page = await this.#store.fetch(
-      { ...request, partitions: turn, keysInFlight: this.#inFlight.keyHashes() },
-      new Map(this.#leases.held),
-    );
-    // A later page may have been published meanwhile.
-    signal.throwIfAborted();
-    this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
-    const { held } = this.#leases;
-    const ours = page.filter(({ partition, fence }) => held.get(partition) === fence);
-    if (this.#state === 'running' && !this.#paused) this.#courier.accept(this.#inFlight.admit(ours));
-    return page.length;
+  #fetch(request: NextPage, signal: AbortSignal): Promise<number> {
+    const fetched = this.#lastPage.then(async () => {
+      const usable = this.#leases.usable().sort((a, b) => a.partition - b.partition);
+      const first = usable.findIndex(({ partition }) => partition > this.#lastPartition);
+      const turn = first > 0 ? [...usable.slice(first), ...usable.slice(0, first)] : usable;
+      const page = await this.#read(request, turn);
+      // Its turn was given up, so the page may be old.
+      signal.throwIfAborted();
+      this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
+      if (this.#closed === undefined && !this.#paused)
+        this.#courier.accept(this.#inFlight.admit(this.#leases.adopt(page, turn)));
+      return page.length;
+    });
+    this.#lastPage = fetched.catch(() => undefined);
+    return fetched;
+  }
+
+  /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
+  async #read({ limit, withoutTopics }: NextPage, holds: readonly Hold[]): Promise<Fetched<T>[]> {
+    const flight = { keysInFlight: this.#inFlight.keyHashes(), inFlight: new Map(this.#inFlight.perPartition) };
+    const groups = new Map<string, { readonly topics: Hold['topics']; readonly leases: Map<number, string> }>();
+    for (const { partition, fence, topics } of holds) {
+      const name = JSON.stringify(topics);
+      const group = groups.get(name) ?? { topics, leases: new Map<number, string>() };
+      groups.set(name, group);
+      group.leases.set(partition, fence);
+    }
+    const page: Fetched<T>[] = [];
+    for (const { topics: { only, without }, leases } of groups.values()) {
+      const topics = { only, without: [...without, ...withoutTopics] };
+      page.push(...(await this.#store.fetch({ ...flight, limit, topics, partitions: [...leases.keys()] }, leases)));
+    }
+    return page.sort((a, b) => b.priority - a.priority).slice(0, limit);
   }
 }
 

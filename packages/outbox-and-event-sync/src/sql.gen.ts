@@ -80,21 +80,17 @@ blocked as (
   returning partition
 )
 select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled`,
-  'fetch.plain': `-- Parameters: partition, priority, then the topics to leave out.
-select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.payload, m.headers, m.attempts,
-  m.created_at
-from outbox_message as m
-where m.\`partition\` = ? and m.priority = ? {in_flight} {without_topics}
-  and not exists (
-    select 1 from outbox_key_block as b
-    where b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\` and b.until > {now}
-  )
-order by m.seq
-limit {limit}`,
-  'fetch': `-- Parameters: partitions in the order of their turn, hashes of the keys in flight, most rows, topics to leave out.
+  'fetch.plain': `-- Reads rows of one queue. The payload is null where the message has to wait.
+select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.headers, m.attempts, m.created_at,
+  case when {wanted} coalesce((
+    select b.until from outbox_key_block as b where b.\`partition\` = m.\`partition\` and b.topic = m.topic and b.\`key\` = m.\`key\`
+  ), 0) <= {now} then m.payload end as payload
+from outbox_message as m {index}
+where m.\`partition\` = ? and m.priority = ? {rest}`,
+  'fetch': `-- Reads what one of the two functions of migration 8 returns.
 select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
-  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt"
-from outbox_fetch($1::integer[], $2::text::integer[], $3::integer, $4::text[]) as m`,
+  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt", m.is_last::integer as "isLast"
+from {rows} as m`,
   'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.\`key\`, m.payload, m.headers,
@@ -131,11 +127,14 @@ where ($1::text is null or id = $1) and ($2::text is null or state = $2) and ($3
   and ($4::text is null or key = $4) and ($5::text is null or strpos(payload, $5) > 0)
 order by created_at, id
 limit $6`,
-  'heartbeat': `-- Parameters: owner, lease in milliseconds, partitions held, their fences, the process, whether it listens.
+  'heartbeat': `-- Parameters: owner, lease in milliseconds, partitions held, their fences, the process, whether it listens, its topics.
 with alive as (
   insert into outbox_relay (owner, lease_until, process)
   values ($1, clock_timestamp() + $2::float8 * interval '1 millisecond', $5::text)
   on conflict (owner) do update set lease_until = excluded.lease_until
+),
+announced as (
+  insert into outbox_relay_topics (owner, topics) values ($1, $7::text) on conflict do nothing
 ),
 listening as (
   -- Written at most once per lease, because every publisher reads this row.
@@ -174,7 +173,9 @@ select json_build_object(
   ) - (select count(*) from renewed),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
-    select coalesce(json_agg(owner), '[]') from outbox_relay where owner <> $1 and lease_until > clock_timestamp()
+    select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')
+    from outbox_relay left join outbox_relay_topics using (owner)
+    where owner <> $1 and lease_until > clock_timestamp()
   )
 )::text as view`,
   'inbox-1-earlier.mysql': `-- Binary columns compare byte by byte: no collation makes two identifiers one.
@@ -1221,12 +1222,158 @@ begin
   limit most;
 end
 $$`,
-  'places.plain': `-- Returns the partitions and priorities that have messages.
+  'outbox-8.mysql': `-- See outbox-8.postgres.sql.
+create table if not exists outbox_relay_topics (
+  owner varbinary(255) primary key,
+  topics mediumtext character set utf8mb4 not null
+) engine = InnoDB;
+
+create table if not exists outbox_claim (
+  partition_number int not null,
+  owner varbinary(255) not null,
+  serial_number int not null,
+  topics mediumtext character set utf8mb4 not null,
+  lease_until bigint not null,
+  primary key (partition_number, owner)
+) engine = InnoDB`,
+  'outbox-8.postgres': `-- The topics that each relay takes, as JSON: a list, or null for all. Relays of older releases have no row.
+create table outbox_relay_topics (
+  owner text primary key,
+  topics text not null
+);
+
+-- Leases on some topics of a partition, while relays take different topics. Times are milliseconds since the Unix epoch.
+create table outbox_claim (
+  partition_number integer not null,
+  owner text not null,
+  serial_number integer not null,
+  topics text not null,
+  lease_until bigint not null,
+  primary key (partition_number, owner)
+);
+
+-- Reads the first \`depth\` rows of each queue, and returns the messages that need not wait. If the last of those rows waits, it
+-- is returned too, without its content. \`only_topics\` is null for all. See outbox_fetch for the settings.
+create function outbox_fetch_heads(
+  wanted integer[], in_flight integer[], most integer, depth integer, only_topics text[], without_topics text[]
+)
+returns table (
+  partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json,
+  attempts integer, created_at timestamptz, is_last boolean
+)
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+#variable_conflict use_column
+declare
+  present text := outbox_numbering();
+  -- The planner then skips the check of each message's key.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.partition, m.priority, m.seq, m.key_hash, m.id, m.topic, m.key, case when m.ready then m.payload end, m.headers,
+    m.attempts, m.created_at, not m.ready
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select m.*, row_number() over (order by m.seq rows unbounded preceding) as place,
+      m.key_hash <> all (in_flight) and (only_topics is null or m.topic = any (only_topics)) and m.topic <> all (without_topics)
+      and (nothing_blocked or not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+        offset 0
+      )) as ready
+    from outbox_message as m
+    where m.partition = w.partition and m.priority = w.priority and m.seq >= w.first_seq
+    order by m.seq
+    limit depth
+  ) as m
+  where m.ready or m.place = depth
+  limit most;
+end
+$$
+;
+
+-- Reads \`depth\` rows of one queue in the order of its keys, and returns the messages that need not wait, and the last row in any
+-- case. It begins behind \`after_key\`, or if that is null, behind \`after_topic\`.
+create function outbox_fetch_keys(
+  queue integer, after_topic text, after_key text, in_flight integer[], depth integer, only_topics text[], without_topics text[]
+)
+returns table (
+  partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json,
+  attempts integer, created_at timestamptz, is_last boolean
+)
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set enable_sort = off
+set plan_cache_mode = force_custom_plan
+set jit = off
+as $$
+#variable_conflict use_column
+begin
+  return query
+  select m.partition, m.priority, m.seq, m.key_hash, m.id, m.topic, m.key, case when m.ready then m.payload end, m.headers,
+    m.attempts, m.created_at, m.place = depth
+  from (
+    select m.*, row_number() over () as place,
+      m.key_hash <> all (in_flight) and (only_topics is null or m.topic = any (only_topics)) and m.topic <> all (without_topics)
+      and not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+        offset 0
+      ) as ready
+    from (
+      select * from outbox_message as m
+      where m.partition * 3 + m.priority = queue
+        -- The separator sorts before all that a topic may have, and the character after it before all but the separator.
+        and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C"
+          > left(after_topic, 255) || coalesce(chr(1) || left(after_key, 255), chr(2))
+      order by (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C", m.seq
+      limit depth
+    ) as m
+  ) as m
+  where m.ready or m.place = depth;
+end
+$$`,
+  'outbox-8.sqlite': `-- See outbox-8.postgres.sql.
+create table outbox_relay_topics (
+  owner text primary key,
+  topics text not null
+);
+
+create table outbox_claim (
+  partition_number integer not null,
+  owner text not null,
+  serial_number integer not null,
+  topics text not null,
+  lease_until integer not null,
+  primary key (partition_number, owner)
+)`,
+  'outbox-9.mysql': `-- The messages of each queue by topic and key. Only MariaDB knows IF NOT EXISTS here.
+create index /*M! if not exists */ outbox_message_key on outbox_message (\`partition\`, priority, topic, \`key\`, seq)`,
+  'outbox-9.postgres': `-- The messages of each queue by topic and key. It has expressions, so that no other statement prefers it to the primary key,
+-- and so that a key of any length fits.
+create index outbox_message_key on outbox_message (
+  (partition * 3 + priority), (left(topic, 255) || chr(1) || left(key, 255)) collate "C", seq
+)`,
+  'outbox-9.sqlite': `-- The messages of each queue by topic and key.
+create index outbox_message_key on outbox_message (partition, priority, topic, key, seq)`,
+  'places.plain': `-- Returns the partitions and priorities that have messages. With EXISTS, MariaDB would read all messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p
 cross join (select -1 as priority union all select 0 union all select 1) as l
 where p.\`partition\` in ({partitions})
-  and exists (select 1 from outbox_message as m where m.\`partition\` = p.\`partition\` and m.priority = l.priority)`,
+  and (select 1 from outbox_message as m where m.\`partition\` = p.\`partition\` and m.priority = l.priority limit 1) is not null`,
   'publish.postgres': `-- Parameters: the lock slots, sorted; then one array per column. The sort makes the statement take every lock before it
 -- draws the first number of the sequence, so that numbers of one key rise in the order in which transactions commit.
 insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)

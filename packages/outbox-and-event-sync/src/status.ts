@@ -1,5 +1,6 @@
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { runPlain, textOf } from './plain-sql.js';
+import { liveRelay } from './relay-store.js';
 import { sql } from './sql.gen.js';
 
 /** The state of the outbox. */
@@ -19,10 +20,29 @@ export interface OutboxStatus {
   readonly leasedPartitions: number;
   /** Relays that are alive. */
   readonly relays: readonly string[];
+  /** Topics with pending messages that no living relay takes, sorted. The messages wait until one does. */
+  readonly unhandledTopics: readonly string[];
 }
 
 /** Counts messages, keys and relays. */
 export async function readStatus(connection: SqlConnection<Dialect>): Promise<OutboxStatus> {
+  return { ...(await readCounts(connection)), unhandledTopics: await unhandledTopics(connection) };
+}
+
+async function unhandledTopics(connection: SqlConnection<Dialect>): Promise<string[]> {
+  const relays = await runPlain<Parameters<typeof liveRelay>[0]>(
+    connection,
+    `select owner, topics from outbox_relay left join outbox_relay_topics using (owner)
+     where lease_until > ${connection.dialect === 'postgres' ? 'clock_timestamp()' : '{now}'}`,
+  );
+  const taken = relays.rows.map((row) => liveRelay(row).topics);
+  if (taken.some((topics) => topics === null || topics === undefined)) return [];
+  const handled = new Set(taken.flat());
+  const { rows } = await connection.query<{ topic: string | Uint8Array }>('select distinct topic from outbox_message');
+  return rows.map(({ topic }) => textOf(topic)).filter((topic) => !handled.has(topic)).sort();
+}
+
+async function readCounts(connection: SqlConnection<Dialect>): Promise<Omit<OutboxStatus, 'unhandledTopics'>> {
   if (connection.dialect === 'postgres') {
     const { rows } = await connection.query<{ status: string }>(sql['status.postgres']);
     return JSON.parse(rows[0]?.status ?? '') as OutboxStatus;

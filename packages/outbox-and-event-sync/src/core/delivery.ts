@@ -104,6 +104,11 @@ export interface CallShape {
    * @defaultValue Infinity
    */
   readonly maxPerKey?: number;
+  /**
+   * Calls of `key` may be longer than that as long as fewer messages than this are in flight, so that a busy key needs few pages.
+   * @defaultValue 0
+   */
+  readonly longCallsUpTo?: number;
 }
 
 /**
@@ -115,6 +120,7 @@ export interface CallShape {
 export class InFlight<M extends Deliverable> {
   readonly #shape: CallShape['callOf'];
   readonly #maxPerKey: number;
+  readonly #longCallsUpTo: number;
   readonly #perKey = new Map<number, number>();
   readonly #perPartition = new Map<number, number>();
   readonly #perTopic = new Map<string, number>();
@@ -123,6 +129,7 @@ export class InFlight<M extends Deliverable> {
   constructor(shape: CallShape) {
     this.#shape = shape.callOf;
     this.#maxPerKey = shape.maxPerKey ?? Number.POSITIVE_INFINITY;
+    this.#longCallsUpTo = shape.callOf === 'key' ? (shape.longCallsUpTo ?? 0) : 0;
   }
 
   /** The number of messages in flight. */
@@ -133,6 +140,11 @@ export class InFlight<M extends Deliverable> {
   /** The number of messages in flight, by topic. */
   get perTopic(): ReadonlyMap<string, number> {
     return this.#perTopic;
+  }
+
+  /** The number of messages in flight, by partition. */
+  get perPartition(): ReadonlyMap<number, number> {
+    return this.#perPartition;
   }
 
   /** Whether any message of the partition is in flight. */
@@ -157,11 +169,13 @@ export class InFlight<M extends Deliverable> {
     const together: M[] = [];
     const byKey = new Map<string, M[]>();
     const healthy = new Set<string>();
+    let spare = this.#longCallsUpTo - this.#messages;
     for (const message of inOrder) {
       const key = orderKey(message);
       const own = byKey.get(key);
       if (own !== undefined) {
-        if (this.#shape !== 'apart' && own.length < this.#maxPerKey) own.push(message);
+        const fits = own.length < this.#maxPerKey || (own[0]?.attempts === 0 && spare-- > 0);
+        if (this.#shape !== 'apart' && fits) own.push(message);
       } else if (healthy.has(key)) {
         if (this.#shape === 'page') together.push(message);
       } else if (this.#shape === 'key' || message.attempts > 0) {

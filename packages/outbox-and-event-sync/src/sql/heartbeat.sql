@@ -1,8 +1,11 @@
--- Parameters: owner, lease in milliseconds, partitions held, their fences, the process, whether it listens.
+-- Parameters: owner, lease in milliseconds, partitions held, their fences, the process, whether it listens, its topics.
 with alive as (
   insert into outbox_relay (owner, lease_until, process)
   values ($1, clock_timestamp() + $2::float8 * interval '1 millisecond', $5::text)
   on conflict (owner) do update set lease_until = excluded.lease_until
+),
+announced as (
+  insert into outbox_relay_topics (owner, topics) values ($1, $7::text) on conflict do nothing
 ),
 listening as (
   -- Written at most once per lease, because every publisher reads this row.
@@ -41,6 +44,8 @@ select json_build_object(
   ) - (select count(*) from renewed),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
-    select coalesce(json_agg(owner), '[]') from outbox_relay where owner <> $1 and lease_until > clock_timestamp()
+    select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')
+    from outbox_relay left join outbox_relay_topics using (owner)
+    where owner <> $1 and lease_until > clock_timestamp()
   )
 )::text as view

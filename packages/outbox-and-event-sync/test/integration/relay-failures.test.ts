@@ -205,14 +205,6 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('failures on %s', (diale
     });
   });
 
-  it('a topic without a handler fails by name', async () => {
-    const failed = events<RelayFailedEvent>(outboxEvents.failed, 'handlers');
-    await publish({ topic: 'toString', payload: 1 });
-    await relay({ owner: 'handlers', publish: { 'order.placed': () => {} } }).start();
-    await failed.count(1);
-    expect(failed.items[0]?.error).toMatchObject({ code: 'NO_HANDLER' });
-  });
-
   it('a publisher that hangs is given up after its time, and the others go on meanwhile', async () => {
     const arrived = new Collector<Message>();
     const failed = events<RelayFailedEvent>(outboxEvents.failed, 'hangs');

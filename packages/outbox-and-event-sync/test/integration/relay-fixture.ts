@@ -4,9 +4,9 @@ import {
   createRelay,
   type Outbox,
   type OutgoingMessage,
-  type Relay,
   type RelayOptions,
   type RelaySettledEvent,
+  type TableRelay,
 } from '@quorate/outbox-and-event-sync';
 import type { Dialect } from '@quorate/sql';
 import {
@@ -24,7 +24,7 @@ export interface RelayFixture<Database extends AnyOutboxDatabase = OutboxDatabas
   readonly outbox: Outbox;
   readonly publish: (...messages: OutgoingMessage[]) => Promise<string[]>;
   /** A relay that is closed after the test. */
-  readonly relay: (options: Omit<RelayOptions, 'db'>) => Relay;
+  readonly relay: (options: Omit<RelayOptions, 'db'>) => TableRelay;
   /** Collects a channel's events of the relays whose name begins with `owner`. */
   readonly events: <T extends { readonly owner: string }>(
     channel: { subscribe(listen: (event: T) => void): () => void },
