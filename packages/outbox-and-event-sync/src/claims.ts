@@ -2,7 +2,7 @@
  * Leases on some topics of a partition, for relays that take different topics.
  *
  * A partition with claims belongs to the owner `shared`, so no relay can take it whole, whatever its release. Every change of
- * its claims locks its row first.
+ * its claims locks its row first. Its claims share its fence, which rises when one that ran out is removed.
  */
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { overlap, type TopicSet } from './core/topics.js';
@@ -14,7 +14,6 @@ export const SHARED = 'shared';
 /** The right to publish some topics of a partition. */
 export interface Claim {
   readonly partition: number;
-  readonly fence: string;
   readonly topics: TopicSet;
   /** Tells it from this relay's earlier and later claims on the partition. */
   readonly serial: number;
@@ -23,7 +22,6 @@ export interface Claim {
 /** A partition that is locked. */
 interface Locked {
   readonly partition: number;
-  readonly fence: string;
   readonly state: 'free' | 'shared' | 'taken';
   /** Those that hold. */
   readonly claims: readonly { readonly owner: string; readonly serial: number; readonly topics: TopicSet }[];
@@ -53,24 +51,24 @@ export class ClaimStore {
   take(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Claim[]> {
     const serial = ++this.#serial;
     return this.#locking([...wanted.keys()], signal, async (tx, locked) => {
-      const taken = locked.flatMap(({ partition, fence, state, claims }) => {
+      const taken = locked.flatMap(({ partition, state, claims }) => {
         const topics = wanted.get(partition);
         if (topics === undefined || state === 'taken') return [];
         if (claims.some((other) => other.owner !== this.#owner && overlap(other.topics, topics))) return [];
-        return [{ partition, topics, serial, fence: state === 'free' ? String(BigInt(fence) + 1n) : fence }];
+        return [{ partition, topics, serial }];
       });
       if (taken.length === 0) return [];
       const free = numbersOf(locked.filter(({ state }) => state === 'free'));
-      await runPlain(
-        tx,
-        `update outbox_partition set owner = '${SHARED}', fence = fence + 1 ${tx.dialect === 'postgres' ? ', first_seq = 0' : ''}
-         where outbox_partition.partition in (${free})`,
-      );
-      await runPlain(
+      const removed = await runPlain(
         tx,
         `delete from outbox_claim where partition_number in (${numbersOf(taken)})
            and (partition_number in (${free}) or owner = ? or lease_until <= {now})`,
         [this.#owner],
+      );
+      await runPlain(
+        tx,
+        `update outbox_partition set owner = '${SHARED}', fence = fence + 1 ${tx.dialect === 'postgres' ? ', first_seq = 0' : ''}
+         where outbox_partition.partition in (${removed.rowCount > 0 ? numbersOf(taken) : free})`,
       );
       await runPlain(
         tx,
@@ -96,6 +94,23 @@ export class ClaimStore {
     });
   }
 
+  /** The present fence for each of the claims that was not removed. */
+  async fences(claims: readonly Claim[]): Promise<Map<Claim, string>> {
+    const { rows } = await runPlain<{ number: unknown; serial_number: unknown; fence: number | string }>(
+      this.#db,
+      `select c.partition_number as number, c.serial_number, p.fence
+       from outbox_claim as c join outbox_partition as p on p.partition = c.partition_number where c.owner = ?`,
+      [this.#owner],
+    );
+    const byNumber = new Map(rows.map((row) => [Number(row.number), row]));
+    return new Map(
+      claims.flatMap((claim) => {
+        const row = byNumber.get(claim.partition);
+        return row !== undefined && Number(row.serial_number) === claim.serial ? [[claim, String(row.fence)] as const] : [];
+      }),
+    );
+  }
+
   /** Gives the claims up. A partition is free after its last one. */
   release(claims: readonly Claim[]): Promise<void> {
     return this.#locking(partitionsOf(claims), undefined, async (tx, locked) => {
@@ -118,13 +133,9 @@ export class ClaimStore {
 
   #stillOurs(claims: readonly Claim[], locked: readonly Locked[]): Claim[] {
     const byNumber = new Map(locked.map((one) => [one.partition, one]));
-    return claims.filter(({ partition, fence, serial }) => {
-      const found = byNumber.get(partition);
-      return (
-        found?.fence === fence &&
-        found.claims.some((claim) => claim.owner === this.#owner && claim.serial === serial)
-      );
-    });
+    return claims.filter(({ partition, serial }) =>
+      byNumber.get(partition)?.claims.some((claim) => claim.owner === this.#owner && claim.serial === serial),
+    );
   }
 
   /** The partition's own lease lasts as long as its longest claim. */
@@ -153,9 +164,9 @@ export class ClaimStore {
 }
 
 async function lock(tx: Tx, partitions: readonly number[]): Promise<Locked[]> {
-  const found = await runPlain<{ number: unknown; fence: number | string; state: Text }>(
+  const found = await runPlain<{ number: unknown; state: Text }>(
     tx,
-    `select p.partition as number, p.fence,
+    `select p.partition as number,
        case when p.owner is null or p.lease_until <= ${timeIn(tx, 0)} then 'free'
          when p.owner = '${SHARED}' then 'shared' else 'taken' end as state
      from outbox_partition as p where p.partition in (${listOf(partitions)}) order by p.partition {lock}`,
@@ -167,9 +178,8 @@ async function lock(tx: Tx, partitions: readonly number[]): Promise<Locked[]> {
      from outbox_claim as c join outbox_relay as r on r.owner = c.owner
      where c.partition_number in (${listOf(partitions)}) and c.lease_until > {now}`,
   );
-  return found.rows.map(({ number, fence, state }) => ({
+  return found.rows.map(({ number, state }) => ({
     partition: Number(number),
-    fence: String(fence),
     state: textOf(state) as Locked['state'],
     claims: rows
       .filter((row) => textOf(state) === 'shared' && Number(row.number) === Number(number))

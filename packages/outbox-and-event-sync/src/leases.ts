@@ -47,6 +47,8 @@ export class LeaseKeeper<T extends object> {
   readonly #draining = new Set<number>();
   #lease: Lease | undefined;
   #loop: Loop | undefined;
+  /** Settles when the releases under way have ended. */
+  #releases: Promise<void> = Promise.resolve();
   #isStopped = false;
   #takesAll = false;
   #awaitsClaims = false;
@@ -105,16 +107,26 @@ export class LeaseKeeper<T extends object> {
     });
   }
 
-  /** Writes verdicts down. Claims on a partition share its fence, so verdicts under a claim that is lost are dropped here. */
+  /** Writes verdicts down, those under a claim with the present fence of its partition. */
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    const claims = new Set(judged.flatMap(({ fetched }) => this.#claimOf.get(fetched) ?? []));
+    if (claims.size === 0) return this.#store.settle(judged);
     const whole = judged.filter(({ fetched }) => !this.#claimOf.has(fetched));
-    if (whole.length === judged.length) return this.#store.settle(judged);
     const first = await this.#store.settle(whole);
-    const usable = new Set<Hold | undefined>(this.#lease?.isHeld() === true ? this.#held.values() : []);
-    const claimed = judged.filter(({ fetched }) => usable.has(this.#claimOf.get(fetched)));
+    const fences = await this.#claims.fences([...claims]);
+    const originals = new Map<Fetched<T>, Fetched<T>>();
+    const claimed = judged.flatMap(({ fetched, verdict }) => {
+      const claim = this.#claimOf.get(fetched);
+      const fence = claim && fences.get(claim);
+      if (fence === undefined) return [];
+      const copy = { ...fetched, fence };
+      originals.set(copy, fetched);
+      return [{ fetched: copy, verdict }];
+    });
     const second = await this.#store.settle(claimed, SHARED);
-    const dropped = judged.length - whole.length - claimed.length;
-    return { fenced: first.fenced + second.fenced + dropped, refused: [...first.refused, ...second.refused] };
+    const refused = second.refused.map(({ fetched, error }) => ({ fetched: originals.get(fetched) ?? fetched, error }));
+    const lost = judged.length - whole.length - claimed.length;
+    return { fenced: first.fenced + second.fenced + lost, refused: [...first.refused, ...refused] };
   }
 
   /** Takes the first leases, then keeps them in the background. With `takesAll`, no free partition is left to others. */
@@ -151,9 +163,9 @@ export class LeaseKeeper<T extends object> {
     if (ready.length === 0) return;
     const holds = this.#forget(ready);
     // Forgotten first: a page that is being read must not be admitted any more. If this fails the lease runs out.
-    const leases = leasesOf(holds);
-    if (leases.size > 0) await this.#store.release(leases);
-    await this.#releaseClaims(holds);
+    const released = this.#release(holds);
+    this.#releases = Promise.allSettled([this.#releases, released]).then(() => undefined);
+    await released;
     this.#announce('released', ready);
   }
 
@@ -165,12 +177,14 @@ export class LeaseKeeper<T extends object> {
     const holds = this.#forget(partitions);
     this.#lease?.release();
     this.#lease = undefined;
-    await this.#releaseClaims(holds);
+    await Promise.all([this.#releases, this.#release(holds.filter(isClaim))]);
     await this.#store.leave(leasesOf(holds));
     if (partitions.length > 0) this.#announce('released', partitions);
   }
 
-  async #releaseClaims(holds: readonly Hold[]): Promise<void> {
+  async #release(holds: readonly Hold[]): Promise<void> {
+    const leases = leasesOf(holds);
+    if (leases.size > 0) await this.#store.release(leases);
     const claims = holds.filter(isClaim);
     if (claims.length > 0) await this.#claims.release(claims);
   }
@@ -190,6 +204,8 @@ export class LeaseKeeper<T extends object> {
     const acquired = await (wanted === undefined ? this.#takeShare(beat, signal) : this.#takeClaims(wanted, signal));
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
+    // A claim that is replaced here has run out, with whatever is in flight under it.
+    this.#lose(acquired.map(({ partition }) => partition).filter((partition) => this.#held.has(partition)));
     for (const hold of acquired) this.#held.set(hold.partition, hold);
     this.#announce('acquired', acquired.map(({ partition }) => partition));
     this.#hooks.acquired();
@@ -209,7 +225,7 @@ export class LeaseKeeper<T extends object> {
     await this.#giveUp([...claimed, ...(this.#takesAll ? [] : plan.release)]);
     const count = this.#takesAll ? beat.free + claimed.length : plan.acquire;
     if (count === 0 || this.#isStopped) return [];
-    const held = new Map([...this.#held].map(([partition, { fence }]) => [partition, fence]));
+    const held = leasesOf([...this.#held.values()]);
     const acquired = await this.#store.acquire(count, held, signal);
     const topics = { only: this.#topics, without: [] };
     return [...acquired].map(([partition, fence]) => ({ partition, fence, topics }));
@@ -270,7 +286,7 @@ export class LeaseKeeper<T extends object> {
   }
 }
 
-/** The whole partitions among the holds. */
-function leasesOf(holds: readonly Hold[]): Leases {
-  return new Map(holds.filter((hold) => !isClaim(hold)).map(({ partition, fence }) => [partition, fence]));
+/** The whole partitions among the holds, with their fences. */
+export function leasesOf(holds: readonly Hold[]): Leases {
+  return new Map(holds.flatMap((hold) => (isClaim(hold) ? [] : [[hold.partition, hold.fence] as const])));
 }

@@ -16,7 +16,7 @@ import { ClaimStore } from './claims.js';
 import { InFlight } from './core/delivery.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
 import { RelayStateError } from './errors.js';
-import { HANDOVER_MS, type Hold, LeaseKeeper } from './leases.js';
+import { HANDOVER_MS, type Hold, LeaseKeeper, leasesOf } from './leases.js';
 import type { Topics } from './message.js';
 import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
 import { PlainRelayStore } from './plain-relay-store.js';
@@ -393,17 +393,17 @@ class OutboxRelay<T extends object> implements TableRelay {
   /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
   async #read({ limit, withoutTopics }: NextPage, holds: readonly Hold[]): Promise<Fetched<T>[]> {
     const flight = { keysInFlight: this.#inFlight.keyHashes(), inFlight: new Map(this.#inFlight.perPartition) };
-    const groups = new Map<string, { readonly topics: Hold['topics']; readonly leases: Map<number, string> }>();
-    for (const { partition, fence, topics } of holds) {
+    const groups = new Map<string, { readonly topics: Hold['topics']; readonly partitions: number[] }>();
+    for (const { partition, topics } of holds) {
       const name = JSON.stringify(topics);
-      const group = groups.get(name) ?? { topics, leases: new Map<number, string>() };
+      const group = groups.get(name) ?? { topics, partitions: [] };
       groups.set(name, group);
-      group.leases.set(partition, fence);
+      group.partitions.push(partition);
     }
     const page: Fetched<T>[] = [];
-    for (const { topics: { only, without }, leases } of groups.values()) {
-      const topics = { only, without: [...without, ...withoutTopics] };
-      page.push(...(await this.#store.fetch({ ...flight, limit, topics, partitions: [...leases.keys()] }, leases)));
+    for (const group of groups.values()) {
+      const topics = { only: group.topics.only, without: [...group.topics.without, ...withoutTopics] };
+      page.push(...(await this.#store.fetch({ ...group, ...flight, limit, topics }, leasesOf(holds))));
     }
     return page.sort((a, b) => b.priority - a.priority).slice(0, limit);
   }

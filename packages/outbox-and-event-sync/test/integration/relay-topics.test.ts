@@ -1,4 +1,5 @@
-import type { Message } from '@quorate/outbox-and-event-sync';
+import { type Message, outboxEvents, type RelaySettledEvent } from '@quorate/outbox-and-event-sync';
+import { abortable } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { ClaimStore } from '../../src/claims.js';
 import { useRelaysOn } from './relay-fixture.js';
@@ -86,6 +87,31 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     expect(await status()).toMatchObject({ leasedPartitions: 4 });
     await y.release(ofY);
     expect(await status()).toMatchObject({ leasedPartitions: 3 });
+  });
+
+  it('a relay whose claim has run out and was taken changes nothing', async () => {
+    const { db } = fixture.database;
+    await relay({ ...QUICK_HEARTBEATS, publish: { b: () => {} } }).start();
+    const settled = fixture.events<RelaySettledEvent>(outboxEvents.settled, 'stale');
+    const [begun, fails] = [gate<number>(), gate()];
+    await relay({
+      ...QUICK_HEARTBEATS,
+      owner: 'stale',
+      maxAttempts: 1,
+      onError: () => {},
+      publish: async ([first], signal) => {
+        if (settled.items.length > 0) await abortable(new Promise(() => {}), signal);
+        begun.open(first?.partition ?? -1);
+        await fails.opened;
+        return [{ failed: new Error('too late') }];
+      },
+    }).start();
+    await publish({ topic: 'a', key: 'k', payload: 0 });
+    const partition = await begun.opened;
+    await db.transaction((tx) => tx.query(`update outbox_claim set owner = 'thief' where owner like 'stale-%' and partition_number = ${partition}`));
+    fails.open();
+    await settled.count(1);
+    expect(await status()).toMatchObject({ pending: 1, dead: 0 });
   });
 
   it('a drain gets its topics beside a running relay with others, and leaves the rest', async () => {
