@@ -16,6 +16,15 @@ create table inbox_series (
   primary key (consumer, series)
 ) engine = InnoDB;
 
+create table outbox_claim (
+  partition_number int not null,
+  owner varbinary(255) not null,
+  serial_number int not null,
+  topics mediumtext character set utf8mb4 not null,
+  lease_until bigint not null,
+  primary key (partition_number, owner)
+) engine = InnoDB;
+
 create table outbox_dead (
   partition int not null,
   seq bigint not null,
@@ -68,6 +77,7 @@ create table outbox_message (
   attempts int not null default 0,
   last_error text character set utf8mb4,
   created_at bigint not null,
+  key outbox_message_key (partition, priority, topic, key, seq),
   primary key (partition, priority, seq),
   unique key outbox_message_seq (seq)
 ) engine = InnoDB;
@@ -98,6 +108,12 @@ create table outbox_relay (
   owner varbinary(255) not null,
   lease_until bigint not null,
   process varchar(255),
+  primary key (owner)
+) engine = InnoDB;
+
+create table outbox_relay_topics (
+  owner varbinary(255) not null,
+  topics mediumtext character set utf8mb4 not null,
   primary key (owner)
 ) engine = InnoDB;
 

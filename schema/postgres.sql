@@ -42,6 +42,15 @@ create table inbox_series (
   constraint inbox_series_pkey PRIMARY KEY (consumer, series)
 );
 
+create table outbox_claim (
+  partition_number integer not null,
+  owner text not null,
+  serial_number integer not null,
+  topics text not null,
+  lease_until bigint not null,
+  constraint outbox_claim_pkey PRIMARY KEY (partition_number, owner)
+);
+
 create table outbox_dead (
   partition integer not null,
   seq bigint not null,
@@ -91,6 +100,7 @@ create table outbox_message (
   priority smallint not null default 0,
   constraint outbox_message_pkey PRIMARY KEY (partition, priority, seq)
 ) with (autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=20000);
+CREATE INDEX outbox_message_key ON outbox_message USING btree ((partition * 3 + priority), (("left"(topic, 255) || chr(1)) || "left"(key, 255)) COLLATE "C", seq);
 
 create table outbox_partition (
   partition integer not null,
@@ -121,6 +131,12 @@ create table outbox_relay (
   lease_until timestamp with time zone not null,
   process text,
   constraint outbox_relay_pkey PRIMARY KEY (owner)
+);
+
+create table outbox_relay_topics (
+  owner text not null,
+  topics text not null,
+  constraint outbox_relay_topics_pkey PRIMARY KEY (owner)
 );
 
 create table outbox_scheduled (
@@ -523,6 +539,87 @@ begin
     limit most
   ) as m
   limit most;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_fetch_heads(wanted integer[], in_flight integer[], most integer, depth integer, only_topics text[], without_topics text[])
+ RETURNS TABLE(partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json, attempts integer, created_at timestamp with time zone, is_last boolean)
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+declare
+  present text := outbox_numbering();
+  -- The planner then skips the check of each message's key.
+  nothing_blocked boolean := not exists (select from outbox_key_block where partition = any (wanted));
+  starts bigint[] := array(
+    select coalesce((select first_seq from outbox_partition where partition = w.partition and numbering = present), 0)
+    from unnest(wanted) as w (partition)
+  );
+begin
+  return query
+  select m.partition, m.priority, m.seq, m.key_hash, m.id, m.topic, m.key, case when m.ready then m.payload end, m.headers,
+    m.attempts, m.created_at, not m.ready
+  from unnest(array[1, 0, -1]) as l (priority)
+  -- It depends on the priority, so that the planner cannot swap the two loops.
+  cross join lateral (select l.priority, * from unnest(wanted, starts) offset 0) as w (priority, partition, first_seq)
+  cross join lateral (
+    select m.*, row_number() over (order by m.seq rows unbounded preceding) as place,
+      m.key_hash <> all (in_flight) and (only_topics is null or m.topic = any (only_topics)) and m.topic <> all (without_topics)
+      and (nothing_blocked or not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+        offset 0
+      )) as ready
+    from outbox_message as m
+    where m.partition = w.partition and m.priority = w.priority and m.seq >= w.first_seq
+    order by m.seq
+    limit depth
+  ) as m
+  where m.ready or m.place = depth
+  limit most;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_fetch_keys(queue integer, after_topic text, after_key text, in_flight integer[], depth integer, only_topics text[], without_topics text[])
+ RETURNS TABLE(partition integer, priority smallint, seq bigint, key_hash integer, id text, topic text, key text, payload json, headers json, attempts integer, created_at timestamp with time zone, is_last boolean)
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_custom_plan'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+begin
+  return query
+  select m.partition, m.priority, m.seq, m.key_hash, m.id, m.topic, m.key, case when m.ready then m.payload end, m.headers,
+    m.attempts, m.created_at, m.place = depth
+  from (
+    select m.*, row_number() over () as place,
+      m.key_hash <> all (in_flight) and (only_topics is null or m.topic = any (only_topics)) and m.topic <> all (without_topics)
+      and not exists (
+        select from outbox_key_block as b
+        where b.partition = m.partition and b.topic = m.topic and b.key = m.key and b.until > statement_timestamp()
+        offset 0
+      ) as ready
+    from (
+      select * from outbox_message as m
+      where m.partition * 3 + m.priority = queue
+        -- The separator sorts before all that a topic may have, and the character after it before all but the separator.
+        and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C"
+          > left(after_topic, 255) || coalesce(chr(1) || left(after_key, 255), chr(2))
+      order by (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C", m.seq
+      limit depth
+    ) as m
+  ) as m
+  where m.ready or m.place = depth;
 end
 $function$;
 

@@ -17,6 +17,15 @@ CREATE TABLE inbox_series (
   primary key (consumer, series)
 );
 
+CREATE TABLE outbox_claim (
+  partition_number integer not null,
+  owner text not null,
+  serial_number integer not null,
+  topics text not null,
+  lease_until integer not null,
+  primary key (partition_number, owner)
+);
+
 CREATE TABLE outbox_dead (
   partition integer not null,
   seq integer not null,
@@ -65,6 +74,7 @@ CREATE TABLE outbox_message (
   last_error text,
   created_at integer not null
 );
+CREATE INDEX outbox_message_key on outbox_message (partition, priority, topic, key, seq);
 CREATE INDEX outbox_message_turn on outbox_message (partition, priority, seq);
 
 CREATE TABLE outbox_partition (
@@ -92,6 +102,11 @@ CREATE TABLE outbox_relay (
   lease_until integer not null,
   -- The process, so that a successor on the same machine can see whether it has ended.
   process text
+);
+
+CREATE TABLE outbox_relay_topics (
+  owner text primary key,
+  topics text not null
 );
 
 CREATE TABLE outbox_scheduled (

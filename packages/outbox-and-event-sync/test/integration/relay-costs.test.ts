@@ -52,7 +52,6 @@ describe.each(['postgres', 'mysql'] as const)('rows read at ten times the size, 
       await relay.drain();
       counts.push((await rowsRead()) - before);
     }
-    console.log("ROWS", dialect, counts);
     return counts;
   }
 
@@ -89,6 +88,9 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('behind a clogged head, 
     await publish(
       ...times(250, () => ({ topic: 't', key: 'bad', payload: 0, priority: 'high' as const })),
       ...times(250, () => ({ topic: 't', key: 'bad', payload: 0 })),
+    );
+    await relay({ ...FAILS, publish: unlessBad }).drain();
+    await publish(
       ...times(300, (n) => ({ topic: 'other', key: `k${n}`, payload: 0 })),
       ...times(5, (payload) => keys.map((key) => ({ topic: 't', key, payload }))).flat(),
       { topic: 'u', key: 'bad', payload: 'urgent', priority: 'high' },
@@ -100,7 +102,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('behind a clogged head, 
     await relay({
       ...FAILS,
       batchSize: 7,
-      publish: { t: (one) => (one.key === 'bad' ? Promise.reject(new Error('no')) : void take(one)), u: take },
+      publish: { t: take, u: take },
     }).drain();
     expect([...seen.keys()][0]).toBe('bad');
     expect(Object.fromEntries(seen)).toEqual({
@@ -123,7 +125,6 @@ describe('one busy key', () => {
     });
     await relay.drain();
     expect(seen).toEqual(times(5_000, (n) => n));
-    console.log('TRIPS', sent.mock.calls.length);
     expect(sent.mock.calls.length).toBeGreaterThan(20);
     expect(sent.mock.calls.length).toBeLessThanOrEqual(100);
   });
