@@ -106,7 +106,9 @@ export class ClaimStore {
     return new Map(
       claims.flatMap((claim) => {
         const row = byNumber.get(claim.partition);
-        return row !== undefined && Number(row.serial_number) === claim.serial ? [[claim, String(row.fence)] as const] : [];
+        return row !== undefined && Number(row.serial_number) === claim.serial
+          ? [[claim, String(row.fence)] as const]
+          : [];
       }),
     );
   }

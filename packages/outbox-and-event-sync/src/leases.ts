@@ -124,7 +124,10 @@ export class LeaseKeeper<T extends object> {
       return [{ fetched: copy, verdict }];
     });
     const second = await this.#store.settle(claimed, SHARED);
-    const refused = second.refused.map(({ fetched, error }) => ({ fetched: originals.get(fetched) ?? fetched, error }));
+    const refused = second.refused.map(({ fetched, error }) => ({
+      fetched: originals.get(fetched) ?? fetched,
+      error,
+    }));
     const lost = judged.length - whole.length - claimed.length;
     return { fenced: first.fenced + second.fenced + lost, refused: [...first.refused, ...refused] };
   }
@@ -139,8 +142,7 @@ export class LeaseKeeper<T extends object> {
 
   #keep(): void {
     if (this.#isStopped) return;
-    const pauseMs = (): number =>
-      Math.min(this.#leaseMs / 3, this.#awaitsClaims ? HANDOVER_MS : Infinity);
+    const pauseMs = (): number => Math.min(this.#leaseMs / 3, this.#awaitsClaims ? HANDOVER_MS : Infinity);
     this.#loop = startLoop({
       ...renewalSchedule(this.#leaseMs),
       firstDelayMs: pauseMs(),
@@ -201,13 +203,18 @@ export class LeaseKeeper<T extends object> {
     this.#renewed(sentAt);
 
     const wanted = planClaims({ owner: this.#owner, topics: this.#topics }, beat.relays, beat.partitions);
-    const acquired = await (wanted === undefined ? this.#takeShare(beat, signal) : this.#takeClaims(wanted, signal));
+    const acquired = await (wanted === undefined
+      ? this.#takeShare(beat, signal)
+      : this.#takeClaims(wanted, signal));
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
     // A claim that is replaced here has run out, with whatever is in flight under it.
     this.#lose(acquired.map(({ partition }) => partition).filter((partition) => this.#held.has(partition)));
     for (const hold of acquired) this.#held.set(hold.partition, hold);
-    this.#announce('acquired', acquired.map(({ partition }) => partition));
+    this.#announce(
+      'acquired',
+      acquired.map(({ partition }) => partition),
+    );
     this.#hooks.acquired();
   }
 

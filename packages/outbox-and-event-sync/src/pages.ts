@@ -58,9 +58,15 @@ export class KeyWalk {
     for (const start of end === undefined ? [START] : [end, START]) {
       let after: KeyPlace | undefined = start;
       while (after !== undefined && page.length < request.limit) {
-        const keysInFlight = [...request.keysInFlight, ...new Set(page.map(({ keyHash }) => Number(keyHash)))];
+        const keysInFlight = [
+          ...request.keysInFlight,
+          ...new Set(page.map(({ keyHash }) => Number(keyHash))),
+        ];
         const rows = Math.max(MIN_ROWS, request.limit);
-        const { messages, last }: Stretch = await this.#read(queue, after, rows, { ...request, keysInFlight });
+        const { messages, last }: Stretch = await this.#read(queue, after, rows, {
+          ...request,
+          keysInFlight,
+        });
         page.push(...messages.slice(0, request.limit - page.length));
         after = last && { topic: last.topic, key: hasTopic(request.topics, last.topic) ? last.key : null };
       }

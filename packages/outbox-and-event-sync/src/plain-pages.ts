@@ -89,7 +89,8 @@ async function read(
     .replace('{wanted}', wanted.join(' '))
     .replace('{index}', index)
     .replace('{rest}', `${rest} limit ${depth}`);
-  return (await runPlain<Columns>(db, text, [...(only ?? []), ...without, partition, priority, ...values])).rows;
+  return (await runPlain<Columns>(db, text, [...(only ?? []), ...without, partition, priority, ...values]))
+    .rows;
 }
 
 function stretchOf(rows: readonly Columns[], depth: number): Stretch {

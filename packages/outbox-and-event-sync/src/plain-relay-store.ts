@@ -119,7 +119,9 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         held,
         free: free.length - held.length,
         partitions: partitions.rows.length,
-        relays: relays.rows.filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner)).map(liveRelay),
+        relays: relays.rows
+          .filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner))
+          .map(liveRelay),
       };
     }, signal);
   }

@@ -5,11 +5,15 @@ import type { MessageColumns, PageRequest } from './relay-store.js';
 import { sql } from './sql.gen.js';
 
 /** The payload is null where the message has to wait. */
-type Columns = Omit<MessageColumns, 'payload'> & { readonly payload: string | null; readonly isLast: unknown };
+type Columns = Omit<MessageColumns, 'payload'> & {
+  readonly payload: string | null;
+  readonly isLast: unknown;
+};
 
 const HEADS = sql.fetch.replace(
   '{rows}',
-  () => 'outbox_fetch_heads($1::integer[], $2::text::integer[], $3::integer, $4::integer, $5::text[], $6::text[])',
+  () =>
+    'outbox_fetch_heads($1::integer[], $2::text::integer[], $3::integer, $4::integer, $5::text[], $6::text[])',
 );
 const KEYS = sql.fetch.replace(
   '{rows}',
@@ -56,7 +60,8 @@ export function postgresPages(db: SqlConnection): (request: PageRequest) => Prom
     for (const row of await readHeads(request)) {
       if (page.length === request.limit) break;
       if (isReady(row)) page.push(row);
-      else await walk.fill(page, { partition: Number(row.partition), priority: Number(row.priority) }, request);
+      else
+        await walk.fill(page, { partition: Number(row.partition), priority: Number(row.priority) }, request);
     }
     return page;
   };

@@ -93,7 +93,10 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async leave(leases: Leases): Promise<void> {
     await this.release(leases);
-    await this.#query('with gone as (delete from outbox_relay where owner = $1) delete from outbox_relay_topics where owner = $1', [this.#owner]);
+    await this.#query(
+      'with gone as (delete from outbox_relay where owner = $1) delete from outbox_relay_topics where owner = $1',
+      [this.#owner],
+    );
   }
 
   async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {

@@ -117,14 +117,18 @@ export function startPruning<T extends object>(settings: RelaySettings<T>): Loop
 }
 
 /** Deletes one batch of old published messages, and returns whether there may be more. */
-export async function prunePublished<T extends object>({ db, keepPublishedMs }: RelaySettings<T>): Promise<boolean> {
+export async function prunePublished<T extends object>({
+  db,
+  keepPublishedMs,
+}: RelaySettings<T>): Promise<boolean> {
   const { rows } = await runPlain<Pick<Columns, 'seq'>>(
     db,
     `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
     [keepPublishedMs],
   );
   const numbers = listOf(rows.map(({ seq }) => Number(seq)));
-  if (rows.length > 0) await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
+  if (rows.length > 0)
+    await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
   return rows.length === PRUNE.rows;
 }
 

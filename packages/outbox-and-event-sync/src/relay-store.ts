@@ -97,7 +97,10 @@ export interface RelayStoreOptions<Database> {
 }
 
 /** A relay as its rows describe it. `topics` is null if it has no row that says them. */
-export function liveRelay(row: { readonly owner: string | Uint8Array; readonly topics: string | null }): LiveRelay {
+export function liveRelay(row: {
+  readonly owner: string | Uint8Array;
+  readonly topics: string | null;
+}): LiveRelay {
   const topics = row.topics === null ? undefined : (JSON.parse(row.topics) as LiveRelay['topics']);
   return { owner: textOf(row.owner), topics };
 }

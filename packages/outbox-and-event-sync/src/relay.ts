@@ -392,7 +392,10 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
   async #read({ limit, withoutTopics }: NextPage, holds: readonly Hold[]): Promise<Fetched<T>[]> {
-    const flight = { keysInFlight: this.#inFlight.keyHashes(), inFlight: new Map(this.#inFlight.perPartition) };
+    const flight = {
+      keysInFlight: this.#inFlight.keyHashes(),
+      inFlight: new Map(this.#inFlight.perPartition),
+    };
     const groups = new Map<string, { readonly topics: Hold['topics']; readonly partitions: number[] }>();
     for (const { partition, topics } of holds) {
       const name = JSON.stringify(topics);

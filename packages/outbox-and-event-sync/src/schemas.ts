@@ -82,12 +82,20 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
       {
         id: 8,
         name: 'relays with different topics',
-        sql: { postgres: sql['outbox-8.postgres'], mysql: sql['outbox-8.mysql'], sqlite: sql['outbox-8.sqlite'] },
+        sql: {
+          postgres: sql['outbox-8.postgres'],
+          mysql: sql['outbox-8.mysql'],
+          sqlite: sql['outbox-8.sqlite'],
+        },
       },
       {
         id: 9,
         name: 'messages by key',
-        sql: { postgres: sql['outbox-9.postgres'], mysql: sql['outbox-9.mysql'], sqlite: sql['outbox-9.sqlite'] },
+        sql: {
+          postgres: sql['outbox-9.postgres'],
+          mysql: sql['outbox-9.mysql'],
+          sqlite: sql['outbox-9.sqlite'],
+        },
       },
     ],
   };

@@ -38,11 +38,18 @@ async function unhandledTopics(connection: SqlConnection<Dialect>): Promise<stri
   const taken = relays.rows.map((row) => liveRelay(row).topics);
   if (taken.some((topics) => topics === null || topics === undefined)) return [];
   const handled = new Set(taken.flat());
-  const { rows } = await connection.query<{ topic: string | Uint8Array }>('select distinct topic from outbox_message');
-  return rows.map(({ topic }) => textOf(topic)).filter((topic) => !handled.has(topic)).sort();
+  const { rows } = await connection.query<{ topic: string | Uint8Array }>(
+    'select distinct topic from outbox_message',
+  );
+  return rows
+    .map(({ topic }) => textOf(topic))
+    .filter((topic) => !handled.has(topic))
+    .sort();
 }
 
-async function readCounts(connection: SqlConnection<Dialect>): Promise<Omit<OutboxStatus, 'unhandledTopics'>> {
+async function readCounts(
+  connection: SqlConnection<Dialect>,
+): Promise<Omit<OutboxStatus, 'unhandledTopics'>> {
   if (connection.dialect === 'postgres') {
     const { rows } = await connection.query<{ status: string }>(sql['status.postgres']);
     return JSON.parse(rows[0]?.status ?? '') as OutboxStatus;

@@ -4,7 +4,13 @@ import { hasTopic, type LiveRelay, overlap, planClaims } from '../src/core/topic
 const KINDS = [['a'], ['b'], ['a', 'b'], ['b', 'c'], null];
 const relaysOf = (...kinds: LiveRelay['topics'][]) => kinds.map((topics, n) => ({ owner: `r${n}`, topics }));
 const plans = (relays: LiveRelay[]) =>
-  relays.map((self) => planClaims(self, relays.filter((other) => other !== self), 5));
+  relays.map((self) =>
+    planClaims(
+      self,
+      relays.filter((other) => other !== self),
+      5,
+    ),
+  );
 
 describe('the division of topics', () => {
   it('gives each topic of a partition to exactly one relay that takes it', () => {

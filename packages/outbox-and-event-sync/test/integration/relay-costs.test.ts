@@ -1,4 +1,9 @@
-import { createOutbox, createRelay, type OutgoingMessage, type RelayOptions } from '@quorate/outbox-and-event-sync';
+import {
+  createOutbox,
+  createRelay,
+  type OutgoingMessage,
+  type RelayOptions,
+} from '@quorate/outbox-and-event-sync';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -7,7 +12,8 @@ import pg from 'pg';
 import { describe, expect, it, vi } from 'vitest';
 import { useRelays, useRelaysOn } from './relay-fixture.js';
 
-const times = <T>(count: number, make: (n: number) => T): T[] => Array.from({ length: count }, (_, n) => make(n));
+const times = <T>(count: number, make: (n: number) => T): T[] =>
+  Array.from({ length: count }, (_, n) => make(n));
 const FAILS = { maxAttempts: 1, onError: () => {} };
 const unlessBad: RelayOptions['publish'] = {
   t: ({ key }) => (key === 'bad' ? Promise.reject(new Error('no')) : undefined),
@@ -60,7 +66,9 @@ describe.each(['postgres', 'mysql'] as const)('rows read at ten times the size, 
     ['one busy key', () => 'k'],
   ])('%s', async (_, key) => {
     const backlog = (count: number) => times(count, (n) => ({ topic: 't', key: key(n), payload: n }));
-    const [usual = 0, tenfold = 0] = await rowsFor([backlog(600), backlog(6_000)], { publish: { t: () => {} } });
+    const [usual = 0, tenfold = 0] = await rowsFor([backlog(600), backlog(6_000)], {
+      publish: { t: () => {} },
+    });
     expect(await outbox.status(fixture.database.db)).toMatchObject({ pending: 0 });
     expect(usual).toBeGreaterThan(600);
     expect(tenfold / 10).toBeLessThanOrEqual(1.5 * usual);
@@ -74,7 +82,10 @@ describe.each(['postgres', 'mysql'] as const)('rows read at ten times the size, 
     const size = dead === 1 ? 400 : 2_000;
     const more = times(9, () => times(size, waiting));
     const lists = dead === 1 ? [more.flat()] : [more.slice(0, 4).flat(), more.slice(4).flat()];
-    const counts = await rowsFor([times(size, waiting), healthy, ...lists, healthy], { ...FAILS, publish: unlessBad });
+    const counts = await rowsFor([times(size, waiting), healthy, ...lists, healthy], {
+      ...FAILS,
+      publish: unlessBad,
+    });
     expect(await outbox.status(fixture.database.db)).toMatchObject({ pending: 10 * size - dead, dead });
     expect(counts.at(-1)).toBeLessThanOrEqual(1.5 * (counts[1] ?? 0));
   });
@@ -118,7 +129,10 @@ describe('one busy key', () => {
   it('5,000 events go through a handler in at most 100 round trips', async () => {
     await fixture.publish(...times(5_000, (payload) => ({ topic: 't', key: 'hot', payload })));
     const seen: unknown[] = [];
-    const relay = fixture.relay({ runtime: createVirtualRuntime(), publish: { t: ({ payload }) => void seen.push(payload) } });
+    const relay = fixture.relay({
+      runtime: createVirtualRuntime(),
+      publish: { t: ({ payload }) => void seen.push(payload) },
+    });
     const sent = vi.spyOn(pg.Client.prototype, 'query');
     fixture.cleanup(() => {
       sent.mockRestore();
@@ -130,7 +144,9 @@ describe('one busy key', () => {
   });
 
   it('a slow handler gives its slot up after 16 messages, and costs no attempt', async () => {
-    await fixture.publish(...['a', 'b'].flatMap((key) => times(20, (payload) => ({ topic: 't', key, payload }))));
+    await fixture.publish(
+      ...['a', 'b'].flatMap((key) => times(20, (payload) => ({ topic: 't', key, payload }))),
+    );
     const clock = createVirtualRuntime();
     let spentMs = 0;
     const seen: string[] = [];

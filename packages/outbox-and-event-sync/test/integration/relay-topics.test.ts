@@ -18,15 +18,21 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
       seen.add(message);
     };
     const round = (n: number) =>
-      publish(...['a', 'b', 'c'].flatMap((topic) => numbers(12).map((k) => ({ topic, key: `k${k}`, payload: n }))));
+      publish(
+        ...['a', 'b', 'c'].flatMap((topic) => numbers(12).map((k) => ({ topic, key: `k${k}`, payload: n }))),
+      );
     const [hangs, ends] = [gate(), gate()];
     const rest = new Set<string>();
     const first = relay({ ...QUICK_HEARTBEATS, publish: { a: take } });
-    const second = relay({ ...QUICK_HEARTBEATS, publish: { b: take, slow: () => (hangs.open(), ends.opened) } });
+    const second = relay({
+      ...QUICK_HEARTBEATS,
+      publish: { b: take, slow: () => (hangs.open(), ends.opened) },
+    });
     const third = relay({ ...QUICK_HEARTBEATS, publish: { a: take, c: take } });
     const all = relay({
       ...QUICK_HEARTBEATS,
-      publish: (messages) => Promise.resolve(messages.map((one) => (rest.add(one.topic), take(one), 'published'))),
+      publish: (messages) =>
+        Promise.resolve(messages.map((one) => (rest.add(one.topic), take(one), 'published'))),
     });
     await round(0);
     await first.start();
@@ -67,7 +73,10 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     const { signal } = new AbortController();
     const never = dialect === 'postgres' ? `'infinity'` : '9000000000000';
     await db.query(`insert into outbox_relay (owner, lease_until) values ('x', ${never}), ('y', ${never})`);
-    const [x, y] = ['x', 'y'].map((owner) => new ClaimStore({ db, owner, leaseMs: LONG_LEASE_MS })) as [ClaimStore, ClaimStore];
+    const [x, y] = ['x', 'y'].map((owner) => new ClaimStore({ db, owner, leaseMs: LONG_LEASE_MS })) as [
+      ClaimStore,
+      ClaimStore,
+    ];
     const only = (...topics: string[]) => new Map([[0, { only: topics, without: [] }]]);
     const ofX = await x.take(only('a'), signal);
     expect(await y.take(only('a', 'b'), signal)).toEqual([]);
@@ -108,7 +117,11 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     }).start();
     await publish({ topic: 'a', key: 'k', payload: 0 });
     const partition = await begun.opened;
-    await db.transaction((tx) => tx.query(`update outbox_claim set owner = 'thief' where owner like 'stale-%' and partition_number = ${partition}`));
+    await db.transaction((tx) =>
+      tx.query(
+        `update outbox_claim set owner = 'thief' where owner like 'stale-%' and partition_number = ${partition}`,
+      ),
+    );
     fails.open();
     await settled.count(1);
     expect(await status()).toMatchObject({ pending: 1, dead: 0 });
@@ -120,6 +133,11 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     let handled = 0;
     await relay({ publish: { b: () => void handled++ } }).drain();
     expect(handled).toBe(20);
-    expect(await status()).toMatchObject({ pending: 1, dead: 0, blockedKeys: 0, unhandledTopics: ['toString'] });
+    expect(await status()).toMatchObject({
+      pending: 1,
+      dead: 0,
+      blockedKeys: 0,
+      unhandledTopics: ['toString'],
+    });
   });
 });
