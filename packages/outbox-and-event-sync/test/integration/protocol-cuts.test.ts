@@ -79,7 +79,7 @@ it.each([
     if (step !== 'connect') await publisher.broker.publish([message(newName(), 'k', 0)], NEVER);
     publisher.before('connect');
     const query: SqlDatabase['query'] = (text, values) => {
-      const way = text.includes('from outbox_fetch(')
+      const way = text.includes('from outbox_fetch_heads(')
         ? claims
         : text.includes('outbox_ack(')
           ? marks

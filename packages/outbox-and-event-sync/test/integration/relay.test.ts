@@ -107,7 +107,10 @@ describe('leases', () => {
       },
     });
     const taken: Message[] = [];
-    const b = relay({ ...QUICK_HEARTBEATS, publish: { t: (message) => taken.push(message) } });
+    const b = relay({
+      ...QUICK_HEARTBEATS,
+      publish: (messages) => Promise.resolve(messages.map((message) => (taken.push(message), 'published'))),
+    });
     // Only some keys are in partitions that the second relay is to get; publish for all of them.
     await publish(
       ...Array.from({ length: 40 }, (_, n) => ({ topic: 't', key: `k${String(n)}`, payload: n })),
