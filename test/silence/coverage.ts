@@ -31,6 +31,7 @@ const EXEMPT = {
     'QuorateServer',
     'Session',
   ],
+  'they only join locks, relay and coordinator, which have rows': ['JoinedParts', 'Quorate', 'TestQuorate'],
   'they describe an object of the user': [
     'AmqpBrokerChannel',
     'AmqpBrokerConnection',

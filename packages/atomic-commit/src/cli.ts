@@ -8,6 +8,7 @@ import { endByHand, endForgotten, listPrepared } from './forgotten.js';
 const databases: CliOption = {
   value: 'URLS',
   required: true,
+  env: 'DATABASE_URL',
   help: 'postgres:// and mysql:// addresses, separated by commas',
 };
 

@@ -1,4 +1,6 @@
 #!/usr/bin/env node
+import { createRequire } from 'node:module';
 import { namingMain } from '@quorate/config-and-naming/cli';
 
-process.exitCode = await namingMain(process.argv.slice(2));
+if (process.argv[2] === '--version') console.log(createRequire(import.meta.url)('../package.json').version);
+else process.exitCode = await namingMain(process.argv.slice(2));

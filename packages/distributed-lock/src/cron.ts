@@ -5,7 +5,16 @@ import {
   type Work,
   type Lease,
 } from '@quorate/distributed-lock';
-import { InvalidOptionError } from '@quorate/runtime';
+import {
+  errorReporter,
+  type ErrorReportOptions,
+  InvalidOptionError,
+  numberOption,
+  QuorateError,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
 
 /** Options of {@link once}. */
 export interface OnceOptions extends Pick<AcquireOptions, 'leaseMs'> {
@@ -18,6 +27,20 @@ export interface OnceOptions extends Pick<AcquireOptions, 'leaseMs'> {
 }
 
 const DEFAULT_AT_LEAST_MS = 5_000;
+
+interface Jobs {
+  /** The ticks under way, with their names. */
+  readonly running: Map<Promise<unknown>, string>;
+  stopped?: Promise<void>;
+}
+
+const jobsByLocks = new WeakMap<Locks, Jobs>();
+
+function jobsOf(locks: Locks): Jobs {
+  const jobs = jobsByLocks.get(locks) ?? { running: new Map<Promise<unknown>, string>() };
+  jobsByLocks.set(locks, jobs);
+  return jobs;
+}
 
 /**
  * Runs a scheduled job on one replica only. Call it on every replica at each tick, from any scheduler: the first one runs
@@ -37,16 +60,51 @@ export async function once<T>(
   work: Work<Lease, T>,
   { atLeastMs = DEFAULT_AT_LEAST_MS, ...options }: OnceOptions = {},
 ): Promise<T | undefined> {
+  const { running, stopped } = jobsOf(locks);
+  if (stopped !== undefined) return undefined;
   let isChosen = false as boolean;
+  const tick = locks.using(name, { ...options, atLeastMs, waitMs: 0 }, (signal, lease) => {
+    isChosen = true;
+    return work(signal, lease);
+  });
+  running.set(tick, name);
   try {
-    return await locks.using(name, { ...options, atLeastMs, waitMs: 0 }, (signal, lease) => {
-      isChosen = true;
-      return work(signal, lease);
-    });
+    return await tick;
   } catch (error) {
     if (!isChosen && error instanceof LockTimeoutError) return undefined;
     throw error;
+  } finally {
+    running.delete(tick);
   }
+}
+
+/** Options of {@link stopJobs}. */
+export interface StopJobsOptions extends ErrorReportOptions {
+  /**
+   * How long jobs under way may go on, in milliseconds.
+   * @defaultValue 5_000
+   */
+  readonly drainMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/**
+ * Leaves all further ticks of {@link once} on these locks to other replicas, and waits for those under way. Call it before
+ * `locks.close()`, which aborts them. Each job that is still at work after `drainMs` is reported, with the code `JOB_CUT_OFF`
+ * in the cause: give it more time, or let it do less at a tick. Idempotent.
+ */
+export async function stopJobs(locks: Locks, options: StopJobsOptions = {}): Promise<void> {
+  const { runtime = systemRuntime } = options;
+  const drainMs = numberOption('drainMs', options.drainMs ?? 5_000);
+  const report = errorReporter(runtime, options);
+  const jobs = jobsOf(locks);
+  jobs.stopped ??= settleWithin(runtime, drainMs, Promise.allSettled(jobs.running.keys())).then(() => {
+    const why = `it is still at work after ${String(drainMs)} ms, and its tick is not repeated`;
+    for (const name of jobs.running.values())
+      report(new QuorateError('JOB_CUT_OFF', why), `the job "${name}" is cut off`);
+  });
+  await jobs.stopped;
 }
 
 /** The interface with which node-cron 4 asks whether a task runs on this replica. */

@@ -65,6 +65,8 @@ export interface Inspector {
   readonly close: () => Promise<void>;
 }
 
+const OFF_IN_PRODUCTION =
+  'The inspector is off because NODE_ENV is production. Its option enabled: true turns it on.';
 const PAGE_ROWS = 100;
 /** The most rows of a page, and of an action on all that a search finds. */
 const MAX_ROWS = 10_000;
@@ -102,7 +104,7 @@ export function createInspector(options: InspectorOptions): Inspector {
   if (typeof enabled !== 'boolean') throw new InvalidOptionError('enabled', enabled, 'true or false');
   if (!enabled) {
     const handler: Inspector['handler'] = (_, response) => {
-      reply(response, 404, 'not found');
+      reply(response, 404, options.enabled === undefined ? OFF_IN_PRODUCTION : 'not found');
     };
     return { ...mounts(handler), listen: () => Promise.resolve(undefined), close: () => Promise.resolve() };
   }
@@ -164,7 +166,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     })),
   });
 
-  /** Sends the rows that `query` asks for, again whenever they have changed, until the viewer leaves. */
+  /** Sends the rows that `query` asks for, again whenever they have changed, until the viewer leaves or the server closes. */
   async function watch(panel: Panel, query: URLSearchParams, response: ServerResponse): Promise<void> {
     const left = new AbortController();
     const leave = (): void => {
@@ -175,11 +177,12 @@ export function createInspector(options: InspectorOptions): Inspector {
     // A browser comes back by itself when the close has ended its stream.
     if (closing.signal.aborted) leave();
     const { signal } = left;
+    const isServing = watchServer(response);
     response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
     try {
       let sent = '';
       let tookBeforeMs = 0;
-      while (!signal.aborted) {
+      while (!signal.aborted && isServing()) {
         const begunAt = runtime.monotonic();
         const rows = await readRows(panel, query);
         // An empty message tells the viewer that the rows are still true.
@@ -190,7 +193,9 @@ export function createInspector(options: InspectorOptions): Inspector {
         // One slow read may be a stall of the service: 3 s of it must not stop the page for 100 s.
         const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, Math.min(tookMs, tookBeforeMs) / READ_SHARE);
         tookBeforeMs = tookMs;
-        await sleep(runtime, pauseMs, { signal, keepAlive: false });
+        let leftMs = pauseMs;
+        do await sleep(runtime, Math.min(leftMs, REFRESH_MS), { signal, keepAlive: false });
+        while ((leftMs -= REFRESH_MS) > 0 && isServing());
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -266,6 +271,17 @@ export function createInspector(options: InspectorOptions): Inspector {
       );
     },
   };
+}
+
+/**
+ * Tells whether the server of a response still listens. A server that closes waits for all its connections, and no event
+ * says that it does. So a stream has to look, and must not leave its connection open behind it.
+ */
+function watchServer(response: ServerResponse): () => boolean {
+  const { server } = (response.socket ?? {}) as { readonly server?: { readonly listening?: boolean } };
+  if (server?.listening !== true) return () => true;
+  response.shouldKeepAlive = false;
+  return () => server.listening === true;
 }
 
 function checkRights(rights: unknown, panels: readonly Panel[]): void {

@@ -1,7 +1,7 @@
 import type { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
 import { createInbox, type Inbox, type MessageHandler } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import type { SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { TOPICS } from './on-outbox-event.js';
 
 /** Finds decorated methods in a container. */
@@ -57,7 +57,7 @@ export function findHandlers({ discovery, scanner, reflector }: Search): Map<str
  */
 export async function publisherOf(
   found: ReadonlyMap<string, readonly Handler[]>,
-  db: SqlDatabase,
+  db: SqlDatabase<Dialect>,
 ): Promise<Record<string, MessageHandler>> {
   const publish: Record<string, MessageHandler> = {};
   for (const [topic, handlers] of found) {
@@ -70,7 +70,7 @@ export async function publisherOf(
 async function together(
   topic: string,
   handlers: readonly Handler[],
-  db: SqlDatabase,
+  db: SqlDatabase<Dialect>,
 ): Promise<MessageHandler> {
   const consumers = new Set(handlers.map(({ consumer }) => consumer));
   if (consumers.size < handlers.length)

@@ -3,5 +3,5 @@ export { QuorateModule } from './module.js';
 export { OncePerTick, type OncePerTickOptions } from './once-per-tick.js';
 export { OnOutboxEvent } from './on-outbox-event.js';
 export { WithLock } from './with-lock.js';
-export type { QuorateOptions } from './options.js';
-export { COORDINATOR, LOCKS, OUTBOX } from './tokens.js';
+export type { JoinedParts, QuorateOptions } from './options.js';
+export { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';

@@ -1,4 +1,5 @@
 import type { OnApplicationBootstrap, OnApplicationShutdown, OnModuleDestroy } from '@nestjs/common';
+import { stopJobs } from '@quorate/distributed-lock/cron';
 import { createRelay, type Relay } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import { findHandlers, publisherOf, type Search } from './event-handlers.js';
@@ -17,8 +18,13 @@ export class LifeCycle implements OnApplicationBootstrap, OnModuleDestroy, OnApp
 
   /** Runs when every module is initialised, so that handlers and participants are ready. */
   async onApplicationBootstrap(): Promise<void> {
-    const { coordinator, relay } = this.#options;
+    const { quorate, coordinator, relay } = this.#options;
     const handlers = findHandlers(this.#search);
+    if (quorate !== undefined) {
+      await quorate.start(handlers.size > 0 ? await publisherOf(handlers, quorate.db) : undefined);
+      this.#relay = quorate.relay;
+      return;
+    }
     if (handlers.size > 0) {
       if (relay === undefined)
         throw new InvalidOptionError(
@@ -32,12 +38,15 @@ export class LifeCycle implements OnApplicationBootstrap, OnModuleDestroy, OnApp
     coordinator?.start();
   }
 
-  /** Requests may still be running: they keep their locks. */
+  /** Requests may still be running: they keep their locks, and can begin sagas and wait for them. */
   async onModuleDestroy(): Promise<void> {
-    await Promise.all([this.#relay?.close(), this.#options.coordinator?.close()]);
+    const { locks } = this.#options;
+    await Promise.all([this.#relay?.close(), locks && stopJobs(locks)]);
   }
 
   async onApplicationShutdown(): Promise<void> {
+    await this.#options.quorate?.close();
+    await this.#options.coordinator?.close();
     await this.#options.locks?.close();
     await this.#options.onClosed?.();
   }

@@ -3,7 +3,7 @@ import { DiscoveryModule, DiscoveryService, MetadataScanner, Reflector } from '@
 import { createOutbox } from '@quorate/outbox-and-event-sync';
 import { LifeCycle } from './life-cycle.js';
 import { checkOptions, type QuorateOptions } from './options.js';
-import { COORDINATOR, LOCKS, OUTBOX } from './tokens.js';
+import { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModuleBuilder<QuorateOptions>()
   .setClassMethodName('forRoot')
@@ -12,7 +12,7 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
     global: true,
     imports: [...(definition.imports ?? []), DiscoveryModule],
     providers: [...(definition.providers ?? []), ...providers()],
-    exports: [LOCKS, OUTBOX, COORDINATOR],
+    exports: [LOCKS, OUTBOX, COORDINATOR, QUORATE],
   }))
   .build();
 
@@ -21,7 +21,8 @@ const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN } = new ConfigurableModule
  * Import it once, with `forRoot(options)` or `forRootAsync({ imports, inject, useFactory })`.
  *
  * At the start of the application it starts the relay and the coordinator, after every module is initialised. At its end it
- * first lets both finish what they are doing, for up to 5 seconds; it closes the locks when no request runs any more.
+ * first lets the relay and scheduled jobs finish what they are doing, for up to 5 seconds; it closes the coordinator and the
+ * locks when no request runs any more.
  * With `app.enableShutdownHooks()` that also happens on SIGTERM.
  */
 export class QuorateModule extends ConfigurableModuleClass {
@@ -53,9 +54,14 @@ function providers(): Provider[] {
     from(LOCKS, ({ locks }) => locks),
     from(OUTBOX, ({ outbox }) => outbox ?? createOutbox()),
     from(COORDINATOR, ({ coordinator }) => coordinator),
+    from(QUORATE, ({ quorate }) => quorate),
   ];
 }
 
 function from(provide: symbol, useFactory: (options: QuorateOptions) => unknown): Provider {
-  return { provide, inject: [MODULE_OPTIONS_TOKEN], useFactory };
+  return {
+    provide,
+    inject: [MODULE_OPTIONS_TOKEN],
+    useFactory: (options: QuorateOptions) => useFactory(checkOptions(options)),
+  };
 }

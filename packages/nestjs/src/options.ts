@@ -1,11 +1,24 @@
 import type { Locks } from '@quorate/distributed-lock';
-import type { Outbox, RelayOptions } from '@quorate/outbox-and-event-sync';
-import { optionNames } from '@quorate/runtime';
-import type { SqlDatabase } from '@quorate/sql';
+import type { Handlers, Outbox, Relay, RelayOptions } from '@quorate/outbox-and-event-sync';
+import { InvalidOptionError, optionNames } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { Coordinator } from '@quorate/tcc-saga';
+
+/** What the module uses of the result of `quorate()`. */
+export interface JoinedParts {
+  readonly db: SqlDatabase<Dialect>;
+  readonly locks: Locks;
+  readonly outbox: Outbox;
+  readonly relay: Relay | undefined;
+  readonly coordinator: Coordinator;
+  start(events?: Handlers): Promise<void>;
+  close(): Promise<void>;
+}
 
 /** The parts that an application uses. Create them over the clients that it has; the module starts and closes them. */
 export interface QuorateOptions {
+  /** All parts at once, instead of the next four options: the result of `quorate({ db, start: false })`. */
+  readonly quorate?: JoinedParts;
   /** For `LOCKS`, `WithLock` and `OncePerTick`. */
   readonly locks?: Locks;
   /**
@@ -27,13 +40,20 @@ export interface QuorateOptions {
   readonly onClosed?: () => unknown;
 }
 
-/** Throws `InvalidOptionError` for an option that does not exist. */
+/** Takes the parts out of `quorate`. Throws `InvalidOptionError` for an option that does not exist, or would be ignored. */
 export function checkOptions(options: QuorateOptions): QuorateOptions {
-  return optionNames('options', options, {
+  const { quorate, ...rest } = optionNames('options', options, {
+    quorate: true,
     locks: true,
     outbox: true,
     relay: true,
     coordinator: true,
     onClosed: true,
   });
+  if (quorate === undefined) return options;
+  const doubled = Object.keys(rest).filter((name) => name !== 'onClosed');
+  if (doubled.length > 0)
+    throw new InvalidOptionError('options', doubled, 'left out beside the option quorate');
+  const { locks, outbox, coordinator } = quorate;
+  return { ...options, locks, outbox, coordinator };
 }

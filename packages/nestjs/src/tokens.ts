@@ -6,3 +6,6 @@ export const OUTBOX: unique symbol = Symbol.for('@quorate/nestjs#OUTBOX') as nev
 
 /** Injects the `Coordinator` of sagas that was given to the module. */
 export const COORDINATOR: unique symbol = Symbol.for('@quorate/nestjs#COORDINATOR') as never;
+
+/** Injects the result of `quorate()` that was given to the module. */
+export const QUORATE: unique symbol = Symbol.for('@quorate/nestjs#QUORATE') as never;

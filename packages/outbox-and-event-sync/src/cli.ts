@@ -12,19 +12,24 @@ import {
   replayPublished,
 } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOption,
+  type CliOutput,
+  DATABASE_OPTIONS,
+  runCli,
+} from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { openDatabase } from '@quorate/sql/internal/open-database';
 import { NEVER, runPlain } from './plain-sql.js';
 import { syncCommand } from './sync-command.js';
 
-const database: CliOption = {
-  value: 'URL',
-  help: 'postgres://…, mysql://… or the file of an SQLite database; DATABASE_URL by default',
-};
+const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
 const filters = {
   topic: { value: 'TOPIC', help: 'only messages of this topic' },
   key: { value: 'KEY', help: 'only messages of this key' },
   content: { value: 'TEXT', help: 'only messages whose payload contains this' },
+  text: { value: 'TEXT', sameAs: 'content', help: 'the same, by the name that the commands of sagas use' },
   published: { help: 'published messages instead, which a relay with keepPublishedMs has kept' },
   since: { value: 'TIME', help: 'only messages published at or after this, such as 2026-03-01T14:00Z' },
   until: { value: 'TIME', help: 'only messages published before this' },
@@ -32,7 +37,7 @@ const filters = {
 
 const status: CliCommand = {
   summary: 'Counts messages, and shows how old the oldest is and which relays are alive.',
-  options: { database },
+  options: { ...database },
   run: (values) =>
     withDatabase(values, async (db) => {
       const { relays, ...counts } = await createOutbox().status(db);
@@ -43,9 +48,10 @@ const status: CliCommand = {
 const list: CliCommand = {
   summary: 'Lists messages that are not published, the oldest first.',
   options: {
-    database,
+    ...database,
     ...filters,
     state: { value: 'STATE', help: 'waiting, blocked, scheduled or dead' },
+    status: { value: 'STATE', sameAs: 'state', help: 'the same, by the name that the commands of sagas use' },
     limit: { value: 'NUMBER', help: 'how many at most, 100 by default' },
   },
   run: (values) =>
@@ -71,7 +77,7 @@ const id: CliOption = { value: 'ID', required: true, help: 'the id of the messag
 
 const show: CliCommand = {
   summary: 'Shows all of one message.',
-  options: { database, id },
+  options: { ...database, id },
   run: (values) =>
     withDatabase(values, async (db) => {
       const message = await one(db, values['id']);
@@ -86,13 +92,13 @@ const show: CliCommand = {
 
 const retry: CliCommand = {
   summary: 'Puts a dead message back to its place, so that it is tried again and its key goes on.',
-  options: { database, id },
+  options: { ...database, id },
   run: (values) => onDead(values, redrive, 'retried'),
 };
 
 const skip: CliCommand = {
   summary: 'Deletes a dead message for good, so that its key goes on without it.',
-  options: { database, id },
+  options: { ...database, id },
   run: (values) => onDead(values, discardDead, 'deleted'),
 };
 
@@ -100,7 +106,7 @@ const replay: CliCommand = {
   summary:
     'Tries all failed messages again now, as after an outage: dead ones, and those that wait for an attempt.\n' +
     'With --published, publishes kept messages again under new ids; all filters but --topic need it.',
-  options: { database, ...filters, id: { value: 'ID', help: 'only this message' } },
+  options: { ...database, ...filters, id: { value: 'ID', help: 'only this message' } },
   run: (values) =>
     withDatabase(values, async (db) => {
       if (values['published'] !== undefined) {
@@ -127,7 +133,7 @@ const replay: CliCommand = {
 
 const migrateTables: CliCommand = {
   summary: 'Makes the tables of outbox and inbox, or brings them to this version. Messages that wait stay.',
-  options: { database },
+  options: { ...database },
   run: (values) =>
     withDatabase(values, async (db) => {
       const outbox = await migrate(db, outboxSchema);
@@ -237,29 +243,10 @@ function onDead(
 
 /** Opens the database for as long as `work` takes. Loads only the driver that is needed. */
 async function withDatabase<T>(
-  { database: url = process.env['DATABASE_URL'] ?? '' }: Values,
+  { database: url = '', schema }: Values,
   work: (db: SqlDatabase<Dialect>) => Promise<T>,
 ): Promise<T> {
   if (url === '') throw new InvalidOptionError('--database', url, 'given, or DATABASE_URL set');
-  if (/^postgres(ql)?:/.test(url)) {
-    const [{ pgDatabase }, { default: pg }] = await Promise.all([import('@quorate/sql/pg'), import('pg')]);
-    // The loss of an idle connection is no failure of the command.
-    const pool = new pg.Pool({ connectionString: url, max: 2 }).on('error', () => undefined);
-    return work(pgDatabase(pool)).finally(() => pool.end());
-  }
-  if (/^(mysql|mariadb):/.test(url)) {
-    const [{ mysqlDatabase }, mysql] = await Promise.all([
-      import('@quorate/sql/mysql2'),
-      import('mysql2/promise'),
-    ]);
-    const pool = mysql.createPool({ uri: url.replace(/^mariadb:/, 'mysql:'), connectionLimit: 2 });
-    return work(mysqlDatabase(pool)).finally(() => pool.end());
-  }
-  const [{ sqliteDatabase }, { default: Database }] = await Promise.all([
-    import('@quorate/sql/sqlite'),
-    import('better-sqlite3'),
-  ]);
-  // Without this a mistyped name would make a new file.
-  const file = new Database(url.replace(/^file:(\/\/)?/, ''), { fileMustExist: true });
-  return work(sqliteDatabase(file)).finally(() => file.close());
+  await using opened = await openDatabase(url, { schema });
+  return await work(opened.database);
 }

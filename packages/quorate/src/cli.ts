@@ -1,16 +1,99 @@
-import type { CliOutput } from '@quorate/runtime/internal/cli';
+import { type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 
-type Main = (args: readonly string[], output?: CliOutput) => Promise<number>;
+/** Options of {@link main}. */
+export interface ProgramOptions {
+  /** The path of the program, which `simulate` also starts in worker processes. */
+  readonly program: string;
+  /** What `--version` prints. */
+  readonly version: string;
+  /** @defaultValue the console, which `replay` and `simulate` always use */
+  readonly output?: CliOutput;
+}
 
-const PROGRAMS: Readonly<Record<string, () => Promise<Main>>> = {
-  outbox: async () => (await import('@quorate/outbox-and-event-sync/cli')).main,
-  saga: async () => (await import('@quorate/tcc-saga/cli')).main,
+interface Command {
+  readonly summary: string;
+  /** Loads only what it needs. */
+  run(args: readonly string[], output: CliOutput, program: string): Promise<number>;
+}
+
+const COMMANDS: Readonly<Record<string, Command>> = {
+  migrate: {
+    summary: 'Makes or upgrades the tables, or prints their SQL and grants for a tool of your own.',
+    async run(args, output) {
+      const { migrateCommand } = await import('./commands/migrate.js');
+      return runCli('quorate', { migrate: migrateCommand }, ['migrate', ...args], output);
+    },
+  },
+  doctor: {
+    summary: 'Checks servers against what each part needs, and says how to mend them.',
+    run: async (args, output) => (await import('./commands/doctor.js')).doctor(args, output),
+  },
+  outbox: {
+    summary: 'Shows, retries and replays events.',
+    run: async (args, output) =>
+      (await import('@quorate/outbox-and-event-sync/cli')).main(args, as('outbox', output)),
+  },
+  saga: {
+    summary: 'Shows, steers and checks sagas and TCCs.',
+    async run(args, output) {
+      // `quorate-saga list --json` gives sentences unless it is asked for fields, and programs rely on that.
+      const fields = args[0] === 'list' && args.includes('--json') ? ['--fields'] : [];
+      return (await import('@quorate/tcc-saga/cli')).main([...args, ...fields], as('saga', output));
+    },
+  },
+  sync: {
+    summary: 'Runs a pipeline of synchronisation.',
+    run: async (args, output) =>
+      (await import('@quorate/outbox-and-event-sync/cli')).main(['sync', ...args], output),
+  },
+  atomic: {
+    summary: 'Finds and ends forgotten prepared transactions.',
+    run: async (args, output) =>
+      (await import('@quorate/atomic-commit/cli')).main(args, as('atomic', output)),
+  },
+  config: {
+    summary: 'Reads and changes the configuration of running services.',
+    run: async (args, output) =>
+      (await import('@quorate/config-and-naming/cli')).configMain(args, as('config', output)),
+  },
+  naming: {
+    summary: 'Shows the instances of services, and takes one out.',
+    run: async (args, output) =>
+      (await import('@quorate/config-and-naming/cli')).namingMain(args, as('naming', output)),
+  },
+  log: {
+    summary: 'Recovers a replicated log that has lost its majority.',
+    run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
+  },
+  replay: {
+    summary: 'Replays a flight recording.',
+    run: async (args) => (await import('@quorate/flight-recorder/cli')).main(args),
+  },
+  simulate: {
+    summary: 'Runs scenarios under faults, in virtual time.',
+    run: async (args, _, program) => (await import('@quorate/simulator/cli')).main(args, { program }),
+  },
 };
 
-/** The command `quorate`. Resolves with the exit code. */
-export async function main([name = '', ...rest]: readonly string[], output?: CliOutput): Promise<number> {
-  const load = Object.hasOwn(PROGRAMS, name) ? PROGRAMS[name] : undefined;
-  if (load !== undefined) return (await load())(rest, output);
-  console.log(`usage: quorate ${Object.keys(PROGRAMS).join('|')} [options]`);
-  return name === '--help' ? 0 : 2;
+/** The command `quorate`. Resolves with the exit code: 0 if it succeeded, 1 if it failed, 2 for arguments that it does not take. */
+export async function main(args: readonly string[], options: ProgramOptions): Promise<number> {
+  const { program, version, output = { out: console.log, error: console.error } } = options;
+  // The simulator starts its workers with this flag alone.
+  const [name = '', ...rest] = args[0] === '--worker' ? ['simulate', ...args] : args;
+  if (name === '--version' || rest.join(' ') === '--version') {
+    output.out(version);
+    return 0;
+  }
+  const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined;
+  if (command !== undefined) return command.run(rest, { ...output, program: 'quorate' }, program);
+  const isHelp = name === '--help' || name === 'help';
+  const lines = Object.entries(COMMANDS).map(([one, { summary }]) => `  ${one.padEnd(10)} ${summary}`);
+  const help = ['usage: quorate COMMAND [options]', '', ...lines, '', 'quorate COMMAND --help says more'];
+  if (!isHelp && name !== '') output.error(`there is no command ${JSON.stringify(name)}\n`);
+  (isHelp ? output.out : output.error)(help.join('\n'));
+  return isHelp ? 0 : 2;
+}
+
+function as(name: string, output: CliOutput): CliOutput {
+  return { ...output, program: `quorate ${name}` };
 }

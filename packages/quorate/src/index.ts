@@ -1,1 +1,9 @@
-export { saga } from '@quorate/tcc-saga';
+export type { Quorate, QuorateOptions } from './contract.js';
+export type { DatabaseClient } from './database.js';
+export type { Job } from './jobs.js';
+export { quorate } from './quorate.js';
+export type { Pruned, Retention } from './retention.js';
+// What a service writes its handlers, sagas and probes with.
+export type { Outbox, TopicMessage } from '@quorate/outbox-and-event-sync';
+export { healthHandler, QuorateError } from '@quorate/runtime';
+export { barrier, BranchRefused, defineTcc, saga } from '@quorate/tcc-saga';

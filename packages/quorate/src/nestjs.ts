@@ -1,1 +1,45 @@
-export * from '@quorate/nestjs';
+import { QuorateModule } from '@quorate/nestjs';
+import { quorate, type QuorateOptions } from 'quorate';
+
+export {
+  COORDINATOR,
+  type JoinedParts,
+  LOCKS,
+  lockSignal,
+  OncePerTick,
+  type OncePerTickOptions,
+  OnOutboxEvent,
+  OUTBOX,
+  QUORATE,
+  QuorateModule,
+  type QuorateOptions,
+  WithLock,
+} from '@quorate/nestjs';
+export type { Outbox, Quorate, TopicMessage } from 'quorate';
+
+/** Options of {@link quorateModule}: those of `quorate()`. Handlers of events are methods with `OnOutboxEvent`. */
+export interface QuorateModuleOptions extends Omit<QuorateOptions, 'events' | 'start'> {
+  /** Runs when everything is closed: end the pool here. */
+  readonly onClosed?: () => unknown;
+}
+
+type AsyncOptions = Parameters<typeof QuorateModule.forRootAsync>[0];
+
+/** Options of {@link quorateModule} that come from other providers, such as a ConfigService. */
+export interface QuorateModuleFactory extends Pick<AsyncOptions, 'imports' | 'inject'> {
+  readonly useFactory: (...injected: never[]) => QuorateModuleOptions | Promise<QuorateModuleOptions>;
+}
+
+/** `quorate()` as a module of a NestJS application, which starts and closes it. Inject it as `QUORATE`, or its parts. */
+export function quorateModule(
+  given: QuorateModuleOptions | QuorateModuleFactory,
+): ReturnType<typeof QuorateModule.forRootAsync> {
+  const factory: QuorateModuleFactory = 'useFactory' in given ? given : { useFactory: () => given };
+  return QuorateModule.forRootAsync({
+    ...factory,
+    useFactory: async (...injected: unknown[]) => {
+      const { onClosed, ...options } = await factory.useFactory(...(injected as never[]));
+      return { quorate: await quorate({ ...options, start: false }), ...(onClosed && { onClosed }) };
+    },
+  });
+}

@@ -1,1 +1,102 @@
-export * from '@quorate/runtime/virtual';
+import { memoryBackend } from '@quorate/distributed-lock/memory';
+import type { Topics } from '@quorate/outbox-and-event-sync';
+import { errorReporter, InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type PgliteClient, pgliteDatabase } from '@quorate/sql/pglite';
+import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
+import { type Quorate, quorate, type QuorateOptions } from 'quorate';
+import { Schedule } from './jobs.js';
+
+/** A database of `better-sqlite3` or `node:sqlite`. */
+export interface TestSqlite extends SqliteClient {
+  function(
+    name: string,
+    options: { readonly varargs: boolean },
+    run: (...args: unknown[]) => number,
+  ): unknown;
+}
+
+/** Options of {@link testQuorate}: those of `quorate()`, but for what a test decides. */
+export interface TestQuorateOptions<Events extends object = Topics> extends Omit<
+  QuorateOptions<Events>,
+  'db' | 'start' | 'runtime' | 'lockBackend'
+> {
+  /** An instance of PGlite or an SQLite database, for this test alone: its clock is replaced. It stays open. */
+  readonly db: PgliteClient | TestSqlite;
+}
+
+/** A {@link Quorate} in which nothing happens by itself: `drain` does what is due, and `advance` lets time pass. */
+export interface TestQuorate<Events extends object = Topics> extends Quorate<Events> {
+  /** The time of the parts and of the database, in milliseconds since the Unix epoch. It begins at the real time. */
+  now(): number;
+  /**
+   * Drains, lets `durationMs` pass, and drains again. Jobs run at each of their ticks in between. Waits and retries that end
+   * in between are taken up at the next tick or at the end, and a wait that they begin counts from there.
+   */
+  advance(durationMs: number): Promise<void>;
+}
+
+/** The same object as `quorate()` gives, without a server and with a clock of its own. Locks are kept in memory. */
+export async function testQuorate<Events extends object = Topics>(
+  options: TestQuorateOptions<Events>,
+): Promise<TestQuorate<Events>> {
+  const runtime = createVirtualRuntime({ startMs: systemRuntime.now(), seed: systemRuntime.now() % 2 ** 31 });
+  const schedule = new Schedule(options.jobs ?? {}, runtime, errorReporter(runtime, options));
+  const { db, followClock } = await withClock(options.db, runtime);
+  const lockBackend = memoryBackend({ runtime });
+  const q = await quorate<Events>({ ...options, db, runtime, lockBackend, start: false });
+  return Object.assign(q, {
+    now: () => runtime.now(),
+    async advance(durationMs: number) {
+      let leftMs = numberOption('durationMs', durationMs);
+      await q.drain();
+      while (leftMs > 0) {
+        const stepMs = Math.min(leftMs, schedule.untilNextMs());
+        leftMs -= stepMs;
+        await runtime.advance(stepMs);
+        await followClock();
+        await schedule.runDue(q.locks);
+        await q.drain();
+      }
+    },
+  });
+}
+
+interface ClockedDatabase {
+  readonly db: SqlDatabase<Dialect>;
+  readonly followClock: () => Promise<unknown>;
+}
+
+const POSTGRES_CLOCKS = ['now', 'clock_timestamp', 'statement_timestamp', 'transaction_timestamp'];
+
+/** Due times are compared by the database's clock, so its functions are replaced by ones that tell the virtual time. */
+async function withClock(given: unknown, runtime: VirtualRuntime): Promise<ClockedDatabase> {
+  const has = (member: string): boolean => typeof given === 'object' && given !== null && member in given;
+  if (has('function') && has('prepare')) {
+    const sqlite = given as TestSqlite;
+    sqlite.function('unixepoch', { varargs: true }, (...args) => {
+      if (args.some((one) => one !== 'now' && one !== 'subsec'))
+        throw new InvalidOptionError(
+          'unixepoch',
+          args,
+          `of the present time in these tests; use strftime('%s', …)`,
+        );
+      return args.includes('subsec') ? runtime.now() / 1_000 : Math.floor(runtime.now() / 1_000);
+    });
+    return { db: sqliteDatabase(sqlite, { runtime }), followClock: () => Promise.resolve() };
+  }
+  if (!has('exec') || !has('waitReady'))
+    throw new InvalidOptionError('db', typeof given, 'an instance of PGlite, or an SQLite database');
+  const pglite = given as PgliteClient;
+  const followClock = (): Promise<unknown> =>
+    pglite.query(`select set_config('quorate.now', $1, false)`, [new Date(runtime.now()).toISOString()]);
+  const functions = POSTGRES_CLOCKS.map(
+    (name) => `create or replace function quorate_clock.${name}() returns timestamptz
+      language sql stable as $$ select current_setting('quorate.now')::timestamptz $$;`,
+  );
+  await followClock();
+  await pglite.exec(`create schema if not exists quorate_clock; ${functions.join('')}
+    set search_path to public, quorate_clock, pg_catalog`);
+  return { db: pgliteDatabase(pglite, { runtime }), followClock };
+}

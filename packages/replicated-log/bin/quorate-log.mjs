@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import { createRequire } from 'node:module';
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -6,7 +7,8 @@ import { fileURLToPath } from 'node:url';
 const SOURCES = '--conditions=@quorate/source';
 const isBuilt = existsSync(new URL('../dist/cli.js', import.meta.url));
 
-if (isBuilt || process.execArgv.includes(SOURCES)) {
+if (process.argv[2] === '--version') console.log(createRequire(import.meta.url)('../package.json').version);
+else if (isBuilt || process.execArgv.includes(SOURCES)) {
   const { main } = await import('@quorate/replicated-log/cli');
   process.exitCode = await main(process.argv.slice(2));
 } else {

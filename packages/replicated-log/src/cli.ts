@@ -10,7 +10,10 @@ const recover: CliCommand = {
     'The old log stays as it is.',
   options: {
     directory: { value: 'DIRECTORY', help: "the member's file log; the node must not run" },
-    url: { value: 'URL', help: 'or the database with its log, postgres://… or mysql://…' },
+    url: {
+      value: 'URL',
+      help: 'or the database with its log, postgres://… or mysql://…; DATABASE_URL by default',
+    },
     log: { value: 'NAME', help: 'with --url: the name of its log' },
     into: {
       value: 'PLACE',
@@ -38,7 +41,8 @@ const recover: CliCommand = {
   },
 };
 
-function open({ directory, url, log }: Readonly<Record<string, string>>, into: string): Promise<CliStorages> {
+function open(values: Readonly<Record<string, string>>, into: string): Promise<CliStorages> {
+  const { directory, log, url = directory === undefined ? process.env['DATABASE_URL'] : undefined } = values;
   if (url === undefined && directory !== undefined) return openDirectories(directory, into);
   if (url !== undefined && directory === undefined && log !== undefined)
     return openDatabaseLogs(url, log, into);

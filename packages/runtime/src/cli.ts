@@ -6,6 +6,10 @@ export interface CliOption {
   /** The placeholder of the value in the help, such as `DIRECTORY`; without it the option is a switch. */
   readonly value?: string;
   readonly required?: boolean;
+  /** The variable of the environment that stands in for a missing option. */
+  readonly env?: string;
+  /** The option of which this is another name. */
+  readonly sameAs?: string;
   /** One line of help. */
   readonly help: string;
 }
@@ -23,7 +27,20 @@ export interface CliCommand {
 export interface CliOutput {
   readonly out: (line: string) => void;
   readonly error: (line: string) => void;
+  /** The name of the program in its help, where it runs as a part of another one. */
+  readonly program?: string;
 }
+
+/** The options of every command that works on the toolkit's tables. */
+export const DATABASE_OPTIONS: Readonly<Record<'database' | 'schema', CliOption>> = {
+  database: {
+    value: 'URL',
+    required: true,
+    env: 'DATABASE_URL',
+    help: 'postgres://…, mysql://… or sqlite:FILE',
+  },
+  schema: { value: 'NAME', env: 'QUORATE_SCHEMA', help: 'the schema of the tables, if the service sets one' },
+};
 
 const CONSOLE: CliOutput = { out: (line) => console.log(line), error: (line) => console.error(line) };
 
@@ -33,10 +50,10 @@ const CONSOLE: CliOutput = { out: (line) => console.log(line), error: (line) => 
  * object with `code` and `message` on standard error. A switch has the value `'true'`.
  */
 export async function runCli(
-  program: string,
+  ownName: string,
   commands: Readonly<Record<string, CliCommand>>,
   args: readonly string[],
-  { out, error }: CliOutput = CONSOLE,
+  { out, error, program = ownName }: CliOutput = CONSOLE,
 ): Promise<number> {
   const [name = '', ...rest] = args;
   const command = Object.hasOwn(commands, name) ? commands[name] : undefined;
@@ -98,8 +115,18 @@ function readOptions(command: CliCommand, args: readonly string[]): Record<strin
   const { values } = parseArgs({ args: [...args], options, strict: true });
   const read = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, String(value)]));
   if (read['help'] !== undefined) return read;
-  const missing = Object.keys(known).filter((name) => known[name]?.required === true && !read[name]);
-  if (missing.length > 0) throw new Error(`missing: ${missing.map((name) => `--${name}`).join(', ')}`);
+  const missing: string[] = [];
+  for (const [name, { env, sameAs, required }] of Object.entries(known)) {
+    const given = read[name];
+    const inherited = env === undefined ? undefined : process.env[env];
+    if (given === undefined && inherited) read[name] = inherited;
+    if (required === true && !read[name])
+      missing.push(env === undefined ? `--${name}` : `--${name} or ${env}`);
+    if (sameAs === undefined || given === undefined) continue;
+    if (sameAs in read) throw new Error(`--${name} is the same as --${sameAs}: give one of them`);
+    read[sameAs] = given;
+  }
+  if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
   return read;
 }
 
@@ -117,9 +144,10 @@ function programHelp(program: string, commands: Readonly<Record<string, CliComma
 }
 
 function commandHelp(program: string, name: string, { summary, options }: CliCommand): string {
-  const lines = Object.entries({ ...options, ...COMMON }).map(([option, { value, help, required }]) => {
+  const lines = Object.entries({ ...options, ...COMMON }).map(([option, { value, help, required, env }]) => {
     const left = value === undefined ? `--${option}` : `--${option} ${value}`;
-    return `  ${left.padEnd(26)} ${help}${required === true ? ' (required)' : ''}`;
+    const need = env === undefined ? (required === true ? ' (required)' : '') : `; ${env} by default`;
+    return `  ${left.padEnd(26)} ${help}${need}`;
   });
   return [`usage: ${program} ${name} [options]`, '', summary, '', ...lines].join('\n');
 }

@@ -2,7 +2,13 @@ import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { choiceOption, describeError, InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOption,
+  type CliOutput,
+  DATABASE_OPTIONS,
+  runCli,
+} from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import {
@@ -22,11 +28,6 @@ import {
 } from '@quorate/tcc-saga';
 import { decodeFields, encodeFields } from './values.js';
 
-const database: CliOption = {
-  value: 'URL',
-  required: true,
-  help: 'postgres://…, mysql://… or sqlite:FILE with the table saga_instance',
-};
 const id: CliOption = { value: 'ID', help: 'one saga' };
 const step: CliOption = { value: 'STEP', required: true, help: 'the name of the step' };
 const by: CliOption = {
@@ -49,7 +50,7 @@ const list: CliCommand = {
   summary:
     'Lists sagas and TCCs, the oldest first: those that have not ended, unless --status says otherwise.',
   options: {
-    database,
+    ...DATABASE_OPTIONS,
     ...filters,
     fields: { help: 'named fields for each saga instead of a sentence, as for --json' },
   },
@@ -64,7 +65,7 @@ const list: CliCommand = {
 const show: CliCommand = {
   summary: 'Shows the life of one saga.',
   options: {
-    database,
+    ...DATABASE_OPTIONS,
     id: { ...id, required: true },
     as: { value: 'FORMAT', help: 'as a sequence diagram: text, mermaid or svg' },
   },
@@ -81,19 +82,19 @@ const show: CliCommand = {
 
 const retry: CliCommand = {
   summary: 'Tries again at once what waits for another attempt, or is stuck.',
-  options: { database, id, ...filters, by },
+  options: { ...DATABASE_OPTIONS, id, ...filters, by },
   run: (values) => order(values, (coordinator, saga, options) => coordinator.retry(saga, options)),
 };
 
 const compensate: CliCommand = {
   summary: 'Makes sagas turn back and undo their steps, unless their pivot is done.',
-  options: { database, id, ...filters, by },
+  options: { ...DATABASE_OPTIONS, id, ...filters, by },
   run: (values) => order(values, (coordinator, saga, options) => coordinator.cancel(saga, options)),
 };
 
 const skip: CliCommand = {
   summary: 'Takes a step that keeps failing, or its compensation, for done: you saw to it by hand.',
-  options: { database, id, ...filters, step, by },
+  options: { ...DATABASE_OPTIONS, id, ...filters, step, by },
   run: (values) =>
     order(values, (coordinator, saga, options) => coordinator.skip(saga, values['step'] ?? '', options)),
 };
@@ -101,7 +102,7 @@ const skip: CliCommand = {
 const rerun: CliCommand = {
   summary:
     'Runs sagas that have ended again from a step on, each once, as new sagas. Filters need --status or --key.',
-  options: { database, id, ...filters, step, by },
+  options: { ...DATABASE_OPTIONS, id, ...filters, step, by },
   run: (values) =>
     order(
       values,
@@ -126,7 +127,9 @@ const check: CliCommand = {
       required: true,
       help: 'modules that export the new definitions, separated by commas',
     },
-    database: { ...database, required: false },
+    ...DATABASE_OPTIONS,
+    // Read only without --histories.
+    database: { value: 'URL', help: `${DATABASE_OPTIONS.database.help}; DATABASE_URL by default` },
     histories: { value: 'FILE', help: 'instead of --database: the output of export' },
   },
   async run(values) {
@@ -147,7 +150,7 @@ const check: CliCommand = {
 
 const exportHistories: CliCommand = {
   summary: 'Prints the histories of all sagas that have not ended, as JSON, for check --histories.',
-  options: { database },
+  options: { ...DATABASE_OPTIONS },
   run: (values) =>
     withCoordinator(values, async (coordinator) =>
       JSON.stringify((await underWay(coordinator)).map((one) => encodeFields(`saga ${one.id}`, one))),
@@ -156,9 +159,9 @@ const exportHistories: CliCommand = {
 
 const migrateTables: CliCommand = {
   summary: 'Makes or upgrades the tables saga_instance and tx_barrier.',
-  options: { database },
+  options: { ...DATABASE_OPTIONS },
   async run(values) {
-    const opened = await openDatabase(values['database'] ?? '');
+    const opened = await openDatabase(values['database'] ?? '', { schema: values['schema'] });
     try {
       const tables: Record<string, string> = {};
       for (const schema of [tccSagaSchema, barrierSchema]) {
@@ -194,7 +197,7 @@ async function withCoordinator<T>(
   values: Values,
   work: (coordinator: Coordinator) => Promise<T>,
 ): Promise<T> {
-  const opened = await openDatabase(values['database'] ?? '');
+  const opened = await openDatabase(values['database'] ?? '', { schema: values['schema'] });
   try {
     // Never started, so it claims nothing.
     return await work(createCoordinator({ db: opened.database }));
@@ -318,9 +321,10 @@ async function loadDefinitions(files: string): Promise<AnyDefinition[]> {
 
 async function loadHistories(values: Values): Promise<readonly CheckedInstance[]> {
   const { histories } = values;
-  if ((histories === undefined) === (values['database'] === undefined))
-    throw new InvalidOptionError('--database', values['database'], 'given, or else --histories');
-  if (histories === undefined) return withCoordinator(values, underWay);
+  const { database = histories === undefined ? process.env['DATABASE_URL'] : undefined } = values;
+  if ((histories === undefined) === (database === undefined))
+    throw new InvalidOptionError('--database', database && 'an address', 'given, or else --histories');
+  if (histories === undefined) return withCoordinator({ ...values, database: database ?? '' }, underWay);
   const exported = JSON.parse(await readFile(histories, 'utf8')) as Record<string, unknown>[];
   return exported.map(decodeFields) as unknown as CheckedInstance[];
 }

@@ -4,8 +4,15 @@ import { randomBytes } from 'node:crypto';
 import { channel, subscribe, unsubscribe } from 'node:diagnostics_channel';
 // The global `performance` is a getter, which is too slow for a clock that is read for every message.
 import { performance } from 'node:perf_hooks';
+// Not the global one, which test runners fake.
+import { setImmediate } from 'node:timers';
 import { inspect, types } from 'node:util';
 import type { Platform } from './contract.js';
+
+// Node 20 adds these symbols to its main context only, and Jest 29 runs modules in another one. The values are Node's own.
+const symbols = Symbol as { dispose?: symbol; asyncDispose?: symbol };
+symbols.dispose ??= Symbol.for('nodejs.dispose');
+symbols.asyncDispose ??= Symbol.for('nodejs.asyncDispose');
 
 export const platform: Platform = {
   clock: performance,

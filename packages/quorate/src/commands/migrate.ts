@@ -1,0 +1,76 @@
+import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
+import { type Dialect, migrate, printGrants, printMigrations } from '@quorate/sql';
+import { openDatabase } from '@quorate/sql/internal/open-database';
+import { partOption, partsOf } from './parts.js';
+
+type Values = Readonly<Record<string, string>>;
+
+/** The command `quorate migrate`. */
+export const migrateCommand: CliCommand = {
+  summary:
+    'Makes or upgrades the tables. With --print or --print-grants it connects to nothing, and prints SQL for a tool of your\n' +
+    'own. That SQL has no begin or commit: run it in a transaction, and stop at the first error.',
+  options: {
+    ...DATABASE_OPTIONS,
+    database: { ...DATABASE_OPTIONS.database, required: false },
+    part: partOption,
+    print: { help: 'prints the migrations' },
+    from: { value: 'N', help: 'with --print and one --part: only migration N and the later ones' },
+    breakpoints: { help: "with --print: puts Drizzle's mark between statements" },
+    'print-grants': {
+      value: 'ROLE',
+      help: 'prints the grants for a role that uses the tables without owning them',
+    },
+    dialect: {
+      value: 'NAME',
+      help: 'for printing: postgres, mysql or sqlite; by default that of the database',
+    },
+  },
+  async run(values) {
+    const { database, schema, part, print, 'print-grants': role } = values;
+    if (print === undefined)
+      for (const name of ['from', 'breakpoints', ...(role === undefined ? ['dialect'] : [])])
+        if (name in values) throw new InvalidOptionError(`--${name}`, values[name], 'used with --print');
+    if (print !== undefined || role !== undefined) return printed(values);
+    if (database === undefined)
+      throw new InvalidOptionError('--database', database, 'given, or DATABASE_URL set');
+    await using opened = await openDatabase(database, { schema });
+    const ran: Record<string, { readonly applied: readonly number[] }> = {};
+    for (const [name, set] of partsOf(opened.database.dialect, part))
+      ran[name] = await migrate(opened.database, set);
+    return ran;
+  },
+};
+
+function printed(values: Values): string {
+  const { schema, part, print, from, 'print-grants': role } = values;
+  const dialect = dialectOf(values);
+  const sets = partsOf(dialect, part).map(([, set]) => set);
+  if (from !== undefined && sets.length !== 1)
+    throw new InvalidOptionError(
+      '--from',
+      from,
+      'used with one --part: each part numbers its own migrations',
+    );
+  const last = Math.max(...sets.flatMap(({ migrations }) => migrations.map(({ id }) => id)));
+  const options = {
+    schema,
+    from: integerOption('--from', Number(from ?? 1), { min: 1, max: last + 1 }),
+    transaction: false,
+    breakpoints: 'breakpoints' in values,
+  };
+  return [
+    ...(print === undefined ? [] : sets.map((set) => printMigrations(dialect, set, options))),
+    ...(role === undefined ? [] : [printGrants(dialect, sets, { role, schema })]),
+  ].join(options.breakpoints ? '--> statement-breakpoint\n' : '\n');
+}
+
+function dialectOf({ dialect, database }: Values): Dialect {
+  if (dialect !== undefined)
+    return choiceOption('--dialect', dialect as Dialect, ['postgres', 'mysql', 'sqlite']);
+  if (/^postgres(ql)?:/i.test(database ?? '')) return 'postgres';
+  if (/^(mysql|mariadb):/i.test(database ?? '')) return 'mysql';
+  if (/^(sqlite|file):/i.test(database ?? '')) return 'sqlite';
+  throw new InvalidOptionError('--dialect', dialect, 'postgres, mysql or sqlite, or else DATABASE_URL set');
+}

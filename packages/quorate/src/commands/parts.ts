@@ -1,0 +1,35 @@
+import { decisionSchema, followerSchema } from '@quorate/atomic-commit';
+import { configSchema } from '@quorate/config-and-naming/postgres';
+import { sqlLogSchema } from '@quorate/durable-log/sql';
+import { queueSchema } from '@quorate/outbox-and-event-sync/postgres';
+import { syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import { replicationSchema } from '@quorate/replication-adapters/sql';
+import { choiceOption } from '@quorate/runtime';
+import type { CliOption } from '@quorate/runtime/internal/cli';
+import type { Dialect, MigrationSet } from '@quorate/sql';
+import { tablesOf } from '../tables.js';
+
+/** The tables that `quorate()` does not make. */
+const FURTHER = {
+  queue: queueSchema,
+  sync: syncSchema,
+  decisions: decisionSchema,
+  followers: followerSchema,
+  config: configSchema,
+  log: sqlLogSchema,
+  replication: replicationSchema,
+};
+
+/** The flag `--part`. */
+export const partOption: CliOption = {
+  value: 'LIST',
+  help: `by default ${Object.keys(tablesOf('postgres')).join(',')}; also ${Object.keys(FURTHER).join(',')}`,
+};
+
+/** The tables of the parts that `--part` names, by part. */
+export function partsOf(dialect: Dialect, list: string | undefined): [string, MigrationSet][] {
+  if (list === undefined) return Object.entries(tablesOf(dialect));
+  const all = { ...tablesOf(dialect), ...FURTHER };
+  const names = list.split(',').map((name) => choiceOption('--part', name.trim(), Object.keys(all)));
+  return Object.entries(all).filter(([name]) => names.includes(name));
+}

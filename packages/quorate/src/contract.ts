@@ -1,0 +1,97 @@
+import type { Lease, LockBackend, Locks, Work } from '@quorate/distributed-lock';
+import type { OnceOptions } from '@quorate/distributed-lock/cron';
+import type { Inspector, InspectorOptions } from '@quorate/inspector';
+import type {
+  Handlers,
+  Inbox,
+  Outbox,
+  OutboxOptions,
+  Relay,
+  RelayOptions,
+  Topics,
+} from '@quorate/outbox-and-event-sync';
+import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
+import type { DatabaseClient } from './database.js';
+import type { Job } from './jobs.js';
+import type { Pruned, Retention } from './retention.js';
+
+/** What all parts get from {@link QuorateOptions}. */
+type Shared = 'db' | 'schema' | 'runtime' | 'onError' | 'logger';
+
+/** Options of {@link quorate}. */
+export interface QuorateOptions<Events extends object = Topics> extends ErrorReportOptions {
+  /** A pool of `pg` or `mysql2`, a database of `better-sqlite3`, or the result of any adapter of `quorate/sql`. It stays open. */
+  readonly db: DatabaseClient;
+  /**
+   * Keeps the tables in this schema; on MySQL and SQLite it is a prefix. Give each service on a shared database its own.
+   * @defaultValue that of `db`, or none
+   */
+  readonly schema?: string;
+  /** A handler for each topic that this service handles. Without any, no relay runs here. */
+  readonly events?: Handlers<Events>;
+  /** The sagas and TCCs of this service. */
+  readonly sagas?: readonly AnyDefinition[];
+  /** Jobs that run on one replica at each tick, by name. */
+  readonly jobs?: Readonly<Record<string, Job>>;
+  /** How long finished work is kept. With `false` only {@link Quorate.prune} deletes, by the default ages. */
+  readonly retention?: Retention | false;
+  /**
+   * Whether the tables are made or upgraded. Without it they must be there: see `quorate migrate`.
+   * @defaultValue true
+   */
+  readonly migrate?: boolean;
+  /**
+   * Whether work in the background begins at once. Without it, call {@link Quorate.start} or {@link Quorate.drain}.
+   * @defaultValue true
+   */
+  readonly start?: boolean;
+  /**
+   * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
+   * @defaultValue lease rows in `db`
+   */
+  readonly lockBackend?: LockBackend;
+  /** Further options of `createOutbox`. */
+  readonly outbox?: Omit<OutboxOptions<Events>, Shared>;
+  /** Further options of `createRelay`. */
+  readonly relay?: Omit<RelayOptions<Events>, Shared | 'publish'>;
+  /** Further options of `createCoordinator`. */
+  readonly coordinator?: Omit<CoordinatorOptions, Shared | 'definitions'>;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** The parts that most services want, on one database. Made by {@link quorate}. */
+export interface Quorate<Events extends object = Topics> extends AsyncDisposable {
+  /** The database, for transactions of your own. */
+  readonly db: SqlDatabase<Dialect>;
+  readonly locks: Locks;
+  readonly outbox: Outbox<Events>;
+  /** Undefined without handlers of events. */
+  readonly relay: Relay | undefined;
+  readonly coordinator: Coordinator;
+  /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
+  inbox(consumer: string): Inbox;
+  /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
+  once<T>(name: string, work: Work<Lease, T>, options?: OnceOptions): Promise<T | undefined>;
+  /** A page of the outbox, sagas, locks and recent events, and of further `panels`. Mount its `handler`. */
+  inspector(options: Omit<InspectorOptions, 'panels'> & Partial<Pick<InspectorOptions, 'panels'>>): Inspector;
+  /**
+   * Begins the work in the background, if the option `start` was false. Idempotent.
+   * @param events the handlers, if they did not exist yet when the options were given
+   */
+  start(events?: Handlers<Events>): Promise<void>;
+  /** Works on the sagas and events that are due, and on those that these cause, and resolves when none is left. */
+  drain(): Promise<void>;
+  /** Deletes now what is older than its retention, and counts the rows. */
+  prune(): Promise<Pruned>;
+  /** The health of the worst part. `stalled` before the start and after the close. */
+  health(): Health;
+  /**
+   * Closes the inspectors, then jobs and relay, then the coordinator, then the locks, so that each still has what it uses.
+   * Each of the last three stages gets `drainMs` (5_000 by default) to finish. Call it when no request runs any more, and
+   * end the pool afterwards. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
+}

@@ -1,0 +1,28 @@
+import { InvalidOptionError } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { mysqlDatabase } from '@quorate/sql/mysql2';
+import { pgDatabase } from '@quorate/sql/pg';
+import { sqliteDatabase } from '@quorate/sql/sqlite';
+
+type PgClient = Parameters<typeof pgDatabase>[0];
+type MysqlClient = Parameters<typeof mysqlDatabase>[0];
+type SqliteClient = Parameters<typeof sqliteDatabase>[0];
+
+/** A database of `quorate/sql`, a pool of `pg` or `mysql2`, or a database of `better-sqlite3`. */
+export type DatabaseClient = SqlDatabase<Dialect> | PgClient | MysqlClient | SqliteClient;
+
+/** Chooses the adapter by what the client has. A single connection is refused: requests and relay would share its transaction. */
+export function databaseOf(client: unknown): SqlDatabase<Dialect> {
+  const has = (member: string): boolean => typeof client === 'object' && client !== null && member in client;
+  if (has('dialect') && has('session') && has('query') && !has('select'))
+    return client as SqlDatabase<Dialect>;
+  if (has('totalCount')) return pgDatabase(client as PgClient);
+  if (has('getConnection')) return mysqlDatabase(client as MysqlClient);
+  if (has('pragma')) return sqliteDatabase(client as SqliteClient);
+  // An address or a client may hold a password.
+  throw new InvalidOptionError(
+    'db',
+    client === undefined || client === null ? client : `some ${typeof client}`,
+    'a pool of pg or mysql2, a database of better-sqlite3, or a database of quorate/sql such as postgresDatabase(sql)',
+  );
+}

@@ -1,0 +1,200 @@
+import { createLocks, type LockBackend } from '@quorate/distributed-lock';
+import { once, stopJobs } from '@quorate/distributed-lock/cron';
+import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
+import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
+import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
+import { lockPanel } from '@quorate/inspector/locks';
+import { outboxPanel } from '@quorate/inspector/outbox';
+import { sagaPanel } from '@quorate/inspector/sagas';
+import {
+  createInbox,
+  createOutbox,
+  createRelay,
+  type Handlers,
+  type Inbox,
+  type TableRelay,
+  type Topics,
+} from '@quorate/outbox-and-event-sync';
+import {
+  booleanOption,
+  errorReporter,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  QuorateError,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { worstHealth } from '@quorate/runtime/internal';
+import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
+import { createCoordinator } from '@quorate/tcc-saga';
+import type { Quorate, QuorateOptions } from './contract.js';
+import { databaseOf } from './database.js';
+import { Schedule } from './jobs.js';
+import { prune, retentionOf } from './retention.js';
+import { tablesOf } from './tables.js';
+
+const OPTIONS = {
+  db: true,
+  schema: true,
+  events: true,
+  sagas: true,
+  jobs: true,
+  retention: true,
+  migrate: true,
+  start: true,
+  lockBackend: true,
+  outbox: true,
+  relay: true,
+  coordinator: true,
+  runtime: true,
+  onError: true,
+  logger: true,
+} as const;
+
+const RETENTION_JOB = 'quorate/retention';
+const RETENTION_EVERY_MS = 3_600_000;
+
+/**
+ * Makes the tables, and starts locks, events, sagas and jobs on one database.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ * @throws MissingSchemaError if `migrate` is false and the tables are not there
+ */
+export async function quorate<Events extends object = Topics>(
+  options: QuorateOptions<Events>,
+): Promise<Quorate<Events>> {
+  const { db, start = true, migrate: migrates = true } = optionNames('options', options, OPTIONS);
+  booleanOption('start', start);
+  booleanOption('migrate', migrates);
+  const q = join(inSchema(databaseOf(db), options.schema), options);
+  try {
+    if (migrates) for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, set);
+    else await Promise.all([q.outbox.status(q.db), q.coordinator.list({ limit: 1 })]);
+    if (start) await q.start();
+    return q;
+  } catch (error) {
+    await q.close();
+    throw error;
+  }
+}
+
+/** Makes the parts. Nothing runs yet, and the database is not asked. */
+function join<Events extends object>(
+  db: SqlDatabase<Dialect>,
+  options: QuorateOptions<Events>,
+): Quorate<Events> {
+  const { runtime = systemRuntime, onError, logger, retention = {}, sagas = [] } = options;
+  const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
+  const report = errorReporter(runtime, shared);
+  const ages = retentionOf(retention === false ? {} : retention);
+
+  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), shared);
+  // Transactions of an ORM do not know the schema.
+  const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
+  const outbox = createOutbox<Events>({ ...options.outbox, ...schema, runtime });
+  const coordinator = createCoordinator({ ...options.coordinator, ...shared, db, definitions: sagas });
+  const inboxes = new Map<string, Inbox>();
+  const inspectors: Inspector[] = [];
+  const tables = { db, coordinator, inboxes };
+  const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
+  const jobs = { ...options.jobs, ...(retention !== false && { [RETENTION_JOB]: pruning }) };
+  const schedule = new Schedule(jobs, runtime, report);
+
+  let handled = 0;
+  const relayOf = (events: Handlers<Events> = {}): TableRelay | undefined => {
+    const publish = observed(events, () => handled++);
+    if (Object.keys(publish).length === 0) return undefined;
+    return createRelay<Events>({ ...options.relay, ...shared, db, publish });
+  };
+  let relay = relayOf(options.events);
+  let closed: Promise<void> | undefined;
+  const refuseWhenClosed = (): void => {
+    if (closed)
+      throw new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
+  };
+
+  async function closeInOrder(drainMs: number): Promise<void> {
+    await Promise.all([schedule.stop(), ...inspectors.map((one) => one.close())]);
+    // Jobs and handlers may begin sagas, and all three may take locks.
+    await Promise.all([stopJobs(locks, { ...shared, drainMs }), relay?.close({ drainMs })]);
+    await coordinator.close({ drainMs });
+    await locks.close({ drainMs });
+  }
+  const close: Quorate['close'] = async ({ drainMs = 5_000 } = {}) =>
+    (closed ??= closeInOrder(numberOption('drainMs', drainMs)));
+
+  return {
+    db,
+    locks,
+    outbox,
+    coordinator,
+    get relay() {
+      return relay;
+    },
+    inbox(consumer) {
+      const inbox = inboxes.get(consumer) ?? createInbox({ ...schema, consumer });
+      inboxes.set(consumer, inbox);
+      return inbox;
+    },
+    once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
+    inspector({ panels = [], ...rest }) {
+      refuseWhenClosed();
+      const own = [outboxPanel(db), sagaPanel(coordinator), lockPanel(locks), eventFeed({ runtime })];
+      const inspector = createInspector({ ...rest, panels: [...own, ...panels] });
+      inspectors.push(inspector);
+      return inspector;
+    },
+    async start(events) {
+      refuseWhenClosed();
+      if (events !== undefined && relay !== undefined)
+        throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
+      relay ??= relayOf(events);
+      await relay?.start();
+      refuseWhenClosed();
+      // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
+      coordinator.start().then(undefined, (error: unknown) => {
+        report(error, 'starting the coordinator failed');
+      });
+      schedule.start(locks);
+    },
+    async drain() {
+      refuseWhenClosed();
+      // A saga may publish an event, whose handler may begin or signal a saga.
+      for (let before = -1; before !== handled;) {
+        before = handled;
+        await coordinator.drain();
+        await relay?.drain();
+      }
+    },
+    prune: () => prune(tables, ages),
+    health: () => worstHealth(coordinator.health(), locks.health(), relay?.health()),
+    close,
+    [Symbol.asyncDispose]: () => close(),
+  };
+}
+
+function leaseRows(db: SqlDatabase<Dialect>, runtime: Runtime): LockBackend {
+  if (db.dialect === 'sqlite')
+    throw new InvalidOptionError(
+      'lockBackend',
+      undefined,
+      'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
+    );
+  return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db as SqlDatabase, { runtime });
+}
+
+/** The handlers, each of which also calls `onHandled` when it has succeeded. */
+function observed<Events extends object>(events: unknown, onHandled: () => unknown): Handlers<Events> {
+  if (typeof events !== 'object' || events === null || Array.isArray(events))
+    throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
+  const entries = Object.entries(events).map(([topic, handle]: [string, unknown]) => {
+    if (typeof handle !== 'function') throw new InvalidOptionError(`events.${topic}`, handle, 'a function');
+    const handler = async (...args: unknown[]): Promise<unknown> => {
+      const result: unknown = await Reflect.apply(handle, events, args);
+      onHandled();
+      return result;
+    };
+    return [topic, handler] as const;
+  });
+  return Object.fromEntries(entries) as Handlers<Events>;
+}

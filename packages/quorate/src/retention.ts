@@ -1,0 +1,85 @@
+import { pruneLeases } from '@quorate/distributed-lock/postgres';
+import type { Inbox } from '@quorate/outbox-and-event-sync';
+import { integerOption, optionNames } from '@quorate/runtime';
+import type { Dialect, PruneOptions, SqlDatabase } from '@quorate/sql';
+import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
+
+/** How long rows are kept, in milliseconds: at least a minute, or `Infinity` for ever. */
+export interface Retention {
+  /**
+   * Sagas and TCCs, after their end. Then their dedupe keys are free again.
+   * @defaultValue 30 days
+   */
+  readonly sagasMs?: number;
+  /**
+   * The marks of inboxes. A duplicate that comes later takes effect again.
+   * @defaultValue 30 days
+   */
+  readonly inboxMs?: number;
+  /**
+   * The rows of locks, after their release. Fences keep rising.
+   * @defaultValue 1 day
+   */
+  readonly locksMs?: number;
+  /**
+   * The rows of `barrier`. A compensation whose step's row is gone does nothing, so choose more than your longest saga takes.
+   * @defaultValue Infinity
+   */
+  readonly barrierMs?: number;
+}
+
+/** The numbers of rows that were deleted. */
+export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', number>>;
+
+interface Tables {
+  readonly db: SqlDatabase<Dialect>;
+  readonly coordinator: Coordinator;
+  readonly inboxes: ReadonlyMap<string, Inbox>;
+}
+
+const DAY_MS = 86_400_000;
+
+/** Checks the ages, and fills in the defaults. */
+export function retentionOf(retention: Retention): Required<Retention> {
+  optionNames('retention', retention, { sagasMs: true, inboxMs: true, locksMs: true, barrierMs: true });
+  const age = (name: keyof Retention, otherwise: number): number => {
+    const ms = retention[name] ?? otherwise;
+    return ms === Infinity
+      ? ms
+      : integerOption(`retention.${name}`, ms, { min: 60_000, max: 36_500 * DAY_MS });
+  };
+  return {
+    sagasMs: age('sagasMs', 30 * DAY_MS),
+    inboxMs: age('inboxMs', 30 * DAY_MS),
+    locksMs: age('locksMs', DAY_MS),
+    barrierMs: age('barrierMs', Infinity),
+  };
+}
+
+/** Prunes one table after the other. One that fails does not stop the others; its error is thrown at the end. */
+export async function prune(
+  { db, coordinator, inboxes }: Tables,
+  ages: Required<Retention>,
+  signal?: AbortSignal,
+): Promise<Pruned> {
+  const pruned = { sagas: 0, inbox: 0, locks: 0, barrier: 0 };
+  const errors: unknown[] = [];
+  const run = async (
+    part: keyof Pruned,
+    remove: (options: PruneOptions) => Promise<number>,
+  ): Promise<void> => {
+    const olderThanMs = ages[`${part}Ms`];
+    if (olderThanMs === Infinity) return;
+    try {
+      pruned[part] += await remove({ olderThanMs, ...(signal && { signal }) });
+    } catch (error) {
+      errors.push(error);
+    }
+  };
+  await run('sagas', (options) => coordinator.prune(options));
+  for (const inbox of inboxes.values()) await run('inbox', (options) => inbox.prune(db, options));
+  if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
+  await run('barrier', (options) => pruneBarrier(db, options));
+  if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');
+  return pruned;
+}
