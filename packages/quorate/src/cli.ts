@@ -42,7 +42,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     },
   },
   sync: {
-    summary: 'Runs a pipeline of synchronisation.',
+    summary: 'Makes tables of one database equal to those of another, or compares them.',
     run: async (args, output) =>
       (await import('@quorate/outbox-and-event-sync/cli')).main(['sync', ...args], output),
   },

@@ -91,12 +91,14 @@ async function withClock(given: unknown, runtime: VirtualRuntime): Promise<Clock
   const pglite = given as PgliteClient;
   const followClock = (): Promise<unknown> =>
     pglite.query(`select set_config('quorate.now', $1, false)`, [new Date(runtime.now()).toISOString()]);
-  const functions = POSTGRES_CLOCKS.map(
-    (name) => `create or replace function quorate_clock.${name}() returns timestamptz
-      language sql stable as $$ select current_setting('quorate.now')::timestamptz $$;`,
-  );
   await followClock();
-  await pglite.exec(`create schema if not exists quorate_clock; ${functions.join('')}
-    set search_path to public, quorate_clock, pg_catalog`);
+  // The server finds a built-in function by its number, so a new one has to take its name.
+  for (const name of POSTGRES_CLOCKS)
+    await pglite.exec(`do $do$ begin
+      if to_regprocedure('pg_catalog.real_${name}()') is not null then return; end if;
+      alter function pg_catalog.${name}() rename to real_${name};
+      create function pg_catalog.${name}() returns timestamptz language sql stable
+        as $$ select current_setting('quorate.now')::timestamptz $$;
+    end $do$`);
   return { db: pgliteDatabase(pglite, { runtime }), followClock };
 }

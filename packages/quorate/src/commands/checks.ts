@@ -141,7 +141,7 @@ async function pooler(db: SqlDatabase, signal: AbortSignal): Promise<Finding> {
     await db.session((connection) => checkOwnSession(db, connection, { signal }), { signal });
     return { status: 'ok', found: 'no sign of one that shares sessions' };
   } catch (error) {
-    if (errorCode(error) !== 'SHARED_SESSION') throw error;
+    if (errorCode(error) !== 'SESSION_SHARED') throw error;
     return finding(
       'connections share sessions',
       'note',

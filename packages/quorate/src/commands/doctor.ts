@@ -24,7 +24,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       const db = opened.database;
       const checks = databaseChecks(db, partsOf(db.dialect, part));
       // Without an answer every check would say the same.
-      await withDeadline(systemRuntime, CHECK_TIMEOUT_MS, 'the database', (signal) =>
+      await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
         db.query('select 1', undefined, { signal }),
       );
       if (redis !== undefined) checks['eviction'] = () => eviction(redis);
@@ -38,7 +38,11 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
 
 async function attempt(name: string, check: Check): Promise<Finding> {
   try {
-    return await withDeadline(systemRuntime, CHECK_TIMEOUT_MS, `the check of ${name}`, check);
+    return await withDeadline(
+      systemRuntime,
+      { timeoutMs: CHECK_TIMEOUT_MS, what: `the check of ${name}` },
+      check,
+    );
   } catch (error) {
     return { status: 'fail', found: describeError(error) };
   }

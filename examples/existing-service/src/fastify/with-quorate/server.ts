@@ -1,15 +1,10 @@
-import { createLocks } from '@quorate/distributed-lock';
-import { once } from '@quorate/distributed-lock/cron';
-import { redisBackend } from '@quorate/distributed-lock/redis';
-import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
-import { migrate } from '@quorate/sql';
-import { kyselyTransaction } from '@quorate/sql/kysely';
-import { pgDatabase } from '@quorate/sql/pg';
 import { fastify } from 'fastify';
 import { Redis } from 'ioredis';
 import { type Generated, Kysely, PostgresDialect } from 'kysely';
 import { schedule } from 'node-cron';
 import { Pool } from 'pg';
+import { quorate } from 'quorate';
+import { kyselyTransaction } from 'quorate/sql/kysely';
 import { config } from '../../config.js';
 import { chargeCard, sendMail, sendReport } from '../../providers.js';
 
@@ -29,25 +24,26 @@ const db = new Kysely<{ invoice: InvoiceTable }>({ dialect: new PostgresDialect(
 const redis = new Redis(config.redisUrl);
 const app = fastify({ logger: { level: 'error' } });
 
-const locks = createLocks(redisBackend(redis));
-const outbox = createOutbox<Events>();
-const relay = createRelay<Events>({
-  db: pgDatabase(pool),
-  publish: { mail: ({ payload }) => sendMail(payload.to, payload.text) },
+const q = await quorate<Events>({
+  db: pool,
+  events: { mail: ({ payload }) => sendMail(payload.to, payload.text) },
 });
 
 app.post<{ Body: { customer: string; cents: number } }>('/invoices', async ({ body }, reply) => {
   const invoice = await db.transaction().execute(async (trx) => {
     const created = await trx.insertInto('invoice').values(body).returningAll().executeTakeFirstOrThrow();
     const text = `Invoice ${created.id}: ${created.cents} cents`;
-    await outbox.publish(kyselyTransaction(trx), { topic: 'mail', payload: { to: created.customer, text } });
+    await q.outbox.publish(kyselyTransaction(trx), {
+      topic: 'mail',
+      payload: { to: created.customer, text },
+    });
     return created;
   });
   return reply.status(201).send(invoice);
 });
 
 app.post<{ Params: { id: number } }>('/invoices/:id/charge', async ({ params }) => {
-  await locks.using(`invoice/${params.id}`, () => charge(params.id));
+  await q.locks.using(`invoice/${params.id}`, () => charge(params.id));
   return { revenue: Number(await redis.get('revenue')) };
 });
 
@@ -65,18 +61,13 @@ async function reportOpenInvoices(): Promise<void> {
   await sendReport(`${open.length} invoices are open`);
 }
 
-const nightly = schedule(config.reportAt, () =>
-  once(locks, 'report', reportOpenInvoices, { atLeastMs: 600_000 }),
-);
-await migrate(pgDatabase(pool), outboxSchema);
-await relay.start();
+const nightly = schedule(config.reportAt, () => q.once('report', reportOpenInvoices, { atLeastMs: 600_000 }));
 await app.listen({ port: config.port });
 
 async function close(): Promise<void> {
   await nightly.stop();
   await app.close();
-  await relay.close();
-  await locks.close();
+  await q.close();
   await db.destroy();
   await redis.quit();
   process.exit();

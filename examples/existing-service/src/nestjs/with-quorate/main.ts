@@ -2,14 +2,17 @@ import 'reflect-metadata';
 import { Body, Controller, Inject, Injectable, Module, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { createLocks } from '@quorate/distributed-lock';
-import { leaseRowBackend, lockSchema } from '@quorate/distributed-lock/postgres';
-import { OncePerTick, OnOutboxEvent, OUTBOX, QuorateModule, WithLock } from '@quorate/nestjs';
-import { type Outbox, outboxSchema, type TopicMessage } from '@quorate/outbox-and-event-sync';
-import { migrate } from '@quorate/sql';
-import { pgDatabase } from '@quorate/sql/pg';
-import { prismaTransaction } from '@quorate/sql/prisma';
 import { Pool } from 'pg';
+import {
+  OncePerTick,
+  OnOutboxEvent,
+  OUTBOX,
+  type Outbox,
+  quorateModule,
+  type TopicMessage,
+  WithLock,
+} from 'quorate/nestjs';
+import { prismaTransaction } from 'quorate/sql/prisma';
 import { config } from '../../config.js';
 import { chargeCard, sendMail, sendReport } from '../../providers.js';
 import type { Invoice } from '../generated/client.js';
@@ -66,19 +69,10 @@ class InvoicesController {
   }
 }
 
+const pool = new Pool({ connectionString: config.databaseUrl });
+
 @Module({
-  imports: [
-    ScheduleModule.forRoot(),
-    QuorateModule.forRootAsync({
-      useFactory: async () => {
-        const pool = new Pool({ connectionString: config.databaseUrl });
-        const db = pgDatabase(pool);
-        await migrate(db, lockSchema);
-        await migrate(db, outboxSchema);
-        return { locks: createLocks(leaseRowBackend(db)), relay: { db }, onClosed: () => pool.end() };
-      },
-    }),
-  ],
+  imports: [ScheduleModule.forRoot(), quorateModule({ db: pool, onClosed: () => pool.end() })],
   controllers: [InvoicesController],
   providers: [Invoices, PrismaService],
 })

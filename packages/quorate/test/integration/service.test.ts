@@ -1,0 +1,163 @@
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { freshDatabase, service } from '@quorate/testing';
+import { createPool } from 'mysql2/promise';
+import pg from 'pg';
+import { quorate, saga } from 'quorate';
+import { main } from 'quorate/cli';
+import { deferred } from 'quorate/runtime';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+
+async function cli(...args: string[]) {
+  const lines: string[] = [];
+  const output = { out: (line: string) => lines.push(line), error: (line: string) => lines.push(line) };
+  const code = await main(args, { program: '', version: '1.2.3', output });
+  return { code, text: lines.join('\n') };
+}
+const json = async (...args: string[]): Promise<unknown> => JSON.parse((await cli(...args, '--json')).text);
+
+async function database(kind: 'postgres' | 'mysql') {
+  const fresh = await freshDatabase(kind);
+  const pool =
+    kind === 'postgres'
+      ? new pg.Pool({ connectionString: fresh.url })
+      : createPool({ uri: fresh.url, multipleStatements: true });
+  onTestFinished(async () => {
+    await pool.end();
+    await fresh.drop();
+  });
+  vi.stubEnv('DATABASE_URL', fresh.url);
+  return { ...fresh, pool, run: (text: string) => (pool as pg.Pool).query(text) };
+}
+
+afterEach(() => vi.unstubAllEnvs());
+
+describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
+  it('runs in its schema on printed migrations, and the commands see it', async () => {
+    const { pool, run } = await database(kind);
+    vi.stubEnv('QUORATE_SCHEMA', 'billing');
+    const before = await cli('doctor');
+    expect(before.code).toBe(1);
+    expect(before.text).toMatch(/fail +tables.*outbox from 1.*\n.*quorate migrate/);
+    expect(before.text.match(/^fail/gm)).toHaveLength(1);
+
+    const { text } = await cli('migrate', '--print');
+    expect(text).not.toMatch(/^commit;/m);
+    await run(text);
+    expect(await json('migrate')).toMatchObject({ locks: { applied: [] }, outbox: { applied: [] } });
+    expect(await cli('doctor', '--json')).toMatchObject({
+      code: 0,
+      text: expect.stringMatching(/"tables":\{"status":"ok"/) as string,
+    });
+
+    const handled = deferred<unknown>();
+    const order = saga('order').step('announce', {
+      run: () => q.db.transaction((tx) => q.outbox.publish(tx, { topic: 'ordered', payload: 7 })),
+      compensate: 'none',
+    });
+    await using q = await quorate({
+      db: pool,
+      schema: 'billing',
+      migrate: false,
+      sagas: [order],
+      events: { ordered: ({ payload }) => q.locks.using('order', () => handled.resolve(payload)) },
+    });
+    const { id } = await q.coordinator.begin(order, { input: {} });
+    expect(await handled.promise).toBe(7);
+    await q.coordinator.wait(id);
+    expect(await q.prune()).toEqual({ sagas: 0, inbox: 0, locks: 0, barrier: 0 });
+    expect(await json('saga', 'list', '--status', 'completed')).toMatchObject({
+      [id]: { status: 'completed' },
+    });
+    expect(await json('outbox', 'list', '--status', 'dead', '--text', '7')).toEqual({});
+    for (const part of ['saga', 'outbox'])
+      expect(await cli(part, 'list', '--status', 'stuk')).toMatchObject({
+        code: 1,
+        text: expect.stringMatching(/stuk/) as string,
+      });
+  });
+});
+
+it('finds the grants that a role lacks, and prints them', async () => {
+  const { url, name, run } = await database('postgres');
+  await cli('migrate');
+  await run(`create role ${name} login password 'test'; grant select on quorate_migration to ${name}`);
+  const asService = Object.assign(new URL(url), { username: name, password: 'test' }).href;
+  try {
+    const lacking = await cli('doctor', '--database', asService);
+    expect(lacking.text).toMatch(/fail +grants.*outbox_message.*\n.*--print-grants/);
+    await run((await cli('migrate', '--print-grants', name)).text);
+    expect((await cli('doctor', '--database', asService)).code).toBe(0);
+  } finally {
+    await run(`drop owned by ${name}; drop role ${name}`);
+  }
+  expect(await json('doctor', '--redis', await service('redis'))).toMatchObject({
+    eviction: { status: 'ok' },
+  });
+});
+
+it('lets a server close while a tab of the inspector is open', async () => {
+  const { pool } = await database('postgres');
+  await using q = await quorate({ db: pool });
+  const token = 'sixteen-characters';
+  const server = createServer(q.inspector({ token }).handler).listen(0, '127.0.0.1');
+  server.keepAliveTimeout = 3_600_000;
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  const tab = await fetch(`http://127.0.0.1:${String(port)}/?panel=Outbox`, {
+    headers: { authorization: `Bearer ${token}` },
+  });
+  const [seen] = await Promise.all([tab.text(), once(server.close(), 'close')]);
+  expect(seen).toContain('"pending"');
+});
+
+describe('the command', () => {
+  it.each(['outbox', 'saga', 'atomic', 'config', 'naming', 'log', 'sync', 'migrate', 'doctor'])(
+    'has %s, with help and version',
+    async (name) => {
+      expect((await cli(name, '--help')).text).toContain(`usage: quorate ${name} `);
+      expect(await cli(name, '--version')).toEqual({ code: 0, text: '1.2.3' });
+    },
+  );
+
+  it.each([
+    [['sagas'], 2, /no command "sagas"/],
+    [['doctor'], 2, /--database or DATABASE_URL/],
+    [['migrate', '--print'], 1, /--dialect/],
+    [['migrate', '--from', '2'], 1, /--from.*--print/],
+    [['migrate', '--print', '--dialect', 'mysql', '--from', '2'], 1, /one --part/],
+    [['migrate', '--print', '--dialect', 'mysql', '--part', 'outbox', '--from', '99'], 1, /--from/],
+    [['migrate', '--print', '--dialect', 'mysql', '--part', 'outbx'], 1, /--part.*outbx/],
+    [['outbox', 'list', '--state', 'dead', '--status', 'dead'], 2, /give one of them/],
+  ])('refuses %j', async (args, code, text) => {
+    vi.stubEnv('DATABASE_URL', '');
+    const result = await cli(...args);
+    expect(result.text).toMatch(text);
+    expect(result.code).toBe(code);
+  });
+
+  it('prints the later migrations of one part', async () => {
+    const { text } = await cli(
+      'migrate',
+      '--print',
+      '--dialect',
+      'postgres',
+      '--part',
+      'outbox',
+      '--from',
+      '3',
+    );
+    expect(text.match(/^-- \w+ \d+:/m)?.[0]).toMatch(/ 3:$/);
+  });
+
+  it('runs as a program', async () => {
+    const bin = join(import.meta.dirname, '../../bin/quorate.mjs');
+    const flags = ['--conditions=@quorate/source', '--import', 'tsx'];
+    const { stdout } = await promisify(execFile)(process.execPath, [...flags, bin, '--version']);
+    expect(stdout).toMatch(/^\d+\.\d+\.\d+/);
+  });
+});

@@ -1,0 +1,94 @@
+import Database from 'better-sqlite3';
+import { quorate, type QuorateOptions, saga } from 'quorate';
+import { memoryBackend, memoryLockSpace } from 'quorate/distributed-lock/memory';
+import { deferred } from 'quorate/runtime';
+import { createVirtualRuntime } from 'quorate/runtime/virtual';
+import { describe, expect, it } from 'vitest';
+
+const open = (options: Partial<QuorateOptions> = {}) =>
+  quorate({ db: new Database(':memory:'), lockBackend: memoryBackend(), ...options });
+
+describe('quorate', () => {
+  it.each([
+    [{ db: 'postgres://ann:secret@host/shop' }, /^(?!.*secret).*db.*a pool of pg/],
+    [{ lockBackend: undefined }, /lockBackend.*SQLite keeps no locks/],
+    [{ event: {} }, /event/],
+    [{ events: { paid: 1 } }, /events\.paid/],
+    [{ retention: { sagasMs: 30 } }, /retention\.sagasMs/],
+    [{ jobs: { report: { everyMs: 5, run: () => 1 } } }, /jobs\.report\.everyMs/],
+    [{ migrate: false }, /table is missing/],
+  ])('refuses %o', async (options, message) => {
+    await expect(open(options as never)).rejects.toThrow(message);
+  });
+
+  it('works from its start to its close', async () => {
+    const q = await open({ start: false });
+    expect(q.health().status).toBe('stalled');
+    await q.start();
+    expect(q.health().status).toBe('working');
+    await Promise.all([q.close(), q.close()]);
+    expect(q.health().status).toBe('stalled');
+    await expect(q.drain()).rejects.toMatchObject({ code: 'QUORATE_CLOSED' });
+  });
+
+  it('lets a job under way finish, with its saga and its lock, and leaves new ticks to others', async () => {
+    const order = saga('order').step('pay', { run: () => 1, compensate: 'none' });
+    const q = await open({ sagas: [order] });
+    const [begun, go] = [deferred(), deferred()];
+    const job = q.once('nightly', async () => {
+      begun.resolve();
+      await go.promise;
+      return q.locks.using('order', () => q.coordinator.begin(order, { input: {} }));
+    });
+    await begun.promise;
+    const closed = q.close({ drainMs: 60_000 });
+    await new Promise(setImmediate);
+    expect(await q.once('other', () => 'ran')).toBeUndefined();
+    go.resolve();
+    expect(await job).toMatchObject({ created: true });
+    await closed;
+  });
+
+  it('names a job that is cut off', async () => {
+    const errors: Error[] = [];
+    const q = await open({ onError: (error) => errors.push(error) });
+    const begun = deferred();
+    const job = q.once('nightly', (signal) => {
+      begun.resolve();
+      return new Promise((resolve) => signal.addEventListener('abort', resolve));
+    });
+    await begun.promise;
+    await Promise.all([expect(job).rejects.toThrow(/closed/), q.close({ drainMs: 10 })]);
+    expect(errors[0]).toMatchObject({
+      message: expect.stringMatching(/"nightly" is cut off/) as string,
+      cause: { code: 'JOB_CUT_OFF' },
+    });
+  });
+
+  it('runs a job and the retention on one of two replicas', async () => {
+    const runtime = createVirtualRuntime();
+    const space = memoryLockSpace({ runtime });
+    const order = saga('order').step('pay', { run: () => 1, compensate: 'none' });
+    const db = new Database(':memory:');
+    let ticks = 0;
+    const replica = () =>
+      open({
+        db,
+        runtime,
+        sagas: [order],
+        lockBackend: space.connect(),
+        coordinator: { pollMs: 600_000, leaseMs: 3_600_000 },
+        jobs: { report: { everyMs: 1_800_000, run: () => ticks++ } },
+      });
+    await using first = await replica();
+    await using second = await replica();
+    await first.coordinator.begin(order, { input: {} });
+    await first.drain();
+    db.exec(`update saga_instance set ended_at = 0`);
+    await runtime.advance(3_599_000);
+    expect(await second.coordinator.list()).toHaveLength(1);
+    await runtime.advance(2_000);
+    expect(ticks).toBe(2);
+    expect(await second.coordinator.list()).toEqual([]);
+  });
+});
