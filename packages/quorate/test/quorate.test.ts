@@ -76,7 +76,7 @@ describe('quorate', () => {
         db,
         runtime,
         sagas: [order],
-        lockBackend: space.connect(),
+        lockBackend: space.backend(),
         coordinator: { pollMs: 600_000, leaseMs: 3_600_000 },
         jobs: { report: { everyMs: 1_800_000, run: () => ticks++ } },
       });

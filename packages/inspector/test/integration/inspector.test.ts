@@ -133,6 +133,10 @@ describe('access', () => {
     vi.stubEnv('NODE_ENV', 'production');
     const inspector = createInspector({ token: '', panels: [] });
     expect(await inspector.listen(0)).toBeUndefined();
+    const response = { writeHead: vi.fn().mockReturnThis(), end: vi.fn() };
+    inspector.handler({} as never, response as never);
+    expect(response.writeHead).toHaveBeenCalledWith(404, expect.anything());
+    expect(response.end).toHaveBeenCalledWith(expect.stringMatching(/NODE_ENV.*enabled: true/));
     const address = await listening({ enabled: true });
     expect((await fetch(address, { headers })).status).toBe(200);
   });
