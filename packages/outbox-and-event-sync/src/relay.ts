@@ -12,7 +12,6 @@ import {
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf } from '@quorate/sql/internal';
-import { boundedDatabase } from '@quorate/sql/internal';
 import { ClaimStore } from './claims.js';
 import { InFlight } from './core/delivery.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
