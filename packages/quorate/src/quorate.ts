@@ -25,14 +25,14 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { worstHealth } from '@quorate/runtime/internal';
+import { withDeadline, worstHealth } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { Schedule } from './jobs.js';
 import { prune, retentionOf } from './retention.js';
-import { tablesOf } from './tables.js';
+import { missingMigrations, tablesOf } from './tables.js';
 
 const OPTIONS = {
   db: true,
@@ -52,13 +52,14 @@ const OPTIONS = {
   logger: true,
 } as const;
 
+const CHECK_TIMEOUT_MS = 30_000;
 const RETENTION_JOB = 'quorate/retention';
 const RETENTION_EVERY_MS = 3_600_000;
 
 /**
  * Makes the tables, and starts locks, events, sagas and jobs on one database.
  * @throws InvalidOptionError naming the option that cannot be honoured
- * @throws MissingSchemaError if `migrate` is false and the tables are not there
+ * @throws QuorateError with the code `SCHEMA_MISSING` if `migrate` is false and the tables are not there
  */
 export async function quorate<Events extends object = Topics>(
   options: QuorateOptions<Events>,
@@ -69,13 +70,24 @@ export async function quorate<Events extends object = Topics>(
   const q = join(inSchema(databaseOf(db), options.schema), options);
   try {
     if (migrates) for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, set);
-    else await Promise.all([q.outbox.status(q.db), q.coordinator.list({ limit: 1 })]);
+    else await checkTables(q.db, options.runtime ?? systemRuntime);
     if (start) await q.start();
     return q;
   } catch (error) {
     await q.close();
     throw error;
   }
+}
+
+async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<void> {
+  const limit = { timeoutMs: CHECK_TIMEOUT_MS, what: 'checking the tables' };
+  const parts = Object.entries(tablesOf(db.dialect));
+  const behind = await withDeadline(runtime, limit, (signal) => missingMigrations(db, parts, signal));
+  if (behind.length > 0)
+    throw new QuorateError(
+      'SCHEMA_MISSING',
+      `migrations have not run: ${behind.join(', ')}; see quorate migrate --help`,
+    );
 }
 
 /** Makes the parts. Nothing runs yet, and the database is not asked. */

@@ -1,7 +1,11 @@
 import { lockSchema } from '@quorate/distributed-lock/postgres';
 import { inboxSchema, outboxSchema } from '@quorate/outbox-and-event-sync';
-import type { Dialect, MigrationSet } from '@quorate/sql';
+import { type Dialect, isUndefinedTable, type MigrationSet, type SqlDatabase } from '@quorate/sql';
+import { prepareSet } from '@quorate/sql/internal';
 import { barrierSchema, tccSagaSchema } from '@quorate/tcc-saga';
+
+/** Sets of tables, each with the name of its part. */
+export type Parts = readonly (readonly [name: string, set: MigrationSet])[];
 
 /** The tables of `quorate()`, by the names that the commands give to its parts. */
 export function tablesOf(dialect: Dialect): Record<string, MigrationSet> {
@@ -12,4 +16,24 @@ export function tablesOf(dialect: Dialect): Record<string, MigrationSet> {
     sagas: tccSagaSchema,
     barrier: barrierSchema,
   };
+}
+
+/** Names the first migration that has not run, for each part that has one: such as `outbox from 8`. */
+export async function missingMigrations(
+  db: SqlDatabase<Dialect>,
+  parts: Parts,
+  signal: AbortSignal,
+): Promise<string[]> {
+  const behind: string[] = [];
+  for (const [part, set] of parts) {
+    const { name, table, migrations } = prepareSet(db.dialect, set, db.quorateSchema);
+    const text = `select id from ${table} where name = ${db.dialect === 'postgres' ? '$1' : '?'} and applied_at is not null`;
+    const { rows } = await db.query<{ id: unknown }>(text, [name], { signal }).catch((error: unknown) => {
+      if (isUndefinedTable(error)) return { rows: [] };
+      throw error;
+    });
+    const missing = migrations.find(({ id }) => !rows.some((row) => Number(row.id) === id));
+    if (missing !== undefined) behind.push(`${part} from ${String(missing.id)}`);
+  }
+  return behind;
 }

@@ -16,7 +16,7 @@ describe('quorate', () => {
     [{ events: { paid: 1 } }, /events\.paid/],
     [{ retention: { sagasMs: 30 } }, /retention\.sagasMs/],
     [{ jobs: { report: { everyMs: 5, run: () => 1 } } }, /jobs\.report\.everyMs/],
-    [{ migrate: false }, /table is missing/],
+    [{ migrate: false }, /not run: outbox from 1.*quorate migrate/],
   ])('refuses %o', async (options, message) => {
     await expect(open(options as never)).rejects.toThrow(message);
   });
@@ -70,12 +70,14 @@ describe('quorate', () => {
     const space = memoryLockSpace({ runtime });
     const order = saga('order').step('pay', { run: () => 1, compensate: 'none' });
     const db = new Database(':memory:');
+    db.function('unixepoch', { varargs: true }, () => runtime.now() / 1_000);
     let ticks = 0;
     const replica = () =>
       open({
         db,
         runtime,
         sagas: [order],
+        retention: { sagasMs: 60_000 },
         lockBackend: space.backend(),
         coordinator: { pollMs: 600_000, leaseMs: 3_600_000 },
         jobs: { report: { everyMs: 1_800_000, run: () => ticks++ } },
@@ -84,7 +86,6 @@ describe('quorate', () => {
     await using second = await replica();
     await first.coordinator.begin(order, { input: {} });
     await first.drain();
-    db.exec(`update saga_instance set ended_at = 0`);
     await runtime.advance(3_599_000);
     expect(await second.coordinator.list()).toHaveLength(1);
     await runtime.advance(2_000);

@@ -4,6 +4,7 @@ export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
 export { DIALECTS, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { parentsFirst } from './core/parents-first.js';
+export { prepareSet } from './migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
 export { driverCallOf } from './driver-call.js';
 export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';

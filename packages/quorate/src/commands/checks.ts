@@ -2,12 +2,12 @@ import { errorCode } from '@quorate/runtime';
 import {
   type Dialect,
   isUndefinedTable,
-  type MigrationSet,
   mysqlErrorNumber,
   printGrants,
   type SqlDatabase,
 } from '@quorate/sql';
-import { checkOwnSession, engineOf, prepareSet } from '@quorate/sql/internal';
+import { checkOwnSession, engineOf } from '@quorate/sql/internal';
+import { missingMigrations, type Parts } from '../tables.js';
 
 /** The result of a check. */
 export interface Finding {
@@ -20,7 +20,6 @@ export interface Finding {
 /** Asks a server, and changes nothing. */
 export type Check = (signal: AbortSignal) => Promise<Finding>;
 
-type Parts = readonly (readonly [name: string, set: MigrationSet])[];
 type Ask = (text: string, values?: readonly unknown[]) => Promise<readonly Record<string, unknown>[]>;
 
 /** The first versions with `SKIP LOCKED`, and for SQLite with `unixepoch('subsec')`. */
@@ -40,7 +39,7 @@ export function databaseChecks(db: SqlDatabase<Dialect>, parts: Parts): Record<s
       check(async (text, values) => (await db.query<Record<string, unknown>>(text, values, { signal })).rows);
   return {
     version: () => version(db),
-    tables: asking((ask) => tables(db, ask, parts)),
+    tables: (signal) => tables(db, parts, signal),
     ...(db.dialect !== 'sqlite' && {
       grants: asking((ask) => grants(db, ask, parts)),
       writable: asking((ask) => writable(db.dialect, ask)),
@@ -69,18 +68,8 @@ async function version(db: SqlDatabase<Dialect>): Promise<Finding> {
   return finding(found, isBefore(oldest) ? 'fail' : 'ok', `upgrade to ${oldest} or newer`);
 }
 
-async function tables(db: SqlDatabase<Dialect>, ask: Ask, parts: Parts): Promise<Finding> {
-  const behind: string[] = [];
-  for (const [part, set] of parts) {
-    const { name, table, migrations } = prepareSet(db.dialect, set, db.quorateSchema);
-    const text = `select id from ${table} where name = ${db.dialect === 'postgres' ? '$1' : '?'} and applied_at is not null`;
-    const rows = await ask(text, [name]).catch((error: unknown) => {
-      if (isUndefinedTable(error)) return [];
-      throw error;
-    });
-    const missing = migrations.find(({ id }) => !rows.some((row) => Number(row['id']) === id));
-    if (missing !== undefined) behind.push(`${part} from ${String(missing.id)}`);
-  }
+async function tables(db: SqlDatabase<Dialect>, parts: Parts, signal: AbortSignal): Promise<Finding> {
+  const behind = await missingMigrations(db, parts, signal);
   return behind.length === 0
     ? { status: 'ok', found: `up to date: ${parts.map(([part]) => part).join(', ')}` }
     : finding(

@@ -1,4 +1,5 @@
-import { decisionSchema, followerSchema } from '@quorate/atomic-commit';
+import { decisionSchema } from '@quorate/atomic-commit';
+import { followerSchema } from '@quorate/atomic-commit/ordered-log';
 import { configSchema } from '@quorate/config-and-naming/postgres';
 import { sqlLogSchema } from '@quorate/durable-log/sql';
 import { queueSchema } from '@quorate/outbox-and-event-sync/postgres';

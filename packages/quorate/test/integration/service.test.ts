@@ -11,6 +11,9 @@ import { quorate, saga } from 'quorate';
 import { main } from 'quorate/cli';
 import { deferred } from 'quorate/runtime';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+// The command loads these late. Loaded here, they do not count against the time of a test.
+import '../../src/commands/doctor.js';
+import '../../src/commands/migrate.js';
 
 async function cli(...args: string[]) {
   const lines: string[] = [];
