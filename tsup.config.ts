@@ -26,13 +26,6 @@ export default defineConfig({
   // Subpaths import the package's own classes by its name. Left external, each class exists once per module
   // system, however many subpaths a service loads.
   external: [manifest.name, ...Object.keys(imports)],
-  // Declarations are made against the built dependencies, and against this package's own sources.
-  dts: {
-    compilerOptions: {
-      customConditions: [],
-      paths: Object.fromEntries(sources.map(([name, source]) => [name, [source]])),
-    },
-  },
   esbuildOptions(options) {
     // Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used.
     options.supported = { 'regexp-unicode-property-escapes': true };
@@ -40,6 +33,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
-  clean: true,
+  // The declarations in `dist` are those of scripts/declarations.mjs.
+  clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,
 });

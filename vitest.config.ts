@@ -17,6 +17,9 @@ const SILENCE = 'test/integration/silence.test.ts';
 /** Only what hangs is to be ended: on a busy machine everything takes many times as long. */
 const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { timeout: 60_000 } } };
 
+/** Tests whose server is missing are skipped and listed. In CI they fail. */
+const withoutServers = process.env['CI'] ? {} : { runner: 'packages/testing/src/skipping-runner.ts' };
+
 /**
  * - `unit` needs nothing but Node; one process, no isolation, so that it is quick
  * - `simulation` runs in virtual time, over many seeds
@@ -66,6 +69,7 @@ export default defineConfig({
           globalSetup: ['packages/testing/src/global-setup.ts'],
           setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
+          ...withoutServers,
           ...limits,
         },
       },
@@ -77,6 +81,7 @@ export default defineConfig({
           setupFiles: ['packages/testing/src/end-with-run.ts'],
           pool: 'forks',
           sequence: { groupOrder: 1 },
+          ...withoutServers,
           ...limits,
         },
       },

@@ -4,11 +4,14 @@
 //  Run by `npm run check:packages`, after the build. Servers whose addresses a snippet reads from its environment are
 // started for it.
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { publint } from 'publint';
+import { formatMessage } from 'publint/utils';
+import { packed, published } from './packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from './snippets.mjs';
 
 const run = promisify(execFile);
@@ -28,19 +31,18 @@ async function check(what, work) {
   }
 }
 
-const packages = readdirSync(join(root, 'packages'))
+const packages = published()
   .map((folder) => {
     const dir = join(root, 'packages', folder);
     const manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8'));
     return { dir, manifest, name: manifest.name, readme: '' };
-  })
-  .filter(({ manifest }) => manifest.private !== true);
+  });
 
 try {
   console.log(`Packing ${packages.length} packages`);
-  for (const one of packages) {
-    const { stdout } = await run('npm', ['pack', '--json', '--pack-destination', work], { cwd: one.dir });
-    const [{ filename, files }] = JSON.parse(stdout);
+  const tarballs = await packed(published(), work);
+  for (const [at, one] of packages.entries()) {
+    const { filename, files } = tarballs[at];
     one.tarball = join(work, filename);
     one.readme = readFileSync(join(one.dir, 'README.md'), 'utf8');
     await check(`${one.name}: the tarball holds what is published`, () => {
@@ -49,11 +51,14 @@ try {
       const missing = wanted.filter((path) => !paths.has(path));
       if (missing.length > 0) throw new Error(`missing: ${missing.join(', ')}`);
     });
-    await check(`${one.name}: publint`, () =>
-      run('npx', ['--no-install', 'publint', one.tarball, '--strict'], { cwd: root }),
-    );
+    await check(`${one.name}: publint`, async () => {
+      const tarball = new Uint8Array(readFileSync(one.tarball)).buffer;
+      const { messages, pkg } = await publint({ pack: { tarball }, strict: true });
+      const errors = messages.filter(({ type }) => type === 'error');
+      if (errors.length > 0) throw new Error(errors.map((error) => formatMessage(error, pkg)).join('\n'));
+    });
     await check(`${one.name}: are the types wrong`, () =>
-      run('npx', ['--no-install', 'attw', one.tarball, '--no-emoji'], { cwd: root }),
+      run(join(root, 'node_modules/.bin/attw'), [one.tarball, '--no-emoji'], { cwd: root }),
     );
   }
 
@@ -61,7 +66,7 @@ try {
   mkdirSync(project);
   writeFileSync(join(project, 'package.json'), '{ "name": "empty", "private": true, "version": "1.0.0" }\n');
   // Engines only warn, as they do for users: NestJS 12 has a dependency that asks for Node 22, and runs on Node 20.
-  const flags = ['--no-audit', '--no-fund', '--save-exact', '--engine-strict=false'];
+  const flags = ['--no-audit', '--no-fund', '--save-exact', '--engine-strict=false', '--ignore-scripts'];
   const install = (...what) => run('npm', ['install', ...flags, ...what], { cwd: project });
   const node = (args, env = {}) =>
     run(process.execPath, args, { cwd: project, timeout: 120_000, env: { ...process.env, ...env } });
@@ -99,6 +104,9 @@ try {
   await check(`the peers install: ${[...peers.keys()].join(', ')}`, () =>
     install(...[...peers].map(([name, version]) => `${name}@${version}`)),
   );
+  // The workspace has compiled this version of SQLite already, which takes minutes.
+  const sqlite = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
+  cpSync(join(root, sqlite), join(project, sqlite));
 
   const typed = [];
   for (const { name, readme } of packages) {

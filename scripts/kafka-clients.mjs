@@ -17,7 +17,7 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   try {
     const allowScripts = Object.fromEntries(Object.keys(dependencies).map((one) => [one, true]));
     writeFileSync(join(folder, 'package.json'), JSON.stringify({ dependencies, allowScripts }));
-    execFileSync('npm', ['install', '--no-engine-strict', '--loglevel=error'], {
+    execFileSync('npm', ['install', '--no-engine-strict', '--ignore-scripts=false', '--loglevel=error'], {
       cwd: folder,
       stdio: 'inherit',
     });

@@ -1,6 +1,6 @@
 // Packed packages and versions of their peers, for scripts that install them as a service would.
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import semver from 'semver';
@@ -13,19 +13,25 @@ export function manifestOf(name) {
   return JSON.parse(readFileSync(join(root, 'packages', name, 'package.json'), 'utf8'));
 }
 
-/** Packs a package of this workspace, which must be built, and returns npm's description of the tarball. */
-export async function packed(name, folder) {
-  const { stdout } = await run('npm', ['pack', '--json', '--pack-destination', folder], {
-    cwd: join(root, 'packages', name),
+/** The folders of the packages that are published. */
+export function published() {
+  return readdirSync(join(root, 'packages')).filter((name) => manifestOf(name).private !== true);
+}
+
+/** Packs packages of this workspace, which must be built, and returns npm's descriptions of the tarballs in that order. */
+export async function packed(names, folder) {
+  const workspaces = names.map((name) => `--workspace=packages/${name}`);
+  const { stdout } = await run('npm', ['pack', '--json', '--pack-destination', folder, ...workspaces], {
+    cwd: root,
+    maxBuffer: 2 ** 26,
   });
-  return JSON.parse(stdout)[0];
+  const tarballs = JSON.parse(stdout);
+  return names.map((name) => tarballs.find((one) => one.name === manifestOf(name).name));
 }
 
 /** Packs packages of this workspace and returns the paths of the tarballs. */
 export async function pack(names, folder) {
-  const tarballs = [];
-  for (const name of names) tarballs.push(join(folder, (await packed(name, folder)).filename));
-  return tarballs;
+  return (await packed(names, folder)).map(({ filename }) => join(folder, filename));
 }
 
 /** The oldest or newest version of a package in all ranges that runs on a version of Node, as `name@version`. */

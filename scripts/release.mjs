@@ -1,10 +1,10 @@
 // Publishes the packages whose version is not on npm yet: `npm run release`. With `--dry-run` it packs all of them and lists what a
 // user would get: sizes, and the packages of ours that an install brings along. Then it checks the tarballs as `check:packages` does.
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { manifestOf, packed, root } from './packed.mjs';
+import { manifestOf, packed, published, root } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 9_000;
@@ -23,12 +23,13 @@ if (process.argv.includes('--dry-run')) {
 } else npx('changeset', 'publish');
 
 async function list() {
-  const names = readdirSync(join(root, 'packages')).filter((name) => manifestOf(name).private !== true);
+  const names = published();
   const folder = mkdtempSync(join(tmpdir(), 'quorate-release-'));
   const kilobytes = new Map();
   const rows = [];
-  for (const name of names) {
-    const { size, unpackedSize, entryCount } = await packed(name, folder);
+  const tarballs = await packed(names, folder);
+  for (const [at, name] of names.entries()) {
+    const { size, unpackedSize, entryCount } = tarballs[at];
     kilobytes.set(name, unpackedSize / 1_000);
     rows.push({
       name,

@@ -1,6 +1,8 @@
 // Sets up a fresh clone with nothing but Node and npm. Takes a few milliseconds if that is already done.
+// .npmrc keeps npm from running the scripts of dependencies, so SQLite is built here; with `--no-sqlite` it is not.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, join, relative } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
@@ -48,15 +50,31 @@ function installed() {
   return true;
 }
 
-if (!installed()) {
-  console.error('[setup] installing dependencies with npm ci ...');
+/** Whether the native part of better-sqlite3 is there, and made for this version of Node. */
+function hasSqlite() {
+  try {
+    createRequire(import.meta.url)('better-sqlite3/build/Release/better_sqlite3.node');
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function npm(what, ...args) {
+  console.error(`[setup] ${what} ...`);
   const started = process.hrtime.bigint();
-  const { status, error } = spawnSync('npm', ['ci', '--no-audit', '--no-fund'], {
+  const { status, error } = spawnSync('npm', args, {
     cwd: root,
-    stdio: ['ignore', 'inherit', 'inherit'],
+    // Standard output belongs to the command that follows.
+    stdio: ['ignore', 2, 2],
     shell: process.platform === 'win32',
   });
   if (error) console.error(error.message);
   if (status !== 0) process.exit(status ?? 1);
   console.error(`[setup] ready after ${Number((process.hrtime.bigint() - started) / 1_000_000_000n)} s`);
+}
+
+if (!installed()) npm('installing dependencies with npm ci', 'ci', '--no-audit', '--no-fund');
+if (!process.argv.includes('--no-sqlite') && !hasSqlite()) {
+  npm('fetching or compiling SQLite, this once', 'rebuild', 'better-sqlite3', '--ignore-scripts=false');
 }

@@ -27,10 +27,23 @@ export default class SummaryReporter {
       const lines = longest.map(({ file, seconds }) => `${seconds.toFixed(0).padStart(5)} s  ${file}\n`);
       process.stdout.write(`\nLongest files:\n${lines.join('')}`);
     }
+    const notRun = modules.flatMap(notRunOf);
+    if (notRun.length > 0) process.stdout.write(`\nNot run, for want of a program:\n${notRun.join('')}`);
     process.stdout.write(
       `\n${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
     );
   }
+}
+
+/** A line about what a file left out because a server or the browser is missing, if it did. */
+function notRunOf(module) {
+  const tasks = [module, ...module.children.allSuites(), ...module.children.allTests()];
+  const missing = new Set(tasks.flatMap((task) => task.meta().missing ?? []));
+  if (missing.size === 0) return [];
+  const tests = [...module.children.allTests()];
+  const skipped = tests.filter((test) => test.result().state === 'skipped').length;
+  const part = skipped === tests.length ? 'all' : `${skipped} of ${tests.length} tests`;
+  return [`  ${module.relativeModuleId}: ${part} (${[...missing].join(', ')})\n`];
 }
 
 /** The time from the first import to the last hook. */

@@ -10,11 +10,12 @@ import { Supervisor } from './supervised.js';
 export async function condaPrograms(name: string): Promise<string | undefined> {
   const micromamba = which('micromamba');
   if (micromamba === undefined) return undefined;
+  console.error(`[services] taking ${name} from conda-forge ...`);
   const supervisor = Supervisor.shared();
   const folder = await supervisor.folder('quorate-conda-');
   // Servers that refuse to run as root run as nobody.
   chmodSync(folder, 0o755);
-  const prefix = join(folder, name);
+  const prefix = join(folder, 'prefix');
   try {
     await supervisor.run({
       command: micromamba,

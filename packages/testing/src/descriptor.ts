@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import type { Command } from './supervised.js';
 
-/** The servers that tests can ask for. `mysql` is MariaDB unless the environment names MySQL. */
+/** The servers that tests can ask for. `mysql` is MariaDB or MySQL. */
 export type ServiceName =
   'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'pgbouncer';
 
@@ -38,6 +38,10 @@ export interface ServiceDescriptor {
   readonly variable: string;
   /** The Debian package that brings it. */
   readonly debianPackage: string;
+  /** The formula of Homebrew that brings it. */
+  readonly brewFormula: string;
+  /** The package of conda-forge that brings it, if there is one. */
+  readonly condaPackage?: string;
   /**
    * The number of ports that an instance needs.
    * @defaultValue 1
@@ -45,8 +49,8 @@ export interface ServiceDescriptor {
   readonly ports?: number;
   /** Whether the server refuses to run as root. */
   readonly unprivileged?: boolean;
-  /** The program, or the folder of its programs, when it is on this machine. */
-  locate(): string | undefined;
+  /** The program, or the folder of its programs, when it is on this machine; given a folder, when it is in that one. */
+  locate(folder?: string): string | undefined;
   /** How to run an instance in a place of its own. */
   plan(place: Place): Plan;
   /** The address of a private instance or a container that listens on 127.0.0.1. */
@@ -55,10 +59,14 @@ export interface ServiceDescriptor {
   probe(url: string): Promise<string>;
 }
 
-/** The full path of an executable, also in the folders that only root has in its PATH. */
-export function which(name: string): string | undefined {
-  return [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/usr/local/sbin']
-    .filter((folder) => folder !== '')
-    .map((folder) => join(folder, name))
+/** Where Homebrew lives on Apple silicon, on Intel Macs and on Linux. */
+export const HOMEBREW: readonly string[] = ['/opt/homebrew', '/usr/local', '/home/linuxbrew/.linuxbrew'];
+
+/** The full path of an executable in one folder, or else on the PATH and in the folders for servers that it often lacks. */
+export function which(name: string, folder?: string): string | undefined {
+  const usual = [...(process.env['PATH'] ?? '').split(delimiter), ...['/usr', ...HOMEBREW].map((prefix) => join(prefix, 'sbin'))];
+  return (folder === undefined ? usual : [folder])
+    .filter((one) => one !== '')
+    .map((one) => join(one, name))
     .find((path) => existsSync(path));
 }

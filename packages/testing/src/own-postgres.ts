@@ -2,7 +2,7 @@ import { identifierOption } from '@quorate/runtime';
 import pg from 'pg';
 import { type Instance, type InstanceOptions, startInstance } from './instance.js';
 import { postgres } from './services/postgres.js';
-import { fetchedPostgres, ServiceUnavailableError } from './source.js';
+import { fetchedPostgres, ServiceUnavailableError, wantsNewest } from './source.js';
 
 /** Options of {@link startPostgres}. */
 export interface PostgresOptions extends InstanceOptions {
@@ -29,7 +29,7 @@ export async function startPostgres({
   ...options
 }: PostgresOptions = {}): Promise<OwnPostgres> {
   for (const name of databases) identifierOption('databases', name);
-  const local = recent ? undefined : postgres.locate();
+  const local = recent || wantsNewest(postgres) ? undefined : postgres.locate();
   const source =
     local === undefined
       ? await fetchedPostgres()

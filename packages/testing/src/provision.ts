@@ -2,15 +2,31 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { workspaceOf } from './compiled.js';
 import { DESCRIPTORS } from './registry.js';
-import type { ServiceName } from './descriptor.js';
-import { installMissing } from './source.js';
+import type { ServiceDescriptor, ServiceName } from './descriptor.js';
+import { installCommand, installMissing, ServiceUnavailableError, sourceOf } from './source.js';
 
 /**
  * Installs, in one go, the missing servers that these test files may ask for. Otherwise the first test that asks would
- * wait for the installation, and fail.
+ * wait for the installation, and fail. Says which cannot be had.
  */
 export async function provisionFor(files: readonly string[]): Promise<void> {
-  await installMissing(serversIn(files).map((name) => DESCRIPTORS[name]));
+  const wanted = serversIn(files)
+    .map((name) => DESCRIPTORS[name])
+    .filter(({ variable }) => (process.env[variable] ?? '') === '');
+  await installMissing(wanted);
+  const missing: ServiceDescriptor[] = [];
+  for (const descriptor of wanted) {
+    await sourceOf(descriptor).catch((error: unknown) => {
+      if (!(error instanceof ServiceUnavailableError)) throw error;
+      missing.push(descriptor);
+    });
+  }
+  if (missing.length === 0) return;
+  const outcome = process.env['CI'] ? 'fail, since CI is set' : 'are skipped, and listed at the end';
+  console.error(
+    `[services] missing: ${missing.map(({ name }) => name).join(', ')}. Tests that need them ${outcome}. ` +
+      `To install them:\n\n    ${installCommand(missing)}\n`,
+  );
 }
 
 /** The servers that are named in the tests and READMEs of the workspaces of these files. */

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { QuorateError } from '@quorate/runtime';
 import { aptInstall, canInstall } from './apt.js';
 import { condaPrograms } from './conda.js';
-import type { ServiceDescriptor, ServiceName } from './descriptor.js';
+import { type ServiceDescriptor, type ServiceName, which } from './descriptor.js';
 import { embeddedBinaries } from './embedded-binaries.js';
 import { Supervisor } from './supervised.js';
 
@@ -19,9 +19,21 @@ export class ServiceUnavailableError extends QuorateError {
     super(
       'SERVICE_UNAVAILABLE',
       `no ${descriptor.name} server for ${purpose}: set ${descriptor.variable}, or install it ` +
-        `(apt-get install ${descriptor.debianPackage}), or start docker`,
+        `(${installCommand([descriptor])}), or start docker`,
     );
   }
+}
+
+/** The command that installs servers on this machine. */
+export function installCommand(descriptors: readonly ServiceDescriptor[]): string {
+  return process.platform === 'darwin' || which('brew') !== undefined
+    ? `brew install ${descriptors.map(({ brewFormula }) => brewFormula).join(' ')}`
+    : `sudo apt-get install ${descriptors.map(({ debianPackage }) => debianPackage).join(' ')}`;
+}
+
+/** Whether `npm run test:newest` wants conda-forge's build of this server, and no other. */
+export function wantsNewest({ name }: ServiceDescriptor): boolean {
+  return (process.env['QUORATE_NEWEST'] ?? '').split(',').includes(name);
 }
 
 const found = new Map<ServiceName, Promise<Source>>();
@@ -30,7 +42,7 @@ const tried = new Set<ServiceName>();
 
 /**
  * Finds or provides the program of a server, once per process: on this machine; then by apt-get, when this is
- * root; for PostgreSQL then by {@link fetchedPostgres}; then as a container, when a docker daemon answers.
+ * root; then from conda-forge, or for PostgreSQL by {@link fetchedPostgres}; then as a container, when a docker daemon answers.
  */
 export function sourceOf(descriptor: ServiceDescriptor): Promise<Source> {
   let source = found.get(descriptor.name);
@@ -44,7 +56,7 @@ export function sourceOf(descriptor: ServiceDescriptor): Promise<Source> {
 /** Installs the Debian packages of those servers that are neither here nor given by an address, where that can be done. */
 export async function installMissing(descriptors: readonly ServiceDescriptor[]): Promise<void> {
   const missing = (): ServiceDescriptor[] =>
-    descriptors.filter((one) => (process.env[one.variable] ?? '') === '' && one.locate() === undefined);
+    descriptors.filter((one) => (process.env[one.variable] ?? '') === '' && !wantsNewest(one) && one.locate() === undefined);
   const wanted = missing();
   if (wanted.length === 0 || !canInstall()) return;
   for (const { name } of wanted) tried.add(name);
@@ -54,6 +66,11 @@ export async function installMissing(descriptors: readonly ServiceDescriptor[]):
 }
 
 async function find(descriptor: ServiceDescriptor): Promise<Source> {
+  if (wantsNewest(descriptor)) {
+    const newest = await fromConda(descriptor);
+    if (newest !== undefined) return newest;
+    throw new QuorateError('SERVICE_FAILED', `micromamba did not install ${descriptor.condaPackage ?? descriptor.name}`);
+  }
   const here = (): Source | undefined => {
     const program = descriptor.locate();
     const origin = tried.has(descriptor.name) ? 'apt-get' : 'local binary';
@@ -64,12 +81,18 @@ async function find(descriptor: ServiceDescriptor): Promise<Source> {
   if (!tried.has(descriptor.name)) await installMissing([descriptor]);
   const installed = here();
   if (installed !== undefined) return installed;
-  const fetched = descriptor.name === 'postgres' ? await fetchedPostgres() : undefined;
+  const fetched = descriptor.name === 'postgres' ? await fetchedPostgres() : await fromConda(descriptor);
   if (fetched !== undefined) return fetched;
   if (spawnSync('docker', ['info'], { stdio: 'ignore', timeout: 10_000 }).status === 0) {
     return { kind: 'container', origin: 'docker' };
   }
   throw new ServiceUnavailableError(descriptor, 'the tests');
+}
+
+async function fromConda(descriptor: ServiceDescriptor): Promise<Source | undefined> {
+  const folder = descriptor.condaPackage === undefined ? undefined : await condaPrograms(descriptor.condaPackage);
+  const program = folder === undefined ? undefined : descriptor.locate(folder);
+  return program === undefined ? undefined : { kind: 'program', origin: 'conda-forge', program };
 }
 
 /**

@@ -6,8 +6,10 @@ export const etcd: ServiceDescriptor = {
   name: 'etcd',
   variable: 'ETCD_URL',
   debianPackage: 'etcd-server',
+  brewFormula: 'etcd',
+  condaPackage: 'etcd',
   ports: 2,
-  locate: () => which('etcd'),
+  locate: (folder) => which('etcd', folder),
   plan: ({ program, folder, ports: [port, peerPort = 0] }) => {
     const client = `http://127.0.0.1:${String(port)}`;
     const peer = `http://127.0.0.1:${String(peerPort)}`;

@@ -13,7 +13,9 @@ export const kafka: ServiceDescriptor = {
   name: 'kafka',
   variable: 'KAFKA_BROKERS',
   debianPackage: 'kcat',
-  locate: () => which('kcat'),
+  brewFormula: 'kcat',
+  condaPackage: 'kafkacat',
+  locate: (folder) => which('kcat', folder) ?? which('kafkacat', folder),
   plan: ({ program, ports }) => ({
     run: {
       command: process.execPath,

@@ -10,7 +10,9 @@ export const mqtt: ServiceDescriptor = {
   name: 'mqtt',
   variable: 'MQTT_URL',
   debianPackage: 'mosquitto',
-  locate: () => which('mosquitto'),
+  brewFormula: 'mosquitto',
+  condaPackage: 'mosquitto',
+  locate: (folder) => which('mosquitto', folder) ?? which('mosquitto', folder && join(folder, '../sbin')),
   plan: ({ program, folder, ports, settings }) => ({
     files: {
       conf: [

@@ -1,4 +1,4 @@
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import { type Plan, type ServiceDescriptor, which } from '../descriptor.js';
 
@@ -6,18 +6,21 @@ import { type Plan, type ServiceDescriptor, which } from '../descriptor.js';
 const MYSQL_PROGRAM = 'MYSQLD';
 
 /**
- * MariaDB, or the MySQL whose program {@link MYSQL_PROGRAM} names, with a user `root` that needs no password, on
+ * The MySQL whose program {@link MYSQL_PROGRAM} names, else MariaDB, else any MySQL, with a user `root` that needs no password, on
  * 127.0.0.1 only.
  */
 export const mysql: ServiceDescriptor = {
   name: 'mysql',
   variable: 'MYSQL_URL',
   debianPackage: 'mariadb-server',
+  brewFormula: 'mariadb',
+  condaPackage: 'mysql-server=9',
   unprivileged: true,
-  locate() {
+  locate(folder) {
+    if (folder !== undefined) return which('mysqld', folder);
     const named = process.env[MYSQL_PROGRAM] ?? '';
     if (named !== '') return named;
-    return which('mariadb-install-db') === undefined ? undefined : which('mariadbd');
+    return which('mariadb-install-db') === undefined ? which('mysqld') : which('mariadbd');
   },
   plan({ program, folder, ports, settings }) {
     const places = [
@@ -27,7 +30,7 @@ export const mysql: ServiceDescriptor = {
       `--pid-file=${join(folder, 'pid')}`,
       `--tmpdir=${folder}`,
     ];
-    const flavour = program === process.env[MYSQL_PROGRAM] ? ofMysql : ofMariadb;
+    const flavour = basename(program) === 'mariadbd' ? ofMariadb : ofMysql;
     const { own, ...rest } = flavour(program, folder, places);
     return {
       ...rest,

@@ -7,7 +7,8 @@ export const nats: ServiceDescriptor = {
   name: 'nats',
   variable: 'NATS_URL',
   debianPackage: 'nats-server',
-  locate: () => which('nats-server'),
+  brewFormula: 'nats-server',
+  locate: (folder) => which('nats-server', folder),
   plan: ({ program, folder, ports, settings }) => ({
     files: {
       conf: Object.entries({ host: '127.0.0.1', ...settings })

@@ -11,8 +11,9 @@ export const pgbouncer: ServiceDescriptor = {
   name: 'pgbouncer',
   variable: 'PGBOUNCER_URL',
   debianPackage: 'pgbouncer',
+  brewFormula: 'pgbouncer',
   unprivileged: true,
-  locate: () => which('pgbouncer'),
+  locate: (folder) => which('pgbouncer', folder),
   plan({ program, folder, ports, settings: { upstream, ...settings } }) {
     if (upstream === undefined || !URL.canParse(upstream)) {
       throw new InvalidOptionError('settings.upstream', upstream, 'the address of a PostgreSQL server');

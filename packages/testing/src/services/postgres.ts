@@ -1,9 +1,7 @@
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import pg from 'pg';
-import { type ServiceDescriptor, which } from '../descriptor.js';
-
-const INSTALLED = '/usr/lib/postgresql';
+import { HOMEBREW, type ServiceDescriptor, which } from '../descriptor.js';
 
 /**
  * Open to everything that the packages use, and without waiting for the disk: what was committed survives the
@@ -24,16 +22,13 @@ export const postgres: ServiceDescriptor = {
   name: 'postgres',
   variable: 'DATABASE_URL',
   debianPackage: 'postgresql',
+  brewFormula: 'postgresql@18',
+  condaPackage: 'postgresql=18',
   unprivileged: true,
-  locate() {
-    const versions = existsSync(INSTALLED) ? readdirSync(INSTALLED) : [];
-    const inPath = which('postgres');
-    return [
-      ...versions.sort((a, b) => Number(b) - Number(a)).map((version) => join(INSTALLED, version, 'bin')),
-      // A link in the PATH may stand alone; initdb finds its share folder beside the real binary.
-      ...(inPath === undefined ? [] : [dirname(realpathSync(inPath))]),
-    ].find((folder) => existsSync(join(folder, 'initdb')) && existsSync(join(folder, 'postgres')));
-  },
+  locate: (folder) =>
+    (folder === undefined ? installations() : [folder]).find(
+      (one) => existsSync(join(one, 'initdb')) && existsSync(join(one, 'postgres')),
+    ),
   plan: ({ program, folder, ports, settings }) => ({
     initialise: [
       {
@@ -71,3 +66,21 @@ export const postgres: ServiceDescriptor = {
     }
   },
 };
+
+/** The folders that may hold the programs. Debian and Homebrew keep theirs off the PATH, one for each version. */
+function installations(): string[] {
+  const inPath = which('postgres');
+  return [
+    ...newestFirst('/usr/lib/postgresql', ''),
+    // A link in the PATH may stand alone; initdb finds its share folder beside the real binary.
+    ...(inPath === undefined ? [] : [dirname(realpathSync(inPath))]),
+    ...HOMEBREW.flatMap((prefix) => newestFirst(join(prefix, 'opt'), 'postgresql@')),
+  ];
+}
+
+function newestFirst(parent: string, prefix: string): string[] {
+  return (existsSync(parent) ? readdirSync(parent) : [])
+    .filter((name) => name.startsWith(prefix))
+    .sort((a, b) => b.localeCompare(a, 'en', { numeric: true }))
+    .map((name) => join(parent, name, 'bin'));
+}

@@ -1,19 +1,27 @@
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
 import { type ServiceDescriptor, which } from '../descriptor.js';
 import { firstBytes } from './socket.js';
+
+/** Debian's program on the PATH is a wrapper that insists on the system's account and folders. */
+const BEHIND_WRAPPER = '/usr/lib/rabbitmq/bin/rabbitmq-server';
 
 /** RabbitMQ with the user `guest`, on 127.0.0.1 only, with a port mapper (epmd) of its own. */
 export const rabbitmq: ServiceDescriptor = {
   name: 'rabbitmq',
   variable: 'AMQP_URL',
   debianPackage: 'rabbitmq-server',
+  brewFormula: 'rabbitmq',
+  condaPackage: 'rabbitmq-server=4',
   ports: 3,
-  locate: () => {
-    const program = '/usr/lib/rabbitmq/bin/rabbitmq-server';
-    return which('erl') === undefined ? undefined : which('rabbitmq-server') && program;
+  locate(folder) {
+    const program = which('rabbitmq-server', folder);
+    return program === '/usr/sbin/rabbitmq-server' && existsSync(BEHIND_WRAPPER) ? BEHIND_WRAPPER : program;
   },
   plan: ({ program, folder, ports: [port, distribution = 0, mapper = 0] }) => {
     const env = {
+      // conda-forge's Erlang lies beside the program.
+      PATH: [dirname(program), process.env['PATH']].join(delimiter),
       HOME: folder,
       RABBITMQ_NODENAME: `quorate${String(port)}@localhost`,
       RABBITMQ_NODE_IP_ADDRESS: '127.0.0.1',
@@ -29,7 +37,7 @@ export const rabbitmq: ServiceDescriptor = {
     return {
       files: { plugins: '[].\n' },
       run: { command: program, args: [], env },
-      cleanup: { command: 'epmd', args: ['-port', String(mapper), '-kill'] },
+      cleanup: { command: 'epmd', args: ['-port', String(mapper), '-kill'], env },
     };
   },
   url: (port) => `amqp://guest:guest@127.0.0.1:${String(port)}`,

@@ -10,8 +10,10 @@ export const redis: ServiceDescriptor = {
   name: 'redis',
   variable: 'REDIS_URL',
   debianPackage: 'redis-server',
+  brewFormula: 'redis',
+  condaPackage: 'valkey-server=9',
   ports: 2,
-  locate: () => which('redis-server') ?? which('valkey-server'),
+  locate: (folder) => which('redis-server', folder) ?? which('valkey-server', folder),
   plan({ program, folder, ports: [port, bus], settings: { sentinel, ...settings } }) {
     const cluster = settings['cluster-enabled'] === 'yes' ? { 'cluster-port': String(bus) } : {};
     const given = sentinel === undefined ? { save: '', appendonly: 'no', ...cluster, ...settings } : settings;
@@ -30,7 +32,9 @@ export const redis: ServiceDescriptor = {
     client.on('error', () => undefined);
     try {
       await client.connect();
-      return /^redis_version:(\S+)/m.exec(await client.info('server'))?.[1] ?? 'unknown';
+      const info = await client.info('server');
+      // Valkey also names the version of Redis that it descends from.
+      return (/^valkey_version:(\S+)/m.exec(info) ?? /^redis_version:(\S+)/m.exec(info))?.[1] ?? 'unknown';
     } finally {
       client.disconnect();
     }

@@ -1,0 +1,62 @@
+// The package `quorate` with all of ours inside, for use without a registry. They lie in `dist/node_modules`, where Node, TypeScript
+// and bundlers find them, and where no package manager takes them for strays.
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, writeFileSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { manifestOf, published, root } from './packed.mjs';
+
+/** Builds every package. Prints errors only. */
+export function build() {
+  const turbo = join(root, 'node_modules/turbo/bin/turbo');
+  execFileSync(process.execPath, [turbo, 'run', 'build', '--output-logs=errors-only'], {
+    cwd: root,
+    stdio: ['ignore', 2, 2],
+    env: { ...process.env, TURBO_TELEMETRY_DISABLED: '1' },
+  });
+}
+
+/** Writes the bundle into an empty folder. The packages must be built. */
+export function bundleInto(folder) {
+  const inside = published().filter((name) => name !== 'quorate');
+  copy('quorate', folder);
+  for (const name of inside) copy(name, join(folder, 'dist/node_modules/@quorate', name));
+  cpSync(join(root, 'LICENSE'), join(folder, 'LICENSE'));
+
+  // Of a git URL npm reads `bin` and `dependencies` before anything is built, so the root manifest has those of the bundle.
+  const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  for (const [name, range] of thirdParty('dependencies')) {
+    if (dependencies[name] !== range) throw new Error(`add "${name}": "${range}" to the dependencies of the root package.json`);
+  }
+  cpSync(join(root, bin.quorate), join(folder, bin.quorate));
+
+  const own = manifestOf('quorate');
+  // Another package's peer is the user's to choose: its range must not refuse a service that never loads that subpath.
+  const peerDependencies = Object.fromEntries(
+    thirdParty('peerDependencies').map(([name]) => [name, own.peerDependencies?.[name] ?? '*']),
+  );
+  const manifest = {
+    ...own,
+    bin,
+    files: [...own.files, bin.quorate],
+    dependencies,
+    peerDependencies,
+    peerDependenciesMeta: Object.fromEntries(Object.keys(peerDependencies).map((name) => [name, { optional: true }])),
+    scripts: undefined,
+    devDependencies: undefined,
+  };
+  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
+}
+
+function copy(name, to) {
+  for (const file of ['package.json', ...manifestOf(name).files]) {
+    const path = join(root, 'packages', name, file);
+    if (existsSync(path)) cpSync(path, join(to, file), { recursive: true });
+  }
+}
+
+/** What the published packages name in a field of their manifests, other than each other, as pairs of name and range. */
+function thirdParty(field) {
+  return published()
+    .flatMap((name) => Object.entries(manifestOf(name)[field] ?? {}))
+    .filter(([name]) => name !== 'quorate' && !name.startsWith('@quorate/'));
+}
