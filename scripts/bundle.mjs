@@ -1,7 +1,6 @@
-// The package `quorate` with all of ours inside, for use without a registry. They lie in `dist/node_modules`, where Node, TypeScript
-// and bundlers find them, and where no package manager takes them for strays.
+// The packages in forms that install without a registry that has them.
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, writeFileSync, readFileSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { manifestOf, published, root } from './packed.mjs';
 
@@ -15,7 +14,10 @@ export function build() {
   });
 }
 
-/** Writes the bundle into an empty folder. The packages must be built. */
+/**
+ * Writes the package `quorate`, with all the others inside, into an empty folder. They lie in `dist/node_modules`, where Node,
+ * TypeScript and bundlers find them, and where no package manager takes them for strays. The packages must be built.
+ */
 export function bundleInto(folder) {
   const inside = published().filter((name) => name !== 'quorate');
   copy('quorate', folder);
@@ -25,7 +27,8 @@ export function bundleInto(folder) {
   // Of a git URL npm reads `bin` and `dependencies` before anything is built, so the root manifest has those of the bundle.
   const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const [name, range] of thirdParty('dependencies')) {
-    if (dependencies[name] !== range) throw new Error(`add "${name}": "${range}" to the dependencies of the root package.json`);
+    if (dependencies[name] !== range)
+      throw new Error(`add "${name}": "${range}" to the dependencies of the root package.json`);
   }
   cpSync(join(root, bin.quorate), join(folder, bin.quorate));
 
@@ -34,17 +37,45 @@ export function bundleInto(folder) {
   const peerDependencies = Object.fromEntries(
     thirdParty('peerDependencies').map(([name]) => [name, own.peerDependencies?.[name] ?? '*']),
   );
-  const manifest = {
+  writeManifest(folder, {
     ...own,
     bin,
     files: [...own.files, bin.quorate],
     dependencies,
     peerDependencies,
-    peerDependenciesMeta: Object.fromEntries(Object.keys(peerDependencies).map((name) => [name, { optional: true }])),
-    scripts: undefined,
-    devDependencies: undefined,
-  };
-  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
+    peerDependenciesMeta: Object.fromEntries(
+      Object.keys(peerDependencies).map((name) => [name, { optional: true }]),
+    ),
+  });
+}
+
+/**
+ * Writes one of the small packages into an empty folder, to be installed beside the tarballs of those that it needs.
+ * - These become peers: pnpm asks the registry for a dependency, even if the project has its tarball.
+ * - Our optional peers lose their ranges: npm takes one that it cannot fetch for a wrong version, and ends in ERESOLVE.
+ */
+export function singleInto(name, folder) {
+  copy(name, folder);
+  const manifest = manifestOf(name);
+  const dependencies = Object.entries(manifest.dependencies ?? {});
+  const peers = Object.entries(manifest.peerDependencies ?? {});
+  writeManifest(folder, {
+    ...manifest,
+    dependencies: Object.fromEntries(dependencies.filter(([one]) => !isOurs(one))),
+    peerDependencies: Object.fromEntries([
+      ...dependencies.filter(([one]) => isOurs(one)),
+      ...peers.map(([one, range]) => [one, isOurs(one) ? '*' : range]),
+    ]),
+  });
+}
+
+function writeManifest(folder, manifest) {
+  const forUsers = { ...manifest, scripts: undefined, devDependencies: undefined };
+  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(forUsers, undefined, 2)}\n`);
+}
+
+function isOurs(name) {
+  return name === 'quorate' || name.startsWith('@quorate/');
 }
 
 function copy(name, to) {
@@ -58,5 +89,5 @@ function copy(name, to) {
 function thirdParty(field) {
   return published()
     .flatMap((name) => Object.entries(manifestOf(name)[field] ?? {}))
-    .filter(([name]) => name !== 'quorate' && !name.startsWith('@quorate/'));
+    .filter(([name]) => !isOurs(name));
 }

@@ -31,12 +31,11 @@ async function check(what, work) {
   }
 }
 
-const packages = published()
-  .map((folder) => {
-    const dir = join(root, 'packages', folder);
-    const manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8'));
-    return { dir, manifest, name: manifest.name, readme: '' };
-  });
+const packages = published().map((folder) => {
+  const dir = join(root, 'packages', folder);
+  const manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8'));
+  return { dir, manifest, name: manifest.name, readme: '' };
+});
 
 try {
   console.log(`Packing ${packages.length} packages`);

@@ -1,7 +1,15 @@
 // Writes the declarations of all published packages into their `dist`, for ESM and for CommonJS, from one run of the native
 // compiler. Turbo runs it before tsup makes the JavaScript. Only files that an entry point reaches are kept.
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, posix } from 'node:path';
 import ts from 'typescript';
@@ -26,7 +34,11 @@ function declare(name) {
   }
   const { exports, imports } = manifestOf(name);
   // A set visits what is added to it on the way. Subpaths behind a pattern are built by their package.
-  const modules = new Set(sourcesOf([exports, imports ?? {}]).filter((path) => !path.includes('*')).map((path) => path.slice('./src/'.length, -'.ts'.length)));
+  const modules = new Set(
+    sourcesOf([exports, imports ?? {}])
+      .filter((path) => !path.includes('*'))
+      .map((path) => path.slice('./src/'.length, -'.ts'.length)),
+  );
   for (const module of modules) {
     const text = readFileSync(join(emitted, name, 'src', `${module}.d.ts`), 'utf8');
     const relative = ts.preProcessFile(text).importedFiles.filter(({ fileName }) => fileName.startsWith('.'));
@@ -35,7 +47,9 @@ function declare(name) {
       const path = fileName.replace(/\.[jt]s$/, '');
       const target = posix.join(posix.dirname(module), path);
       if (target.startsWith('..')) {
-        throw new Error(`packages/${name}/src/${module}.ts: a type is inferred from ${fileName}, outside the package; annotate it`);
+        throw new Error(
+          `packages/${name}/src/${module}.ts: a type is inferred from ${fileName}, outside the package; annotate it`,
+        );
       }
       modules.add(target);
       commonJs = commonJs.slice(0, pos) + commonJs.slice(pos).replace(fileName, `${path}.cjs`);

@@ -8,8 +8,12 @@ if (spawnSync('micromamba', ['--version']).status !== 0) {
 }
 
 const env = { ...process.env, QUORATE_NEWEST: 'postgres,mysql,redis,rabbitmq' };
-for (const address of ['DATABASE_URL', 'MYSQL_URL', 'REDIS_URL', 'AMQP_URL']) Reflect.deleteProperty(env, address);
+for (const address of ['DATABASE_URL', 'MYSQL_URL', 'REDIS_URL', 'AMQP_URL'])
+  Reflect.deleteProperty(env, address);
 // Galera is MariaDB's.
 const chosen = ['--project', 'integration', '--exclude', '**/*galera*', ...process.argv.slice(2)];
-const { status } = spawnSync(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', ...chosen], { stdio: 'inherit', env });
+const { status } = spawnSync(process.execPath, ['node_modules/vitest/vitest.mjs', 'run', ...chosen], {
+  stdio: 'inherit',
+  env,
+});
 process.exitCode = status ?? 1;

@@ -64,7 +64,10 @@ export const HOMEBREW: readonly string[] = ['/opt/homebrew', '/usr/local', '/hom
 
 /** The full path of an executable in one folder, or else on the PATH and in the folders for servers that it often lacks. */
 export function which(name: string, folder?: string): string | undefined {
-  const usual = [...(process.env['PATH'] ?? '').split(delimiter), ...['/usr', ...HOMEBREW].map((prefix) => join(prefix, 'sbin'))];
+  const usual = [
+    ...(process.env['PATH'] ?? '').split(delimiter),
+    ...['/usr', ...HOMEBREW].map((prefix) => join(prefix, 'sbin')),
+  ];
   return (folder === undefined ? usual : [folder])
     .filter((one) => one !== '')
     .map((one) => join(one, name))

@@ -56,7 +56,9 @@ export function sourceOf(descriptor: ServiceDescriptor): Promise<Source> {
 /** Installs the Debian packages of those servers that are neither here nor given by an address, where that can be done. */
 export async function installMissing(descriptors: readonly ServiceDescriptor[]): Promise<void> {
   const missing = (): ServiceDescriptor[] =>
-    descriptors.filter((one) => (process.env[one.variable] ?? '') === '' && !wantsNewest(one) && one.locate() === undefined);
+    descriptors.filter(
+      (one) => (process.env[one.variable] ?? '') === '' && !wantsNewest(one) && one.locate() === undefined,
+    );
   const wanted = missing();
   if (wanted.length === 0 || !canInstall()) return;
   for (const { name } of wanted) tried.add(name);
@@ -69,7 +71,10 @@ async function find(descriptor: ServiceDescriptor): Promise<Source> {
   if (wantsNewest(descriptor)) {
     const newest = await fromConda(descriptor);
     if (newest !== undefined) return newest;
-    throw new QuorateError('SERVICE_FAILED', `micromamba did not install ${descriptor.condaPackage ?? descriptor.name}`);
+    throw new QuorateError(
+      'SERVICE_FAILED',
+      `micromamba did not install ${descriptor.condaPackage ?? descriptor.name}`,
+    );
   }
   const here = (): Source | undefined => {
     const program = descriptor.locate();
@@ -90,7 +95,8 @@ async function find(descriptor: ServiceDescriptor): Promise<Source> {
 }
 
 async function fromConda(descriptor: ServiceDescriptor): Promise<Source | undefined> {
-  const folder = descriptor.condaPackage === undefined ? undefined : await condaPrograms(descriptor.condaPackage);
+  const folder =
+    descriptor.condaPackage === undefined ? undefined : await condaPrograms(descriptor.condaPackage);
   const program = folder === undefined ? undefined : descriptor.locate(folder);
   return program === undefined ? undefined : { kind: 'program', origin: 'conda-forge', program };
 }
