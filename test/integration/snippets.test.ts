@@ -32,7 +32,7 @@ const othersStayOut: Plugin = {
   name: 'other packages stay out',
   setup: (bundler) =>
     bundler.onResolve({ filter: /^[^./#]/ }, ({ path }) =>
-      path.startsWith('@quorate/') ? undefined : { path, external: true },
+      /^(@quorate\/|quorate(\/|$))/.test(path) ? undefined : { path, external: true },
     ),
 };
 

@@ -75,15 +75,10 @@ it('keeps the id when one full queue makes it repeat a message for all queues', 
 
 it('goes on consuming while a memory alarm holds its publishing up', async () => {
   await using server = await isolated('rabbitmq');
-  // The server's environment has its name, its port mapper and the folder of its cookie.
+  // The server's environment has its name, its programs, its port mapper and the folder of its cookie.
   const variables = readFileSync(`/proc/${server.pid}/environ`, 'utf8').split('\0').slice(0, -1);
   const allowMemory = (share: string) =>
-    promisify(execFile)('env', [
-      ...variables,
-      '/usr/lib/rabbitmq/bin/rabbitmqctl',
-      'set_vm_memory_high_watermark',
-      share,
-    ]);
+    promisify(execFile)('env', [...variables, 'rabbitmqctl', 'set_vm_memory_high_watermark', share]);
   const blocked = deferred<unknown>();
   await using broker = rabbitmqBroker(async () => (await connect(server.url)).on('blocked', blocked.resolve));
   const seen: unknown[] = [];

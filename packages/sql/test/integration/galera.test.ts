@@ -1,8 +1,15 @@
+import { existsSync } from 'node:fs';
+import { QuorateError } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { freePorts, isolated } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import { expect, test } from 'vitest';
+
+const PROVIDER = '/usr/lib/galera/libgalera_smm.so';
+if (!existsSync(PROVIDER)) {
+  throw new QuorateError('SERVICE_UNAVAILABLE', "no galera server: it comes with Debian's mariadb-server");
+}
 
 /** The settings of a node of a cluster on this machine. `peer` is the port of a node that is there already. */
 async function node(
@@ -11,7 +18,7 @@ async function node(
   const [port = 0, transfer, increments] = await freePorts(3);
   const settings = {
     'wsrep-on': 'ON',
-    'wsrep-provider': '/usr/lib/galera/libgalera_smm.so',
+    'wsrep-provider': PROVIDER,
     'wsrep-cluster-address': `gcomm://${peer === undefined ? '' : `127.0.0.1:${String(peer)}`}`,
     'wsrep-node-address': `127.0.0.1:${String(port)}`,
     'wsrep-provider-options': `gmcast.listen_addr=tcp://127.0.0.1:${String(port)};ist.recv_addr=127.0.0.1:${String(increments)}`,

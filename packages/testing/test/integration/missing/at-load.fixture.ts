@@ -1,0 +1,1 @@
+throw new Error(process.env['MISSING_SERVER']);
