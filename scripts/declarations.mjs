@@ -32,32 +32,60 @@ function declare(name) {
   for (const file of existsSync(dist) ? readdirSync(dist, { recursive: true }) : []) {
     if (/\.d\.c?ts$/.test(file)) rmSync(join(dist, file));
   }
-  const { exports, imports } = manifestOf(name);
-  // A set visits what is added to it on the way. Subpaths behind a pattern are built by their package.
-  const modules = new Set(
-    sourcesOf([exports, imports ?? {}])
-      .filter((path) => !path.includes('*'))
-      .map((path) => path.slice('./src/'.length, -'.ts'.length)),
-  );
-  for (const module of modules) {
-    const text = readFileSync(join(emitted, name, 'src', `${module}.d.ts`), 'utf8');
-    const relative = ts.preProcessFile(text).importedFiles.filter(({ fileName }) => fileName.startsWith('.'));
-    let commonJs = text;
-    for (const { fileName, pos } of relative.sort((a, b) => b.pos - a.pos)) {
-      const path = fileName.replace(/\.[jt]s$/, '');
-      const target = posix.join(posix.dirname(module), path);
-      if (target.startsWith('..')) {
-        throw new Error(
-          `packages/${name}/src/${module}.ts: a type is inferred from ${fileName}, outside the package; annotate it`,
-        );
-      }
-      modules.add(target);
-      commonJs = commonJs.slice(0, pos) + commonJs.slice(pos).replace(fileName, `${path}.cjs`);
+  const { exports, imports = {} } = manifestOf(name);
+  // Subpaths behind a pattern are built by their package.
+  const entries = sourcesOf([exports, imports])
+    .filter((path) => !path.includes('*'))
+    .map((path) => path.slice('./src/'.length, -'.ts'.length));
+  const modules = new Map();
+  const reach = (from, follows) => {
+    // A set visits what is added to it on the way.
+    const found = new Set(from);
+    for (const module of found) {
+      if (!modules.has(module)) modules.set(module, read(name, module));
+      if (follows(module)) for (const next of modules.get(module).neighbours) found.add(next);
     }
-    mkdirSync(dirname(join(dist, module)), { recursive: true });
-    writeFileSync(join(dist, `${module}.d.ts`), text);
-    writeFileSync(join(dist, `${module}.d.cts`), commonJs);
+    return [...found];
+  };
+  const all = () => true;
+  const write = (file, text) => {
+    mkdirSync(dirname(join(dist, file)), { recursive: true });
+    writeFileSync(join(dist, file), text);
+  };
+
+  for (const module of reach(entries, all)) write(`${module}.d.cts`, modules.get(module).commonJs);
+  // ESM shares the declarations of CommonJS, except on the way to a peer, whose own types may differ between the two.
+  const leadsToPeer = (module) => reach([module], all).some((one) => modules.get(one).importsPeer);
+  for (const module of reach(entries, leadsToPeer)) {
+    const shared = `export * from './${posix.basename(module)}.cjs';\n`;
+    write(`${module}.d.ts`, leadsToPeer(module) ? modules.get(module).text : shared);
   }
+}
+
+/** The declarations of one module as emitted and for CommonJS, and what they import. */
+function read(name, module) {
+  const text = readFileSync(join(emitted, name, 'src', `${module}.d.ts`), 'utf8');
+  const where = `packages/${name}/src/${module}.ts`;
+  if (/^export default /m.test(text)) throw new Error(`${where}: give the default export a name`);
+  const { importedFiles } = ts.preProcessFile(text);
+  const neighbours = [];
+  let commonJs = text;
+  for (const { fileName, pos } of importedFiles.toSorted((a, b) => b.pos - a.pos)) {
+    if (!fileName.startsWith('.')) continue;
+    const path = fileName.replace(/\.[jt]s$/, '');
+    const target = posix.join(posix.dirname(module), path);
+    if (target.startsWith('..')) {
+      throw new Error(`${where}: a type is inferred from ${fileName}, outside the package; annotate it`);
+    }
+    neighbours.push(target);
+    commonJs = commonJs.slice(0, pos) + commonJs.slice(pos).replace(fileName, `${path}.cjs`);
+  }
+  const libraries = manifestOf(name).quorate?.libraries ?? [];
+  const importsPeer = importedFiles.some(
+    ({ fileName }) =>
+      !/^(\.|#|node:|@quorate\/|quorate(\/|$))/.test(fileName) && !libraries.includes(fileName),
+  );
+  return { text, commonJs, neighbours, importsPeer };
 }
 
 /** The source files that a map of exports or imports names. */

@@ -8,6 +8,8 @@ import { manifestOf, packed, published, root } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 9_000;
+/** The same for the package `quorate`, which brings all the others. */
+const MAX_WHOLE_KB = 22_000;
 
 function run(program, ...args) {
   const { status } = spawnSync(program, args, { cwd: root, stdio: 'inherit' });
@@ -45,9 +47,10 @@ async function list() {
     row.brings = [...brought].slice(1).join(' ') || 'nothing else';
   }
   console.table(rows);
-  const heavy = rows.filter(({ installKb }) => installKb > MAX_INSTALL_KB);
+  const limitOf = (name) => (name === 'quorate' ? MAX_WHOLE_KB : MAX_INSTALL_KB);
+  const heavy = rows.filter(({ name, installKb }) => installKb > limitOf(name));
   for (const { name, installKb } of heavy)
-    console.error(`@quorate/${name}: an install brings ${installKb} kB, more than ${MAX_INSTALL_KB}`);
+    console.error(`${manifestOf(name).name}: an install brings ${installKb} kB, more than ${limitOf(name)}`);
   process.exitCode = heavy.length === 0 ? 0 : 1;
 }
 
