@@ -9,7 +9,7 @@ import {
 } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption, databaseOption, withSchema } from '@quorate/sql/internal';
+import { connectionOption, databaseOption, ours, withSchema } from '@quorate/sql/internal';
 import { insertMessages } from './insert-messages.js';
 import { SEQUENCE_HEADER } from './key-gaps.js';
 import { hashKey, type MessageRow, timeOption, uuid7 } from './message.js';
@@ -86,7 +86,7 @@ export async function replayPublished(
   const { runtime = systemRuntime, ...filter } = options;
   // Relays go on adding messages meanwhile.
   const { rows } = await withSchema('outboxSchema', () =>
-    db.query('select max(seq) as seq from outbox_published'),
+    ours(db).query('select max(seq) as seq from outbox_published'),
   );
   const range = { after: 0, last: Number(rows[0]?.['seq'] ?? 0) };
   for (let replayed = 0; ;) {
@@ -95,7 +95,7 @@ export async function replayPublished(
     const copies = page
       .filter((row) => filter.id !== undefined || !(REPLAY_HEADER in headersOf(row)))
       .map((row) => copyOf(row, uuid7(runtime)));
-    await db.transaction((tx) => insertMessages(tx, copies, true));
+    await db.transaction((tx) => insertMessages(ours(tx), copies, true));
     replayed += copies.length;
     range.after = Number(page.at(-1)?.seq);
   }
@@ -103,7 +103,7 @@ export async function replayPublished(
 
 /** Starts to delete kept messages when their time is over, in short transactions. */
 export function startPruning<T extends object>(settings: RelaySettings<T>): Loop {
-  const { db, runtime, timeoutMs, keepPublishedMs, failures } = settings;
+  const { runtime, timeoutMs, failures } = settings;
   return startLoop({
     runtime,
     what: 'deleting old published messages',
@@ -112,18 +112,24 @@ export function startPruning<T extends object>(settings: RelaySettings<T>): Loop
     report(error) {
       failures.report(error, 'the relay could not delete old published messages, and tries again');
     },
-    async turn() {
-      const { rows } = await runPlain<Pick<Columns, 'seq'>>(
-        db,
-        `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
-        [keepPublishedMs],
-      );
-      const numbers = listOf(rows.map(({ seq }) => Number(seq)));
-      if (rows.length > 0)
-        await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
-      return rows.length === PRUNE.rows ? 0 : PRUNE.everyMs;
-    },
+    turn: async () => ((await prunePublished(settings)) ? 0 : PRUNE.everyMs),
   });
+}
+
+/** Deletes one batch of old published messages, and returns whether there may be more. */
+export async function prunePublished<T extends object>({
+  db,
+  keepPublishedMs,
+}: RelaySettings<T>): Promise<boolean> {
+  const { rows } = await runPlain<Pick<Columns, 'seq'>>(
+    db,
+    `select seq from outbox_published where published_at < {now} - ? order by published_at limit ${PRUNE.rows}`,
+    [keepPublishedMs],
+  );
+  const numbers = listOf(rows.map(({ seq }) => Number(seq)));
+  if (rows.length > 0)
+    await db.transaction((tx) => tx.query(`delete from outbox_published where seq in (${numbers})`));
+  return rows.length === PRUNE.rows;
 }
 
 async function readPage(
@@ -153,7 +159,9 @@ async function readPage(
     conditions.set(`${connection.dialect === 'postgres' ? 'strpos' : 'instr'}(payload, ?) > 0`, content);
   const text = `select * from outbox_published as m where ${[...conditions.keys()].join(' and ')} order by seq limit ${limit}`;
   return (
-    await withSchema('outboxSchema', () => runPlain<Columns>(connection, text, [...conditions.values()]))
+    await withSchema('outboxSchema', () =>
+      runPlain<Columns>(ours(connection), text, [...conditions.values()]),
+    )
   ).rows;
 }
 

@@ -44,13 +44,16 @@ export {
   TransactionMisuseError,
   UnknownOutcomeError,
 } from './errors.js';
+export { UnsupportedEngineError } from './engines.js';
+export { inSchema } from './in-schema.js';
+export { migrate, type MigrateOptions, type MigrateResult } from './migrate.js';
+export type { MigrationSet } from './migration-set.js';
 export {
-  migrate,
-  type MigrateOptions,
-  type MigrateResult,
-  type MigrationSet,
+  printGrants,
+  type PrintGrantsOptions,
   printMigrations,
-} from './migrate.js';
+  type PrintMigrationsOptions,
+} from './print-migrations.js';
 export { MissingSchemaError } from './missing-schema.js';
 export { SharedSessionError } from './own-session.js';
 export type { PruneOptions } from './prune.js';
