@@ -118,6 +118,19 @@ it('a table as a target tells of its triggers and explains its foreign keys', as
   expect(reports).toEqual([expect.stringMatching(/TABLE_HAS_TRIGGERS.*same/)]);
 });
 
+it('texts that look like parts of an array arrive as they are, and half a character is refused', async () => {
+  const copy = await postgresOn(server);
+  await copy.sql('create table t (id int primary key, s text)');
+  const write = (texts: (string | null)[]) =>
+    sqlTable({ db: copy.db, table: 't' }).apply(
+      texts.map((s, id) => ({ key: String(id), version: undefined, row: { s } })),
+    );
+  const texts = ['NULL', null, '', ' {a,"b"} ', '\\', '\\"', '$&\n\u{1f600}'];
+  await write(texts);
+  await expect(write(['\ud83d'])).rejects.toMatchObject({ code: 'VALUE_DOES_NOT_FIT' });
+  expect(await rowsOf(copy)).toEqual([...texts.entries()]);
+});
+
 it('a rewrite is noticed while the stream runs and no row follows', async () => {
   const [source, copy] = await two();
   for (const { sql } of [source, copy]) await sql('create table t (id int primary key, n int)');
