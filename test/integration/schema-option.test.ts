@@ -74,10 +74,9 @@ async function writeAndRead(store: Store, dbs: readonly SqlDatabase<Dialect>[]):
     if (!store.name.startsWith('locks')) await writer[Symbol.asyncDispose]();
   }
   for (const { db, writer, saved } of written) {
-    await using _writer = writer;
     await using site = new SiteOn(db);
     await site.restore(saved);
-    await store.read(site, saved.note as never);
+    await store.read(site, saved.note as never).finally(() => writer[Symbol.asyncDispose]());
   }
 }
 
