@@ -43,6 +43,7 @@ it('has objects for `using` in a new context of V8, such as that of Jest 29', ()
     TextDecoder,
     TextEncoder,
     clearTimeout,
+    // eslint-disable-next-line no-restricted-globals -- handed to the context, as Jest does
     setTimeout,
   };
   const context = createContext({ ...globals, require: createRequire(import.meta.url) });

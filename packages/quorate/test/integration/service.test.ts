@@ -154,7 +154,7 @@ describe('the command', () => {
       '--from',
       '3',
     );
-    expect(text.match(/^-- \w+ \d+:/m)?.[0]).toMatch(/ 3:$/);
+    expect(/^-- \w+ \d+:/m.exec(text)?.[0]).toMatch(/ 3:$/);
   });
 
   it('runs as a program', async () => {
