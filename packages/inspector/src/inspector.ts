@@ -181,12 +181,12 @@ export function createInspector(options: InspectorOptions): Inspector {
     // A browser comes back by itself when the close has ended its stream.
     if (closing.signal.aborted) leave();
     const { signal } = left;
-    const isServing = watchServer(response);
+    void serverClosed(response, signal).then(leave, () => undefined);
     response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
     try {
       let sent = '';
       let tookBeforeMs = 0;
-      while (!signal.aborted && isServing()) {
+      while (!signal.aborted) {
         const begunAt = runtime.monotonic();
         const rows = await readRows(panel, query);
         // An empty message tells the viewer that the rows are still true.
@@ -197,9 +197,7 @@ export function createInspector(options: InspectorOptions): Inspector {
         // One slow read may be a stall of the service: 3 s of it must not stop the page for 100 s.
         const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, Math.min(tookMs, tookBeforeMs) / READ_SHARE);
         tookBeforeMs = tookMs;
-        let leftMs = pauseMs;
-        do await sleep(runtime, Math.min(leftMs, REFRESH_MS), { signal, keepAlive: false });
-        while ((leftMs -= REFRESH_MS) > 0 && isServing());
+        await sleep(runtime, pauseMs, { signal, keepAlive: false });
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -278,14 +276,17 @@ export function createInspector(options: InspectorOptions): Inspector {
 }
 
 /**
- * Tells whether the server of a response still listens. A server that closes waits for all its connections, and no event
- * says that it does. So a stream has to look, and must not leave its connection open behind it.
+ * Resolves when the server of a response has stopped listening, and rejects when `signal` aborts. A server that closes waits
+ * for all its connections, and no event says that it does. So a stream has to look, in the real time of that server, and must
+ * not leave its connection open behind it.
  */
-function watchServer(response: ServerResponse): () => boolean {
+async function serverClosed(response: ServerResponse, signal: AbortSignal): Promise<void> {
   const { server } = (response.socket ?? {}) as { readonly server?: { readonly listening?: boolean } };
-  if (server?.listening !== true) return () => true;
+  const isListening = (): boolean => server?.listening === true;
+  // An adapter without a server of its own, as in a serverless function.
+  if (!isListening()) return new Promise(() => undefined);
   response.shouldKeepAlive = false;
-  return () => server.listening === true;
+  while (isListening()) await sleep(systemRuntime, REFRESH_MS, { signal, keepAlive: false });
 }
 
 function checkRights(rights: unknown, panels: readonly Panel[]): void {
