@@ -203,7 +203,7 @@ class SlotReader {
     server: Server,
     text: string | undefined,
   ): Batches<Start> {
-    const { slot, snapshot = true, restorable, report } = this.#settings;
+    const { slot, snapshot = true, report } = this.#settings;
     const { shape } = await Publication.read(session, this.#settings);
     const confirmed = server.slot;
     const hasNone = text === undefined || text === '';
@@ -219,7 +219,7 @@ class SlotReader {
       else if (saved.copying !== undefined) why = 'the last copy was interrupted';
       else if (confirmed > saved.position)
         why = 'the consumer went back in time, or somebody else moved the slot';
-      else if (restorable && !restsAt(saved, confirmed))
+      else if (this.#rests(server) && !restsAt(saved, confirmed))
         why = 'the slot has followed another history than the consumer, or somebody else moved it';
       else if (!(await reaches(session, server, saved))) why = SET_BACK;
       else return { checkpoint: saved, confirmed };
@@ -268,7 +268,7 @@ class SlotReader {
     };
     if (isKept || settings.tables !== undefined) await checkTables(session);
 
-    const progress = this.#progressAt(checkpoint);
+    const progress = this.#progressAt(checkpoint, server);
     const names = literal(quoteIdentifier('postgres', settings.publication));
     const messages = server.version >= MESSAGES_SINCE ? `, messages 'true'` : '';
     const stream = new ReplicationStream(settings, {
@@ -311,7 +311,7 @@ class SlotReader {
           acknowledge() {
             if (position === undefined || position <= progress.acknowledged) return;
             progress.acknowledged = position;
-            if (settings.restorable) progress.resting = restingPlace(reached);
+            if (progress.resting !== undefined) progress.resting = restingPlace(reached);
             stream.acknowledged();
           },
         };
@@ -321,13 +321,18 @@ class SlotReader {
     }
   }
 
-  #progressAt(checkpoint: Checkpoint): Progress {
+  /** Whether the slot stays behind, to prove its history. Commits that wait for the slot would then never end. */
+  #rests(server: Server): boolean {
+    return this.#settings.restorable && !server.mayWaitForUs;
+  }
+
+  #progressAt(checkpoint: Checkpoint, server: Server): Progress {
     const { position } = checkpoint;
     if (this.#settings.checkpoint !== undefined || this.#reached === undefined)
       this.#progress = { delivered: position, acknowledged: position };
     // Beyond the last transaction nothing proves that the log is still the same.
     else if (this.#progress.acknowledged > position) this.#progress.acknowledged = position;
-    if (this.#settings.restorable) this.#progress.resting = restingPlace(checkpoint);
+    if (this.#rests(server)) this.#progress.resting = restingPlace(checkpoint);
     this.#reached = checkpoint;
     return this.#progress;
   }

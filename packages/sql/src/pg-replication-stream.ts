@@ -246,6 +246,8 @@ export class ReplicationStream {
     const { replay, progress } = this.#start;
     const position = replay.isOver ? (progress.resting ?? progress.acknowledged) : 0n;
     this.#send(position, position, wantsAnswer);
+    // The server never waits for a reader whose last report has no stored position, even if its settings come to allow that.
+    if (progress.resting !== undefined) this.#send(position, 0n, false);
   }
 
   #send(received: bigint, stored: bigint, wantsAnswer: boolean): void {

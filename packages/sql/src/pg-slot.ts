@@ -12,10 +12,19 @@ const FAILOVER_SINCE = 170_000;
 export interface Server extends History {
   readonly version: number;
   readonly isStandby: boolean;
+  /** Whether `synchronous_standby_names` covers this connection, so that commits may wait for its acknowledgements. */
+  readonly mayWaitForUs: boolean;
   /** The end of its log. */
   readonly end: bigint;
   /** The position from which the slot delivers, unless it is missing or has lost its log. */
   readonly slot: bigint | 'missing' | 'lost';
+}
+
+/** A name that is only part of another counts too: the error is on the side of commits that go on. */
+function covers(standbyNames: string, name: string): boolean {
+  return (
+    standbyNames.includes('*') || (name !== '' && standbyNames.toLowerCase().includes(name.toLowerCase()))
+  );
 }
 
 /**
@@ -31,6 +40,7 @@ export async function takeSlot(
     `select current_setting('wal_level') as wal_level, current_setting('server_version_num') as version,
        pg_is_in_recovery() as standby, (select oid from pg_database where datname = current_database()) as database,
        exists (select from pg_publication where pubname = ${literal(publication)}) as published,
+       current_setting('synchronous_standby_names') as awaited, current_setting('application_name') as name,
        pg_try_advisory_lock('${lock}'::int8) as locked`,
   );
   if (server['wal_level'] !== 'logical' && server['standby'] !== 't')
@@ -64,6 +74,7 @@ export async function takeSlot(
     end: positionOf(identity['xlogpos'] ?? '0/0'),
     version: Number(server['version']),
     isStandby: server['standby'] === 't',
+    mayWaitForUs: covers(server['awaited'] ?? '', server['name'] ?? ''),
     slot:
       found === undefined ? 'missing' : isLost ? 'lost' : positionOf(found['confirmed_flush_lsn'] ?? '0/0'),
   };

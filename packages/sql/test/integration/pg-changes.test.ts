@@ -365,3 +365,57 @@ describe('says what to do', () => {
     await client.end();
   });
 });
+
+describe('a reader with a checkpoint holds up no commit', () => {
+  /** A server of its own with a reader that acknowledges all, and a wait for it to stream. */
+  async function reading(standbyNames: string) {
+    const own = await startPostgres({ settings: { synchronous_commit: 'local' } });
+    const client = new pg.Client(own.url);
+    await client.connect();
+    await client.query('create table t (id int primary key); create publication p for table t');
+    await client.query(`alter system set synchronous_standby_names = '${standbyNames}'`);
+    await client.query('select pg_reload_conf()');
+    const one = async (text: string) => Object.values((await client.query(text)).rows[0] ?? {})[0];
+    await expect.poll(() => one('show synchronous_standby_names')).toBe(standbyNames);
+    let saved: string | undefined;
+    const changes = pgChanges({
+      connect: connectTo(own.url),
+      slot: 's',
+      publication: 'p',
+      checkpoint: () => saved,
+    });
+    const consumed = (async () => {
+      for await (const batch of changes) {
+        saved = batch.checkpoint;
+        batch.acknowledge();
+      }
+    })();
+    await expect
+      .poll(() => one('select state from pg_stat_replication where write_lsn is not null'))
+      .toBe('streaming');
+    const end = async () => {
+      await changes.close();
+      await consumed;
+      await client.end();
+      await own.stop();
+    };
+    return { client, one, [Symbol.asyncDispose]: end };
+  }
+
+  test('where it is the synchronous standby', async () => {
+    await using world = await reading('*');
+    await expect.poll(() => world.one('select sync_state from pg_stat_replication')).toBe('sync');
+    await world.client.query('set synchronous_commit = on');
+    expect((await world.client.query('insert into t values (1)')).rowCount).toBe(1);
+  });
+
+  test('where any standby may become one later', async () => {
+    await using world = await reading('');
+    await world.client.query(`alter system set synchronous_standby_names = '*'`);
+    await world.client.query('select pg_reload_conf()');
+    await expect.poll(() => world.one('show synchronous_standby_names')).toBe('*');
+    await expect
+      .poll(() => world.one('select sync_state from pg_stat_replication where flush_lsn is null'))
+      .toBe('async');
+  });
+});
