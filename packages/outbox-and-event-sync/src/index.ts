@@ -6,16 +6,15 @@ export type {
   ConsumeRequest,
   Delivery,
   DriverConsumer,
+  WaitingRecord,
 } from './brokers/contract.js';
 export { BrokerError, noSubscriber, UnusableMessageError } from './brokers/errors.js';
+export type { DeadLetter, DeadLetterFilter, GroupAdmin } from './brokers/group-admin.js';
 export { GroupMember, type MemberPort } from './brokers/group-member.js';
 export { memoryBroker } from './brokers/memory.js';
-export type {
-  ConsumerHandler,
-  ReceivedMessage,
-  SubscribeOptions,
-  Subscription,
-} from './brokers/subscription.js';
+export type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './brokers/subscribe-options.js';
+export type { Subscription } from './brokers/subscription.js';
+export { type LeaseRecord, TopicLeases } from './brokers/topic-leases.js';
 export { type CloudEvent, toCloudEvent } from './cloud-event.js';
 export type { PublishOutcome } from './core/delivery.js';
 export { type DeadMessage, discardDead, listDead, type ListDeadOptions, redrive } from './dead-letters.js';

@@ -1301,16 +1301,21 @@ begin
   returning *;
 end
 $$`,
+  'queue-drop': `-- Parameters: group, topics, most rows.
+delete from queue_message
+where group_name = $1 and seq = any (array(
+  select seq from queue_message where group_name = $1 and topic = any ($2::text[]) order by seq limit $3::integer))`,
   'queue-free': `-- Parameters: group, topics, numbers to keep, holder; null for any. Frees messages that somebody took and has not finished.
 update queue_message
 set holder = null, until = null
 where group_name = $1 and topic = any ($2::text[]) and holder is not null
   and seq <> all ($3::bigint[]) and (holder = $4 or $4::text is null)`,
-  'queue-lease': `-- Parameters: group, holder, lease in milliseconds. Returns a row if the holder has the lease now.
+  'queue-lease': `-- Parameters: group, the expected lease, the next one, its milliseconds. Returns a row if it was replaced. A lease that has
+-- ended is the empty text.
 insert into queue_lease as l (name, holder, until)
-values ($1, $2, clock_timestamp() + $3 * interval '1 ms')
+values ($1, $3, clock_timestamp() + $4 * interval '1 ms')
 on conflict (name) do update set holder = excluded.holder, until = excluded.until
-where l.holder = excluded.holder or l.until < clock_timestamp()
+where case when l.until > clock_timestamp() then l.holder else '' end = $2
 returning 1`,
   'queue-publish': `-- Parameters: ids, topics, keys, payloads, headers, times. Wakes the members that listen, and returns the topics that a
 -- group waits for.
@@ -1324,6 +1329,21 @@ with stored as (
   returning topic
 )
 select topic, pg_notify('quorate_queue', '') from stored group by topic`,
+  'queue-take-others': `-- Parameters: group, topics, holder, lease in milliseconds, most rows, keys to pass over. Like queue_take, for an ordered
+-- group in which some keys fail.
+update queue_message
+set holder = $3, until = clock_timestamp() + $4::float8 * interval '1 ms'
+where group_name = $1 and seq = any (array(
+  select seq from queue_message
+  where group_name = $1 and topic = any ($2::text[]) and key <> all ($6::text[])
+    and (holder is null or until < clock_timestamp())
+  order by seq limit $5::integer for update))
+returning seq::text, id, topic, key, payload, headers, created_at`,
+  'queue-waiting': `-- Parameters: group, topic, the number to begin after, most rows.
+select m.seq::text, id, topic, key, payload, headers, created_at
+from queue_message as m
+where group_name = $1 and topic = $2 and m.seq > $3::bigint
+order by m.seq limit $4::integer`,
   'redrive.plain': `-- Parameter: identifier. A place that was given away since, because the numbers began anew, is replaced by a new one.
 insert into outbox_message
   (seq, \`partition\`, priority, key_hash, id, topic, \`key\`, payload, headers, last_error, created_at)

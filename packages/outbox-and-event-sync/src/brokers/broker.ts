@@ -22,15 +22,10 @@ import { stringifyPayload } from '../payload-json.js';
 import type { PublishBatch } from '../publisher.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
 import { BrokerError } from './errors.js';
+import { type GroupAdmin, groupAdmin } from './group-admin.js';
 import { sizeOf } from './record-size.js';
-import {
-  type ConsumerHandler,
-  GroupSubscription,
-  isOrdered,
-  type SubscribeOptions,
-  subscribeSettings,
-  type Subscription,
-} from './subscription.js';
+import { type ConsumerHandler, isOrdered, type SubscribeOptions, subscribeSettings, topicsOption } from './subscribe-options.js';
+import { GroupSubscription, type Subscription } from './subscription.js';
 
 /** Options that every broker has. */
 export interface BrokerOptions extends ErrorReportOptions {
@@ -77,6 +72,8 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
     handler: ConsumerHandler<Pick<T, K>>,
     options?: SubscribeOptions<Pick<T, K>>,
   ) => Promise<Subscription>;
+  /** Runs a group: its lag, its dead letters, its removal. Asks the server nothing until one of them is called. */
+  readonly group: (name: string) => GroupAdmin<T>;
   /** Whether the last publish reached the server, and the subscriptions do. */
   readonly health: () => Health;
   /**
@@ -84,6 +81,11 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
    * reports that and resolves within a second after `drainMs`; the client may then still have open sockets.
    */
   readonly close: (options?: { readonly drainMs?: number }) => Promise<void>;
+}
+
+interface Member {
+  readonly group: string;
+  readonly topics: readonly string[];
 }
 
 /** The least time for closing the connections, if the subscriptions have used up all. */
@@ -97,6 +99,8 @@ export function createBroker<T extends object = Topics>(
   const { runtime = systemRuntime } = options;
   const report = errorReporter(runtime, options);
   const subscriptions = new Set<GroupSubscription>();
+  /** The subscriptions that are open or about to be. */
+  const members = new Set<Member>();
   const publishes = new HealthTracker(runtime);
   let closed: Promise<void> | undefined;
   const checkOpen = (): void => {
@@ -146,25 +150,48 @@ export function createBroker<T extends object = Topics>(
       const settings = subscribeSettings(identifierOption('group', group), handler, subscribeOptions);
       if (names.includes(settings.deadLetter))
         throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
-      await driver.declare(names, settings.group, settings.ordered);
-      // The group of this name keeps them until somebody subscribes as it.
-      await driver.declare([settings.deadLetter], settings.deadLetter, true);
-      const subscription = new GroupSubscription(driver, names, settings, runtime, report, () => {
+      const member = { group: settings.group, topics: names };
+      if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
+      members.add(member);
+      const forget = (): void => {
         subscriptions.delete(subscription);
-      });
-      subscriptions.add(subscription);
+        members.delete(member);
+      };
+      const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
       try {
+        await driver.declare(names, settings.group, settings.ordered);
+        // The group of this name keeps them until somebody subscribes as it.
+        await driver.declare([settings.deadLetter], settings.deadLetter, true);
+        subscriptions.add(subscription);
         await subscription.start();
       } catch (error) {
-        subscriptions.delete(subscription);
+        forget();
         throw error;
       }
       return subscription;
     },
+    group: (name) =>
+      groupAdmin(driver, identifierOption('group', name), {
+        checkOpen,
+        subscribed: () => [...members].flatMap(({ group, topics }) => (group === name ? topics : [])),
+      }),
     close: ({ drainMs } = {}) => (closed ??= close(drainOption(drainMs))),
     [Symbol.asyncDispose]: () => broker.close(),
   };
   return broker;
+}
+
+/** Two subscriptions of one queue would get each other's messages for as long as they run. */
+function checkSameTopics(driver: BrokerDriver, members: Iterable<Member>, { group, topics }: Member): void {
+  for (const other of members) {
+    if (other.group !== group) continue;
+    if (other.topics.length === topics.length && other.topics.every((topic) => topics.includes(topic))) continue;
+    throw new BrokerError(
+      'GROUP_TOPICS_DIFFER',
+      `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(other.topics)}, and on ${driver.name} its ` +
+        `members share one queue; subscribe once to all topics, or choose another group for ${JSON.stringify(topics)}`,
+    );
+  }
 }
 
 /** Publishes records, and refuses those that the broker would drop for their size. */
@@ -207,12 +234,6 @@ export function orderOf(record: Pick<BrokerRecord, 'topic' | 'key'>): string {
 function toRecord(message: Message): BrokerRecord {
   const { id, topic, key, headers, createdAt } = message;
   return { id, topic, key, payload: stringifyPayload(message), headers, createdAt };
-}
-
-function topicsOption(topics: readonly string[]): readonly string[] {
-  if (!Array.isArray(topics) || topics.length === 0)
-    throw new InvalidOptionError('topics', topics, 'an array of at least one topic');
-  return [...new Set(topics.map((topic, index) => identifierOption(`topics[${index}]`, topic)))];
 }
 
 /**

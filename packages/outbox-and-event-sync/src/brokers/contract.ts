@@ -24,6 +24,16 @@ export interface BrokerCapabilities {
   readonly order: 'group' | 'process';
   /** The largest payload and headers together, in bytes. Larger messages are refused before they are sent. */
   readonly maxBytes: number;
+  /**
+   * Whether members of one group that differ in their topics receive side by side. `false` where a group has one queue:
+   * there they take turns, and one broker object refuses a second subscription of a group with other topics.
+   */
+  readonly mixedTopics?: boolean;
+  /**
+   * How far other keys go on while one fails and has a backlog. `always`: the backlog stays on the server. `buffered`: until
+   * it fills `maxBlockedBytes`. `window`, also if it is missing: until the messages from the failing one on fill `maxInFlight`.
+   */
+  readonly passesFailingKeys?: 'always' | 'buffered' | 'window';
 }
 
 /** A message that has arrived, and stays with this consumer until it is acknowledged or the consumer closes. */
@@ -50,6 +60,10 @@ export interface ConsumeRequest {
   readonly maxInFlight: number;
   /** Resolves with the number of deliveries that may come now, at least one: for drivers that fetch. */
   readonly room: () => Promise<number>;
+  /** The keys whose messages would only wait now. A driver that can, leaves them on the server for the time being. */
+  readonly blockedKeys?: () => readonly string[];
+  /** Sets the function that is called when a key has left `blockedKeys`. */
+  readonly onUnblocked?: (wake: () => void) => void;
   readonly deliver: (delivery: Delivery) => void;
   /** Receives failures after which the driver goes on by itself, such as a lost connection. */
   readonly failed: (error: unknown) => void;
@@ -63,6 +77,13 @@ export interface DriverConsumer {
   readonly close: () => Promise<void>;
   /** Whether it reaches the broker. Without it a subscription counts as working until it is closed. */
   readonly health?: () => Health;
+}
+
+/** A message that waits for a group, as it is seen without receiving it. */
+export interface WaitingRecord {
+  readonly record: BrokerRecord;
+  /** Takes it from the group; where groups share their messages, as on Redis, from all of them. */
+  readonly remove: () => Promise<void>;
 }
 
 /**
@@ -90,6 +111,14 @@ export interface BrokerDriver {
    * when the first attempt fails. The topics were declared before.
    */
   readonly consume: (request: ConsumeRequest) => Promise<DriverConsumer>;
+  /** Whether a subscription to `pattern` asks for another `topic` too, on a server that knows wildcards. */
+  readonly covers?: (pattern: string, topic: string) => boolean;
+  /** Counts the messages of the topics that the group has not acknowledged. */
+  readonly lag?: (topics: readonly string[], group: string) => Promise<number>;
+  /** The messages of a topic that the group has not acknowledged, the oldest first. Read in pages, and left where they are. */
+  readonly waiting?: (topic: string, group: string) => AsyncIterable<WaitingRecord> | Iterable<WaitingRecord>;
+  /** Undoes `declare`, and drops the messages of the topics that wait for the group. Repeating it changes nothing. */
+  readonly remove?: (topics: readonly string[], group: string) => Promise<void>;
   /** Closes what the driver has opened, and nothing that it was given. */
   readonly close: () => Promise<void>;
 }

@@ -7,6 +7,10 @@ import { OutboxError } from '../errors.js';
  * - `BROKER_UNAVAILABLE`: it cannot be reached, or the connection was lost. The message may have been stored.
  * - `BROKER_REFUSED`: it answered that it does not take the message, such as a queue that is full.
  * - `NO_SUBSCRIBER`: no group would get the message. Subscribe or `declare` first.
+ * - `TOPIC_NOT_SUBSCRIBED`: a member got a topic that its group has and it has not. Give all members the same topics.
+ * - `GROUP_TOPICS_DIFFER`: this broker has one queue for a group. Subscribe once with all topics, or use a group for each.
+ * - `GROUP_IN_USE`: the group cannot be removed while it has a subscription. Close that first.
+ * - `BROKER_UNSUPPORTED`: this broker does not have the operation. Use the tools of its server.
  * - `BROKER_CLOSED`: `close()` was called.
  */
 export class BrokerError extends OutboxError {
@@ -15,7 +19,7 @@ export class BrokerError extends OutboxError {
 
 /**
  * A message that no handler can use: it is not JSON, lacks its id, or does not fit its schema. It becomes a dead letter
- * at once. Codes `MALFORMED_MESSAGE` and `SCHEMA_VIOLATION`.
+ * at once. Codes `MALFORMED_MESSAGE` and `SCHEMA_VIOLATION`; `TOPIC_NOT_SUBSCRIBED` if no member of its group has its topic.
  */
 export class UnusableMessageError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#UnusableMessageError';

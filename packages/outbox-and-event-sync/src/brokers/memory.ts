@@ -1,7 +1,8 @@
+import { type Deferred, deferred } from '@quorate/runtime';
 import type { PublishOutcome } from '../core/delivery.js';
 import type { Topics } from '../message.js';
 import { type Broker, type BrokerOptions, createBroker } from './broker.js';
-import type { BrokerDriver, BrokerRecord, ConsumeRequest, DriverConsumer } from './contract.js';
+import type { BrokerDriver, BrokerRecord, ConsumeRequest, DriverConsumer, WaitingRecord } from './contract.js';
 import { noSubscriber } from './errors.js';
 
 /** A message that waits for a group, or is with one of its members. */
@@ -27,7 +28,7 @@ export function memoryBroker<T extends object = Topics>(options: BrokerOptions =
 
 class MemoryDriver implements BrokerDriver {
   readonly name = 'the broker in memory';
-  readonly capabilities = { order: 'group', maxBytes: Number.POSITIVE_INFINITY } as const;
+  readonly capabilities = { order: 'group', maxBytes: Number.POSITIVE_INFINITY, mixedTopics: true, passesFailingKeys: 'always' } as const;
   readonly #groups = new Map<string, Group>();
 
   readonly publish: BrokerDriver['publish'] = (records) => {
@@ -36,7 +37,7 @@ class MemoryDriver implements BrokerDriver {
       for (const group of groups) group.entries.add({ record, holder: undefined });
       return groups.length > 0 ? 'published' : { failed: noSubscriber(record.topic) };
     });
-    for (const group of this.#groups.values()) serve(group);
+    for (const group of this.#groups.values()) wake(group);
     return Promise.resolve(outcomes);
   };
 
@@ -50,11 +51,35 @@ class MemoryDriver implements BrokerDriver {
     const group = this.#group(request.group);
     const member = new MemoryConsumer(request, group);
     group.members.add(member);
-    serve(group);
+    void member.receive();
     return Promise.resolve(member);
   };
 
+  readonly lag = (topics: readonly string[], name: string): Promise<number> =>
+    Promise.resolve(this.#entries(topics, name).length);
+
+  readonly waiting = (topic: string, name: string): WaitingRecord[] =>
+    this.#entries([topic], name).map((entry) => ({
+      record: entry.record,
+      remove: () => {
+        this.#groups.get(name)?.entries.delete(entry);
+        return Promise.resolve();
+      },
+    }));
+
+  readonly remove = (topics: readonly string[], name: string): Promise<void> => {
+    const group = this.#group(name);
+    for (const entry of this.#entries(topics, name)) group.entries.delete(entry);
+    for (const topic of topics) group.topics.delete(topic);
+    if (group.topics.size + group.members.size === 0) this.#groups.delete(name);
+    return Promise.resolve();
+  };
+
   readonly close = (): Promise<void> => Promise.resolve();
+
+  #entries(topics: readonly string[], name: string): Entry[] {
+    return [...(this.#groups.get(name)?.entries ?? [])].filter(({ record }) => topics.includes(record.topic));
+  }
 
   #group(name: string): Group {
     let group = this.#groups.get(name);
@@ -68,55 +93,75 @@ class MemoryDriver implements BrokerDriver {
 
 class MemoryConsumer implements DriverConsumer {
   readonly #lost = new AbortController();
-  held = 0;
-  receiving = true;
+  #isReceiving = true;
+  /** Resolves when there may be something to take again. */
+  #changed: Deferred<void> | undefined;
 
   constructor(
     readonly request: ConsumeRequest,
     readonly group: Group,
-  ) {}
+  ) {
+    request.onUnblocked?.(this.wake);
+  }
 
-  take(entry: Entry): void {
+  async receive(): Promise<void> {
+    for (;;) {
+      const room = await this.request.room();
+      if (!this.#isReceiving) return;
+      // One at a time where members share the work, so that each gets some.
+      const entries = this.#available(this.request.ordered ? room : 1);
+      for (const entry of entries) this.#take(entry);
+      if (entries.length === 0) await (this.#changed = deferred()).promise;
+    }
+  }
+
+  /** What nobody holds. Where the order counts, a topic belongs to the first member that has it. */
+  #available(most: number): Entry[] {
+    const { topics, ordered, blockedKeys } = this.request;
+    const members = [...this.group.members];
+    const own = topics.filter(
+      (topic) => !ordered || members.find(({ request }) => request.topics.includes(topic)) === this,
+    );
+    const blocked = new Set(blockedKeys?.());
+    const entries: Entry[] = [];
+    for (const entry of own.length === 0 ? [] : this.group.entries) {
+      const { holder, record } = entry;
+      if (holder === undefined && own.includes(record.topic) && !blocked.has(record.key)) entries.push(entry);
+      if (entries.length === most) break;
+    }
+    return entries;
+  }
+
+  #take(entry: Entry): void {
     entry.holder = this;
-    this.held++;
     this.request.deliver({
       record: entry.record,
       signal: this.#lost.signal,
       acknowledge: () => {
-        if (entry.holder !== this) return;
-        this.group.entries.delete(entry);
-        this.held--;
-        serve(this.group);
+        if (entry.holder === this) this.group.entries.delete(entry);
       },
     });
   }
 
+  readonly wake = (): void => {
+    this.#changed?.resolve();
+  };
+
   readonly stop = (): Promise<void> => {
-    this.receiving = false;
+    this.#isReceiving = false;
+    this.wake();
     return Promise.resolve();
   };
 
   readonly close = (): Promise<void> => {
-    this.receiving = false;
     this.#lost.abort();
     this.group.members.delete(this);
     for (const entry of this.group.entries) if (entry.holder === this) entry.holder = undefined;
-    serve(this.group);
-    return Promise.resolve();
+    wake(this.group);
+    return this.stop();
   };
 }
 
-/** Hands out what nobody holds: to the first member where the order counts, else to the one that holds least. */
-function serve(group: Group): void {
-  for (const entry of group.entries) {
-    if (entry.holder !== undefined) continue;
-    const [first, ...others] = group.members;
-    if (first === undefined) return;
-    const candidates = first.request.ordered ? [first] : [first, ...others];
-    const [member] = candidates
-      .filter(({ receiving, held, request }) => receiving && held < request.maxInFlight)
-      .sort((a, b) => a.held - b.held);
-    if (member === undefined) return;
-    member.take(entry);
-  }
+function wake(group: Group): void {
+  for (const member of group.members) member.wake();
 }

@@ -9,12 +9,15 @@ import {
   type Broker,
   type BrokerDriver,
   type BrokerOptions,
+  type BrokerRecord,
   type ConsumeRequest,
   createBroker,
   GroupMember,
+  type LeaseRecord,
   type MemberPort,
   noSubscriber,
   type NotificationListener,
+  TopicLeases,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
@@ -58,6 +61,9 @@ const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
 const HELD_ROWS = `group_name = $1 and seq = any (array(
   select (select seq from queue_message where group_name = $1 and seq = wanted and holder = $3 for update)
   from (select unnest($2::bigint[]) as wanted order by 1) as numbers))`;
+
+/** The rows that one statement lists or deletes. */
+const PAGE_ROWS = 500;
 
 interface Row {
   readonly seq: string;
@@ -110,7 +116,7 @@ export function postgresBroker<T extends object = Topics>(
   const driver: BrokerDriver = {
     name: 'PostgreSQL',
     // Half of the longest text, because JSON may grow when it is sent.
-    capabilities: { order: 'group', maxBytes: 2 ** 28 },
+    capabilities: { order: 'group', maxBytes: 2 ** 28, mixedTopics: true, passesFailingKeys: 'always' },
     async publish(records) {
       const { rows } = await db.query<{ topic: string }>(sql['queue-publish'], [
         records.map(({ id }) => id),
@@ -129,6 +135,30 @@ export function postgresBroker<T extends object = Topics>(
         await (listening ??= listener.listen('quorate_queue', wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
+    async lag(topics, group) {
+      const { rows } = await db.query<{ count: string }>(
+        'select count(*)::text as count from queue_message where group_name = $1 and topic = any ($2::text[])',
+        [group, topics],
+      );
+      return Number(rows[0]?.count);
+    },
+    async *waiting(topic, group) {
+      for (let after: string | undefined = '0'; after !== undefined; ) {
+        const { rows }: { rows: readonly Row[] } = await db.query<Row>(sql['queue-waiting'], [group, topic, after, PAGE_ROWS]);
+        for (const row of rows) {
+          const remove = async (): Promise<void> => {
+            await db.query('delete from queue_message where group_name = $1 and seq = $2::bigint', [group, row.seq]);
+          };
+          yield { record: toRecord(row), remove };
+        }
+        after = rows.at(-1)?.seq;
+      }
+    },
+    async remove(topics, group) {
+      await db.query('delete from queue_group where name = $1 and topic = any ($2::text[])', [group, topics]);
+      while ((await db.query(sql['queue-drop'], [group, topics, 20 * PAGE_ROWS])).rowCount > 0);
+      await db.query('delete from queue_lease where name = $1 and until < clock_timestamp()', [group]);
+    },
     async close() {
       await (
         await listening
@@ -137,22 +167,50 @@ export function postgresBroker<T extends object = Topics>(
   };
   return createBroker<T>(driver, common);
 
-  function memberPort({ topics, group, ordered, room, deliver }: ConsumeRequest): MemberPort {
+  function leasesOf({ group, topics }: ConsumeRequest): TopicLeases {
+    const record: LeaseRecord = {
+      async read(signal) {
+        const { rows } = await db.query<{ holder: string }>(
+          'select holder from queue_lease where name = $1 and until > clock_timestamp()',
+          [group],
+          { signal },
+        );
+        return rows[0]?.holder ?? '';
+      },
+      async swap(expected, next, forMs, signal) {
+        const { rows } = await db.query(sql['queue-lease'], [group, expected, next, forMs], { signal });
+        return rows.length > 0;
+      },
+    };
+    return new TopicLeases(record, topics, runtime);
+  }
+
+  function memberPort(request: ConsumeRequest): MemberPort {
+    const { topics, group, ordered, room, deliver, blockedKeys } = request;
+    const leases = leasesOf(request);
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
     let heldUnder: AbortSignal | undefined;
     const alarm = new Alarm(runtime);
+    request.onUnblocked?.(() => {
+      alarm.ring();
+    });
+    const take = async (own: readonly string[], most: number): Promise<Row[]> => {
+      const blocked = blockedKeys?.() ?? [];
+      const values = [group, own, holder, leaseMs, most];
+      const { rows } = await (blocked.length === 0
+        ? db.query<Row>(TAKE, [...values, ordered])
+        : db.query<Row>(sql['queue-take-others'], [...values, blocked]));
+      return [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)));
+    };
     const remove = coalesce<string, undefined>(async (numbers) => {
       await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
       return [];
     });
 
     return {
-      async lease(token, forMs, signal) {
-        const { rows } = await db.query(sql['queue-lease'], [group, token, forMs], { signal });
-        return rows.length > 0;
-      },
+      lease: leases.lease,
       async receive(open, signal, answered) {
         if (heldUnder !== signal) held.clear();
         heldUnder = signal;
@@ -161,27 +219,22 @@ export function postgresBroker<T extends object = Topics>(
           alarms.delete(alarm);
           alarm.ring();
         });
-        // Those of former members, and those whose answer was lost on its way to this one.
-        await db.query(sql['queue-free'], [group, topics, [...held], ordered ? null : holder]);
-        while (!open.aborted) {
+        for (let freed = 0; !open.aborted; ) {
           const most = await room();
           open.throwIfAborted();
-          const { rows } = await db.query<Row>(TAKE, [group, topics, holder, leaseMs, most, ordered]);
+          const own = ordered ? leases.held : topics;
+          // Those of former members, and those whose answer was lost on its way to this one.
+          if (own.length !== freed) await db.query(sql['queue-free'], [group, own, [...held], ordered ? null : holder]);
+          freed = own.length;
+          const rows = await take(own, most);
           answered?.();
           if (rows.length === 0) await alarm.wait(pollMs);
-          for (const row of [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
-            const { seq, id, topic, key, payload, created_at: createdAt } = row;
+          for (const row of rows) {
+            const { seq } = row;
             if (signal.aborted) return;
             held.add(seq);
             deliver({
-              record: {
-                id,
-                topic,
-                key,
-                payload,
-                headers: headersOf(row.headers),
-                createdAt: Number(createdAt),
-              },
+              record: toRecord(row),
               signal,
               async acknowledge() {
                 await remove(seq);
@@ -205,4 +258,8 @@ export function postgresBroker<T extends object = Topics>(
       declare: () => declare(topics, group, ordered),
     };
   }
+}
+
+function toRecord({ id, topic, key, payload, headers, created_at: createdAt }: Row): BrokerRecord {
+  return { id, topic, key, payload, headers: headersOf(headers), createdAt: Number(createdAt) };
 }

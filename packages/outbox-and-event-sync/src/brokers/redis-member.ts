@@ -1,8 +1,8 @@
 import { onAbort, randomId, type Runtime } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Redis, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
-import type { BrokerRecord, ConsumeRequest, MemberPort } from '@quorate/outbox-and-event-sync';
-import { headersOf } from './headers.js';
+import { type ConsumeRequest, type LeaseRecord, type MemberPort, TopicLeases } from '@quorate/outbox-and-event-sync';
+import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './redis-streams.js';
 
 /** The surroundings of a member of a group in Redis. */
 export interface RedisGroup extends ConsumeRequest {
@@ -19,8 +19,6 @@ export interface RedisGroup extends ConsumeRequest {
   readonly declare: () => Promise<void>;
 }
 
-type Entry = readonly [id: string, fields: readonly string[] | null];
-
 /** One reading, from taking the lease or from a failure to the next. */
 interface Reading {
   readonly reader: RedisConnection;
@@ -30,10 +28,13 @@ interface Reading {
 
 /** A read waits for so long. Members without an order then check for messages that a dead one has left. */
 const BLOCK_MS = 1_000;
-/** Extends a lease that is ours, or takes a free one. Zero milliseconds end it. */
-const LEASE = redisScript(`
-if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) end
-return ARGV[2] ~= '0' and redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and 1 or 0`);
+/** Replaces a group's lease if it is still the expected one. The empty text stands for none. */
+const SWAP = redisScript(`
+if (redis.call('get', KEYS[1]) or '') ~= ARGV[1] then return 0 end
+if ARGV[2] == '' then redis.call('del', KEYS[1]) else redis.call('set', KEYS[1], ARGV[2], 'px', ARGV[3]) end
+return 1`);
+/** The consumer that has what members gave back, until another member claims it. */
+const RETURNED = 'returned';
 
 /** The commands of one member of a group. */
 export class RedisMember implements MemberPort {
@@ -44,6 +45,8 @@ export class RedisMember implements MemberPort {
   /** By stream, the last id that an ordered group has delivered under the present lease. */
   readonly #last = new Map<string, string>();
   #heldUnder: AbortSignal | undefined;
+  readonly #leases: TopicLeases;
+  readonly lease: MemberPort['lease'];
   readonly declare: () => Promise<void>;
 
   constructor(group: RedisGroup) {
@@ -52,16 +55,25 @@ export class RedisMember implements MemberPort {
     this.#name = group.ordered ? 'active' : randomId(group.runtime);
     this.#held = new Map([...group.streams.keys()].map((stream) => [stream, new Set()]));
     this.declare = group.declare;
+    const { control, leaseKey } = group;
+    const record: LeaseRecord = {
+      read: async (signal) => ((await control.command(['get', leaseKey], { signal })) as string | null) ?? '',
+      swap: async (expected, next, forMs, signal) =>
+        Number(await control.run(SWAP, [leaseKey], [expected, next, forMs], { signal })) === 1,
+    };
+    this.#leases = new TopicLeases(record, group.topics, group.runtime);
+    this.lease = this.#leases.lease;
   }
 
-  readonly lease: MemberPort['lease'] = async (token, leaseMs, signal) => {
-    const { control, leaseKey } = this.#group;
-    return Number(await control.run(LEASE, [leaseKey], [token, Math.ceil(leaseMs)], { signal })) === 1;
-  };
+  /** The streams that this member may read now. */
+  #ownStreams(): string[] {
+    const { streams, ordered } = this.#group;
+    return [...streams].filter(([, topic]) => !ordered || this.#leases.held.includes(topic)).map(([name]) => name);
+  }
 
   /** Reads first what a former member has left behind, then what is new. */
   readonly receive: MemberPort['receive'] = async (open, held, answered) => {
-    const { redis, runtime, streams, ordered, leaseMs } = this.#group;
+    const { redis, runtime, ordered, leaseMs } = this.#group;
     if (this.#heldUnder !== held) for (const ids of [...this.#held.values(), this.#last]) ids.clear();
     this.#heldUnder = held;
     const reader = redis.connection();
@@ -70,17 +82,22 @@ export class RedisMember implements MemberPort {
       reader.close();
     });
     try {
-      const begunAt = runtime.monotonic();
-      for (let claimAt = begunAt; !open.aborted; answered?.()) {
-        if (runtime.monotonic() >= claimAt) {
-          claimAt = ordered ? Infinity : runtime.monotonic() + BLOCK_MS;
-          for (const stream of streams.keys()) await this.#claim(reading, stream, this.#afterLast(stream));
+      /** When this reading first claimed each stream. */
+      const begunAt = new Map<string, number>();
+      for (let claimAt = -Infinity; !open.aborted; answered?.()) {
+        const streams = this.#ownStreams();
+        if (streams.length === 0) throw new Error('the lease has ended');
+        const isDue = !ordered && runtime.monotonic() >= claimAt;
+        if (isDue) claimAt = runtime.monotonic() + BLOCK_MS;
+        for (const stream of streams.filter((name) => isDue || !begunAt.has(name))) {
+          begunAt.set(stream, runtime.monotonic());
+          await this.#claim(reading, stream, this.#afterLast(stream));
           answered?.();
         }
-        const fresh = await this.#readNew(reading);
-        // A read of a connection that was dropped may still run on a server that was frozen, and take entries away.
-        const mayHaveGaps = ordered && runtime.monotonic() < begunAt + leaseMs;
-        for (const stream of streams.keys()) {
+        const fresh = await this.#readNew(reading, streams);
+        for (const stream of streams) {
+          // A read of a connection that was dropped may still run on a server that was frozen, and take entries away.
+          const mayHaveGaps = ordered && runtime.monotonic() < (begunAt.get(stream) ?? 0) + leaseMs;
           const entries = fresh.get(stream) ?? [];
           if (!mayHaveGaps) this.#deliver(reading, stream, entries);
           else await this.#claim(reading, stream, lowerOf(this.#afterLast(stream), entries[0]?.[0]));
@@ -113,10 +130,10 @@ export class RedisMember implements MemberPort {
     } while (cursor !== '0-0');
   }
 
-  async #readNew({ reader }: Reading): Promise<Map<string, readonly Entry[]>> {
-    const { redis, group, streams, room } = this.#group;
-    const count = Math.ceil((await room()) / streams.size);
-    const wanted = [...streams.keys(), ...Array.from(streams, () => '>')];
+  async #readNew({ reader }: Reading, streams: readonly string[]): Promise<Map<string, readonly Entry[]>> {
+    const { redis, group, room } = this.#group;
+    const count = Math.ceil((await room()) / streams.length);
+    const wanted = [...streams, ...streams.map(() => '>')];
     const answer = (await reader.command(
       ['xreadgroup', 'GROUP', group, this.#name, 'COUNT', count, 'BLOCK', BLOCK_MS, 'STREAMS', ...wanted],
       { timeoutMs: BLOCK_MS + reader.timeoutMs },
@@ -167,11 +184,12 @@ export class RedisMember implements MemberPort {
     { maxItems: 1_000 },
   );
 
-  /** Shows that this member lives, and trims the streams. */
+  /** Shows that this member lives, trims the streams, and removes the names of members that are gone. */
   readonly keep: MemberPort['keep'] = async (signal) => {
+    const { control, group, ordered, leaseMs, failed } = this.#group;
     for (const [stream, ids] of this.#held) {
-      if (!this.#group.ordered) await this.#setIdle(stream, [...ids], 0, signal);
-      this.#trim(stream).catch(this.#group.failed);
+      if (!ordered) await this.#setIdle(stream, this.#name, [...ids], 0, signal);
+      trim(control, stream).then(() => forgetConsumers(control, stream, group, leaseMs)).catch(failed);
     }
   };
 
@@ -190,47 +208,27 @@ export class RedisMember implements MemberPort {
       ]);
       await this.#setIdle(
         stream,
+        RETURNED,
         (pending as [id: string][]).map(([id]) => id),
         Math.ceil(leaseMs),
       );
+      await forgetConsumers(control, stream, group, leaseMs, this.#name);
     }
   };
 
   async #setIdle(
     stream: string,
+    consumer: string,
     ids: readonly string[],
     idleMs: number,
     signal?: AbortSignal,
   ): Promise<void> {
     const { control, group } = this.#group;
     if (ids.length > 0)
-      await control.command(['xclaim', stream, group, this.#name, 0, ...ids, 'IDLE', idleMs, 'JUSTID'], {
+      await control.command(['xclaim', stream, group, consumer, 0, ...ids, 'IDLE', idleMs, 'JUSTID'], {
         signal,
       });
   }
-
-  /** Removes the entries that every group is done with. */
-  async #trim(stream: string): Promise<void> {
-    const { control } = this.#group;
-    let oldest: string | undefined;
-    for (const fields of (await control.command(['xinfo', 'GROUPS', stream])) as string[][]) {
-      const { name = '', 'last-delivered-id': delivered = '0-0' } = Object.fromEntries(pairs(fields));
-      const [, pending] = (await control.command(['xpending', stream, name])) as [number, string | null];
-      oldest = lowerOf(pending ?? delivered, oldest);
-    }
-    if (oldest !== undefined) await control.command(['xtrim', stream, 'MINID', oldest]);
-  }
-}
-
-function toRecord(topic: string, fields: readonly string[]): BrokerRecord {
-  const {
-    id = '',
-    key = id,
-    payload = '',
-    headers,
-    createdAt,
-  } = Object.fromEntries(pairs(fields)) as Partial<Record<string, string>>;
-  return { id, topic, key, payload, headers: headersOf(headers), createdAt: Number(createdAt ?? 0) };
 }
 
 /** The answer of XREADGROUP: pairs, or one flat list from ioredis 6.0, which speaks RESP3. */
@@ -239,17 +237,3 @@ function byStream(answer: readonly unknown[]): [stream: string, entries: Entry[]
   return (isFlat ? pairs<unknown>(answer) : answer) as [stream: string, entries: Entry[]][];
 }
 
-/** Redis answers a table as a list of names and values. */
-function pairs<T>(list: readonly T[]): [T, T][] {
-  return Array.from(
-    { length: list.length >> 1 },
-    (_, index) => [list[2 * index], list[2 * index + 1]] as [T, T],
-  );
-}
-
-/** The lower of two ids such as `1526919030474-55`, whose parts have 64 bits. */
-function lowerOf(a: string, b = a): string {
-  const [aTime = '0', aCount = '0'] = a.split('-');
-  const [bTime = '0', bCount = '0'] = b.split('-');
-  return (aTime === bTime ? BigInt(aCount) < BigInt(bCount) : BigInt(aTime) < BigInt(bTime)) ? a : b;
-}

@@ -14,8 +14,10 @@ import {
   GroupMember,
   type PublishOutcome,
   type Topics,
+  type WaitingRecord,
 } from '@quorate/outbox-and-event-sync';
 import { RedisMember } from './redis-member.js';
+import { destroyGroup, lagOf, toRecord, unacknowledged } from './redis-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -83,7 +85,7 @@ export function redisBroker<T extends object = Topics>(
 
 class RedisDriver implements BrokerDriver {
   readonly name = 'Redis';
-  readonly capabilities = { order: 'group', maxBytes: MAX_BYTES } as const;
+  readonly capabilities = { order: 'group', maxBytes: MAX_BYTES, mixedTopics: true, passesFailingKeys: 'buffered' } as const;
   readonly #publisher: RedisConnection;
   readonly #control: RedisConnection;
 
@@ -152,6 +154,27 @@ class RedisDriver implements BrokerDriver {
     });
     return Promise.resolve(new GroupMember(member, request, leaseMs, runtime));
   };
+
+  async lag(topics: readonly string[], group: string): Promise<number> {
+    let count = 0;
+    for (const topic of topics) count += await lagOf(this.#control, this.#stream(topic), group);
+    return count;
+  }
+
+  async *waiting(topic: string, group: string): AsyncGenerator<WaitingRecord> {
+    const stream = this.#stream(topic);
+    for await (const [id, fields] of unacknowledged(this.#control, stream, group)) {
+      // An entry that the group has not read cannot be acknowledged.
+      const remove = async (): Promise<void> => {
+        await this.#control.multi([['xack', stream, group, id], ['xdel', stream, id]]);
+      };
+      if (fields !== null) yield { record: toRecord(topic, fields), remove };
+    }
+  }
+
+  async remove(topics: readonly string[], group: string): Promise<void> {
+    for (const topic of topics) await destroyGroup(this.#control, this.#stream(topic), group);
+  }
 
   readonly close = (): Promise<void> => {
     this.#publisher.close();

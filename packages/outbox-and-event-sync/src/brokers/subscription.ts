@@ -1,20 +1,13 @@
 import {
   abortable,
-  type BackoffOptions,
-  choiceOption,
   deadline,
   type Deferred,
   deferred,
   describeError,
   errorReporter,
   type ErrorReporter,
-  type ErrorReportOptions,
-  functionOption,
   type Health,
-  identifierOption,
-  integerOption,
   linkSignals,
-  optionNames,
   randomId,
   retry,
   type Runtime,
@@ -23,7 +16,6 @@ import {
 } from '@quorate/runtime';
 import {
   backoffDelayMs,
-  backoffOptions,
   CLOSE_GRACE_MS,
   describeValue,
   drainOption,
@@ -33,62 +25,15 @@ import {
   validate,
   worstHealth,
 } from '@quorate/runtime/internal';
-import type { TopicMessage, Topics } from '../message.js';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
-import type { PayloadSchema } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
-import type { BrokerDriver, BrokerRecord, Delivery, DriverConsumer } from './contract.js';
+import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
 import { deadLetterPublisher } from './dead-letter.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
-
-/** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
-export type ReceivedMessage<T extends object = Topics> = {
-  [K in keyof T & string]: Omit<TopicMessage<K, T[K]>, 'partition' | 'seq'>;
-}[keyof T & string];
-
-/**
- * Handles one message, which is acknowledged when this resolves. `signal` aborts when the broker may have given the
- * message to somebody else, and when the subscription closes and its time to drain is over.
- */
-export type ConsumerHandler<T extends object = Topics> = (
-  message: ReceivedMessage<T>,
-  signal: AbortSignal,
-) => unknown;
-
-/** Options of a subscription. */
-export interface SubscribeOptions<T extends object = Topics> extends ErrorReportOptions {
-  /**
-   * The most handlers that run at a time. One that takes longer than a second frees its slot, and a free slot goes to
-   * the topic with the fewest handlers.
-   * @defaultValue 16
-   */
-  readonly concurrency?: number;
-  /**
-   * `key`: messages of a key are handled one after the other in the order in which they were published, and one process of
-   * the group receives while the others stand by; on Kafka they share the partitions. `none`:
-   * all processes share the work, in no order.
-   * @defaultValue 'key'
-   */
-  readonly orderBy?: 'key' | 'none';
-  /**
-   * How often and how soon a message is tried again. Attempts are counted by each process anew.
-   * @defaultValue 10 attempts, with full jitter below a bound that grows from 100 ms to 30 s
-   */
-  readonly retry?: BackoffOptions & { readonly attempts?: number };
-  /**
-   * The topic for messages that were given up. Read it with a subscription of its own. A letter that is too large for
-   * the broker comes in parts, with the header `dead-letter-part`.
-   * @defaultValue the group's name, followed by `.dead`
-   */
-  readonly deadLetter?: string;
-  /**
-   * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt.
-   * @defaultValue 16 times `concurrency`
-   */
-  readonly maxInFlight?: number;
-  /** Checks payloads before a handler sees them. What does not fit becomes a dead letter at once. */
-  readonly schemas?: { readonly [K in keyof T & string]?: PayloadSchema<T[K]> };
-}
+import { forGroup } from './group-admin.js';
+import { HeldMessages } from './held-messages.js';
+import { SharedQueueConsumer } from './shared-queue.js';
+import type { SubscribeSettings } from './subscribe-options.js';
 
 /** A group's membership. */
 export interface Subscription extends AsyncDisposable {
@@ -104,65 +49,8 @@ export interface Subscription extends AsyncDisposable {
   readonly close: (options?: { readonly drainMs?: number | undefined }) => Promise<void>;
 }
 
-/** Options with every default in place. */
-export interface SubscribeSettings {
-  readonly group: string;
-  readonly handler: (message: never, signal: AbortSignal) => unknown;
-  readonly concurrency: number;
-  readonly ordered: boolean;
-  readonly maxInFlight: number;
-  readonly attempts: number;
-  readonly growth: BackoffOptions;
-  readonly deadLetter: string;
-  readonly schemas: Readonly<Record<string, PayloadSchema | undefined>>;
-  readonly reporting: ErrorReportOptions;
-}
-
 /** Headers of a dead letter are short, whatever the error says. */
 const REASON_CHARACTERS = 1_000;
-
-/** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
-export function subscribeSettings<T extends object>(
-  group: string,
-  handler: ConsumerHandler<T>,
-  options: SubscribeOptions<T>,
-): SubscribeSettings {
-  optionNames('options', options, {
-    concurrency: true,
-    orderBy: true,
-    retry: true,
-    deadLetter: true,
-    maxInFlight: true,
-    schemas: true,
-    onError: true,
-    logger: true,
-  });
-  const concurrency = integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: 10_000 });
-  const attempts = options.retry?.attempts ?? 10;
-  return {
-    group,
-    handler: functionOption('handler', handler),
-    concurrency,
-    ordered: isOrdered(options.orderBy),
-    maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? 16 * concurrency, {
-      min: 1,
-      max: 65_535,
-    }),
-    attempts:
-      attempts === Number.POSITIVE_INFINITY
-        ? attempts
-        : integerOption('retry.attempts', attempts, { min: 1 }),
-    growth: backoffOptions(options.retry, { minMs: 100, maxMs: 30_000 }),
-    deadLetter: identifierOption('deadLetter', options.deadLetter ?? `${group}.dead`),
-    schemas: options.schemas ?? {},
-    reporting: { onError: options.onError, logger: options.logger },
-  };
-}
-
-/** Whether a group keeps the order of its keys, which is the default. */
-export function isOrdered(orderBy: SubscribeOptions['orderBy']): boolean {
-  return choiceOption('orderBy', orderBy ?? 'key', ['key', 'none']) === 'key';
-}
 
 /** A member of a group: runs the handler for what the driver delivers. */
 export class GroupSubscription implements Subscription {
@@ -178,6 +66,7 @@ export class GroupSubscription implements Subscription {
   readonly #life: HealthTracker;
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
+  readonly #held: HeldMessages;
   readonly #underWay = new Set<Promise<void>>();
   /** Aborts when no new attempt may begin. */
   readonly #closing = new AbortController();
@@ -204,6 +93,7 @@ export class GroupSubscription implements Subscription {
     this.#report =
       onError === undefined && logger === undefined ? report : errorReporter(runtime, settings.reporting);
     this.#onClose = onClose;
+    this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes);
     this.#life = new HealthTracker(runtime);
     this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
       this.#admit();
@@ -219,13 +109,17 @@ export class GroupSubscription implements Subscription {
   }
 
   async start(): Promise<void> {
-    const { group, ordered, maxInFlight } = this.#settings;
-    this.#consumer = await this.#driver.consume({
+    const { group, ordered, maxInFlight, attempts, growth } = this.#settings;
+    const request: ConsumeRequest = {
       topics: this.#topics,
       group,
       ordered,
       maxInFlight,
       room: () => this.#room(),
+      blockedKeys: () => this.#held.blockedKeys(),
+      onUnblocked: (wake) => {
+ this.#held.onUnblocked = wake;
+ },
       deliver: (delivery) => {
         this.#accept(delivery);
       },
@@ -235,7 +129,11 @@ export class GroupSubscription implements Subscription {
           `receiving for ${describeValue(group)} from ${this.#driver.name} failed, and goes on`,
         );
       },
-    });
+    };
+    const refuse = this.#accept.bind(this);
+    this.#consumer = await (this.#driver.capabilities.mixedTopics === false
+      ? new SharedQueueConsumer(this.#driver, request, { runtime: this.#runtime, attempts, growth, refuse }).start()
+      : this.#driver.consume(request));
   }
 
   close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
@@ -279,32 +177,39 @@ export class GroupSubscription implements Subscription {
   }
 
   async #room(): Promise<number> {
-    while (this.#underWay.size >= this.#settings.maxInFlight && !this.#closing.signal.aborted) {
+    while (this.#held.room <= 0 && !this.#closing.signal.aborted) {
       this.#roomChanged ??= deferred();
       await this.#roomChanged.promise;
     }
-    return Math.max(1, this.#settings.maxInFlight - this.#underWay.size);
+    return Math.max(1, this.#held.room);
   }
 
-  /** Lets a message begin when its predecessor of the same key has ended. */
-  #accept(delivery: Delivery): void {
+  #tellOfRoom(): void {
+    this.#roomChanged?.resolve();
+    this.#roomChanged = undefined;
+  }
+
+  /** Lets a message begin when its predecessor of the same key has ended. With a `refusal` no handler sees it. */
+  #accept(delivery: Delivery, refusal?: UnusableMessageError): void {
     const { key } = delivery.record;
     const predecessor = this.#settings.ordered ? this.#tails.get(key) : undefined;
-    const end = this.#take(delivery, predecessor).finally(() => {
+    const forget = this.#held.add(delivery.record);
+    const end = this.#take(delivery, predecessor, refusal).finally(() => {
       if (this.#tails.get(key) === end) this.#tails.delete(key);
       this.#underWay.delete(end);
-      this.#roomChanged?.resolve();
-      this.#roomChanged = undefined;
+      forget();
+      this.#tellOfRoom();
     });
     this.#underWay.add(end);
     if (this.#settings.ordered) this.#tails.set(key, end);
   }
 
   /** The life of one message: its turn, its attempts, its acknowledgement. Never rejects. */
-  async #take(delivery: Delivery, predecessor: Promise<void> | undefined): Promise<void> {
+  async #take(delivery: Delivery, predecessor: Promise<void> | undefined, refusal: UnusableMessageError | undefined): Promise<void> {
     await predecessor;
     try {
-      await this.#handle(delivery);
+      const own = forGroup(delivery, this.#settings.group);
+      if (own !== undefined) await this.#handle(own, refusal);
       await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
@@ -327,15 +232,17 @@ export class GroupSubscription implements Subscription {
   }
 
   /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
-  async #handle(delivery: Delivery): Promise<void> {
+  async #handle(delivery: Delivery, refusal: UnusableMessageError | undefined): Promise<void> {
     const { attempts, growth } = this.#settings;
     for (let attempt = 1; ; attempt++) {
-      const failure = await this.#attempt(delivery, attempt);
+      const failure = refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
       if (failure === undefined) return;
       using open = linkSignals(delivery.signal, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
+      if (this.#settings.ordered) this.#held.block(delivery.record.key);
+      this.#tellOfRoom();
       if (attempt >= attempts || error instanceof UnusableMessageError) {
         await this.#bury(delivery, attempt, error, open.signal);
         return;

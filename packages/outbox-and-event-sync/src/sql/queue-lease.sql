@@ -1,6 +1,7 @@
--- Parameters: group, holder, lease in milliseconds. Returns a row if the holder has the lease now.
+-- Parameters: group, the expected lease, the next one, its milliseconds. Returns a row if it was replaced. A lease that has
+-- ended is the empty text.
 insert into queue_lease as l (name, holder, until)
-values ($1, $2, clock_timestamp() + $3 * interval '1 ms')
+values ($1, $3, clock_timestamp() + $4 * interval '1 ms')
 on conflict (name) do update set holder = excluded.holder, until = excluded.until
-where l.holder = excluded.holder or l.until < clock_timestamp()
+where case when l.until > clock_timestamp() then l.holder else '' end = $2
 returning 1

@@ -1,0 +1,152 @@
+import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
+import type { Topics } from '../message.js';
+import { parsePayload } from '../payload-json.js';
+import type { BrokerDriver, BrokerRecord, Delivery } from './contract.js';
+import { BrokerError } from './errors.js';
+import { topicsOption } from './subscribe-options.js';
+
+/** A message that a group has given up. */
+export interface DeadLetter {
+  readonly id: string;
+  /** The topic that it was published to. */
+  readonly topic: string;
+  readonly key: string;
+  readonly payload: unknown;
+  /** Its own headers, and those that begin with `dead-letter-`. */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly createdAt: number;
+  readonly attempts: number;
+  readonly reason: string;
+}
+
+/** Chooses among the dead letters of a group. */
+export interface DeadLetterFilter {
+  /**
+   * The `deadLetter` of the group's subscriptions.
+   * @defaultValue the group's name, followed by `.dead`
+   */
+  readonly deadLetter?: string | undefined;
+  readonly id?: string | undefined;
+  /** The topic that they were published to. */
+  readonly topic?: string | undefined;
+  readonly key?: string | undefined;
+  /**
+   * The most letters, the oldest first.
+   * @defaultValue 100 for a list; all for a redrive
+   */
+  readonly limit?: number | undefined;
+}
+
+/** The operations on a group. A broker that lacks one rejects with `BROKER_UNSUPPORTED`. */
+export interface GroupAdmin<T extends object = Topics> {
+  /** Counts the messages of the topics that the group has not acknowledged. */
+  readonly lag: (topics: readonly (keyof T & string)[]) => Promise<number>;
+  /** Lists the dead letters that no subscription has taken, and leaves them where they are. */
+  readonly listDead: (filter?: DeadLetterFilter) => Promise<DeadLetter[]>;
+  /**
+   * Publishes dead letters to their topics again, with their ids and for this group alone, and returns how many. Each is
+   * removed once the broker has confirmed it. Letters in parts, and those whose payload was not JSON, stay.
+   */
+  readonly redrive: (filter?: DeadLetterFilter) => Promise<number>;
+  /**
+   * Ends the group's interest in the topics, and drops their messages that wait for it. Close its subscriptions to them in
+   * all processes first. Its dead letters stay: they are the group and the topic `<name>.dead`.
+   */
+  readonly remove: (topics: readonly (keyof T & string)[]) => Promise<void>;
+}
+
+/** What the operations need of their broker. */
+interface Owner {
+  readonly checkOpen: () => void;
+  /** The topics of the broker's own subscriptions of the group. */
+  readonly subscribed: () => readonly string[];
+}
+
+/** The header of a redriven message: the one group that it is meant for. */
+const REDRIVEN_HEADER = 'quorate-redriven-for';
+const VERDICT = 'dead-letter-';
+
+/** The delivery as a group is to handle it; nothing if it was redriven for another group. */
+export function forGroup(delivery: Delivery, group: string): Delivery | undefined {
+  if (!(REDRIVEN_HEADER in delivery.record.headers)) return delivery;
+  const { [REDRIVEN_HEADER]: meant, ...headers } = delivery.record.headers;
+  return meant === group ? { ...delivery, record: { ...delivery.record, headers } } : undefined;
+}
+
+/** The operations on one group of a driver. */
+export function groupAdmin<T extends object>(driver: BrokerDriver, group: string, owner: Owner): GroupAdmin<T> {
+  const unsupported = (what: string, advice = 'use the tools of its server'): BrokerError =>
+    new BrokerError('BROKER_UNSUPPORTED', `the adapter for ${driver.name} cannot ${what}; ${advice}`);
+
+  /** Calls `visit` for the letters that match, until it has returned true `limit` times, and returns how often it did. */
+  async function eachLetter(
+    filter: DeadLetterFilter,
+    defaultLimit: number,
+    visit: (record: BrokerRecord, remove: () => Promise<void>) => Promise<boolean> | boolean,
+  ): Promise<number> {
+    owner.checkOpen();
+    optionNames('filter', filter, { deadLetter: true, id: true, topic: true, key: true, limit: true });
+    const place = identifierOption('deadLetter', filter.deadLetter ?? `${group}.dead`);
+    const limit = filter.limit === undefined ? defaultLimit : integerOption('limit', filter.limit, { min: 1 });
+    if (driver.waiting === undefined || driver.lag === undefined)
+      throw unsupported('look at dead letters', `subscribe to the topic ${JSON.stringify(place)}`);
+    // A redriven message may fail again at once, and must not be met a second time.
+    let left = await driver.lag([place], place);
+    let count = 0;
+    for await (const { record, remove } of driver.waiting(place, place)) {
+      if (left-- === 0) break;
+      const { id, key, headers } = record;
+      const topic = headers[`${VERDICT}topic`];
+      if (topic === undefined || headers[`${VERDICT}group`] !== group) continue;
+      if ((filter.id ?? id) !== id || (filter.key ?? key) !== key || (filter.topic ?? topic) !== topic) continue;
+      if ((await visit({ ...record, topic }, remove)) && ++count === limit) break;
+    }
+    return count;
+  }
+
+  return {
+    async lag(topics) {
+      owner.checkOpen();
+      if (driver.lag === undefined) throw unsupported('count the messages of a group');
+      return driver.lag(topicsOption(topics), group);
+    },
+    async listDead(filter = {}) {
+      const letters: DeadLetter[] = [];
+      await eachLetter(filter, 100, (record) => {
+        letters.push({
+          ...record,
+          payload: parsePayload(record.payload).payload,
+          attempts: Number(record.headers[`${VERDICT}attempts`]),
+          reason: record.headers[`${VERDICT}reason`] ?? '',
+        });
+        return true;
+      });
+      return letters;
+    },
+    redrive: (filter = {}) =>
+      eachLetter(filter, Number.POSITIVE_INFINITY, async (record, remove) => {
+        if (['part', 'payload', 'origin'].some((name) => VERDICT + name in record.headers)) return false;
+        // Another group may take the topic while this one does not, and the message would be dropped.
+        await driver.declare([record.topic], group, true);
+        const own = Object.entries(record.headers).filter(([name]) => !name.startsWith(VERDICT));
+        const headers = { ...Object.fromEntries(own), [REDRIVEN_HEADER]: group };
+        const [outcome] = await driver.publish([{ ...record, headers }], new AbortController().signal);
+        if (outcome !== 'published')
+          throw typeof outcome === 'object' ? outcome.failed : new BrokerError('BROKER_REFUSED', `${driver.name} skipped the message`);
+        await remove();
+        return true;
+      }),
+    async remove(topics) {
+      owner.checkOpen();
+      const names = topicsOption(topics);
+      if (driver.remove === undefined) throw unsupported('remove a group');
+      const used = owner.subscribed().find((topic) => names.includes(topic));
+      if (used !== undefined)
+        throw new BrokerError(
+          'GROUP_IN_USE',
+          `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(used)}; close it first`,
+        );
+      await driver.remove(names, group);
+    },
+  };
+}

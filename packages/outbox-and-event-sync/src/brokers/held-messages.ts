@@ -1,0 +1,69 @@
+import type { BrokerRecord } from './contract.js';
+import { sizeOf } from './record-size.js';
+
+/** The messages of one key that a member holds. */
+interface Lane {
+  count: number;
+  bytes: number;
+}
+
+/** What a waiting message costs besides its own bytes, roughly: its promises and the client's objects. */
+const OVERHEAD_BYTES = 2_048;
+
+/**
+ * Counts what a member holds. Messages that wait behind a failing one of their key have a limit of their own, so they take
+ * no room from other keys. The failing ones do, or an outage would use up the attempts of every key.
+ */
+export class HeldMessages {
+  readonly #lanes = new Map<string, Lane>();
+  /** From a failure until the lane is empty: its backlog also takes time once the handler works again. */
+  readonly #blocked = new Map<string, Lane>();
+  #count = 0;
+  /** Called when a key has left {@link blockedKeys}. */
+  onUnblocked: (() => void) | undefined;
+
+  constructor(
+    readonly maxInFlight: number,
+    readonly maxBlockedBytes: number,
+  ) {}
+
+  /** The number of messages that may come now. */
+  get room(): number {
+    let [waiting, bytes] = [0, 0];
+    for (const lane of this.#blocked.values()) {
+      waiting += lane.count - 1;
+      bytes += lane.bytes;
+    }
+    const share = bytes <= this.maxBlockedBytes ? 1 : this.maxBlockedBytes / bytes;
+    return this.maxInFlight - this.#count + Math.floor(waiting * share);
+  }
+
+  /** The keys that have failed and still have messages here. */
+  blockedKeys(): string[] {
+    return [...this.#blocked.keys()];
+  }
+
+  /** Counts a message, until the returned function is called. */
+  add(record: BrokerRecord): () => void {
+    const { key } = record;
+    const bytes = sizeOf(record) + OVERHEAD_BYTES;
+    const lane = this.#lanes.get(key) ?? { count: 0, bytes: 0 };
+    this.#lanes.set(key, lane);
+    this.#count++;
+    lane.count++;
+    lane.bytes += bytes;
+    return () => {
+      this.#count--;
+      lane.bytes -= bytes;
+      if (--lane.count > 0) return;
+      this.#lanes.delete(key);
+      if (this.#blocked.delete(key)) this.onUnblocked?.();
+    };
+  }
+
+  /** Notes that a message of the key has failed, and that the others wait for it. */
+  block(key: string): void {
+    const lane = this.#lanes.get(key);
+    if (lane !== undefined) this.#blocked.set(key, lane);
+  }
+}

@@ -1,0 +1,124 @@
+// What is done to a stream and its groups without being a member.
+import { describeError } from '@quorate/runtime';
+import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
+import type { BrokerRecord } from '@quorate/outbox-and-event-sync';
+import { headersOf } from './headers.js';
+
+/** An entry of a stream. One that was trimmed has no fields. */
+export type Entry = readonly [id: string, fields: readonly string[] | null];
+
+const PAGE_ENTRIES = 500;
+
+/** In one step, because deleting a consumer also drops the entries that it has got meanwhile. */
+const FORGET_CONSUMERS = redisScript(`
+for _, fields in ipairs(redis.call('xinfo', 'CONSUMERS', KEYS[1], ARGV[1])) do
+  local one = {}
+  for at = 1, #fields, 2 do one[fields[at]] = fields[at + 1] end
+  if one.pending == 0 and (one.name == ARGV[3] or one.idle > tonumber(ARGV[2])) then
+    redis.call('xgroup', 'DELCONSUMER', KEYS[1], ARGV[1], one.name)
+  end
+end
+return 0`);
+
+/** Destroys a group, and the stream with its last one. */
+const DESTROY_GROUP = redisScript(`
+if redis.call('exists', KEYS[1]) == 0 or redis.call('xgroup', 'DESTROY', KEYS[1], ARGV[1]) == 0 then return 0 end
+if #redis.call('xinfo', 'GROUPS', KEYS[1]) == 0 then redis.call('del', KEYS[1]) end
+return 0`);
+
+/** Removes the consumers of a group that hold nothing, and have been idle for `idleMs` or are the one that is `leaving`. */
+export async function forgetConsumers(redis: RedisConnection, stream: string, group: string, idleMs: number, leaving = ''): Promise<void> {
+  await redis.run(FORGET_CONSUMERS, [stream], [group, Math.ceil(idleMs), leaving]);
+}
+
+/** Removes a group, and the entries that only it had not acknowledged. */
+export async function destroyGroup(redis: RedisConnection, stream: string, group: string): Promise<void> {
+  await redis.run(DESTROY_GROUP, [stream], [group]);
+  await trim(redis, stream);
+}
+
+/** Removes the entries that every group is done with. */
+export async function trim(redis: RedisConnection, stream: string): Promise<void> {
+  let oldest: string | undefined;
+  for (const [name, delivered] of await groupsOf(redis, stream)) {
+    const [, pending] = (await redis.command(['xpending', stream, name])) as [number, string | null];
+    oldest = lowerOf(pending ?? delivered, oldest);
+  }
+  if (oldest !== undefined) await redis.command(['xtrim', stream, 'MINID', oldest]);
+}
+
+/** The entries that a group has not acknowledged: those that are pending, then those that it has not read. */
+export async function* unacknowledged(redis: RedisConnection, stream: string, group: string): AsyncGenerator<Entry> {
+  const delivered = (await groupsOf(redis, stream)).get(group);
+  if (delivered === undefined) return;
+  for (let from = '-'; ; ) {
+    const page = (await redis.command(['xpending', stream, group, from, delivered, PAGE_ENTRIES])) as [id: string][];
+    for (const [id] of page) yield* (await redis.command(['xrange', stream, id, id])) as Entry[];
+    if (page.length < PAGE_ENTRIES) break;
+    from = `(${page.at(-1)?.[0] ?? ''}`;
+  }
+  for (let after: string | undefined = delivered; after !== undefined; ) {
+    const page = (await redis.command(['xrange', stream, `(${after}`, '+', 'COUNT', PAGE_ENTRIES])) as Entry[];
+    yield* page;
+    after = page.at(-1)?.[0];
+  }
+}
+
+/** Counts what a group has not acknowledged. Redis knows it from version 7 on, unless entries were deleted. */
+export async function lagOf(redis: RedisConnection, stream: string, group: string): Promise<number> {
+  const info = (await groupInfos(redis, stream)).find(({ name }) => name === group);
+  if (info === undefined) return 0;
+  if (info.lag !== undefined && info.lag !== null) return Number(info.pending) + Number(info.lag);
+  let count = 0;
+  for (const entries = unacknowledged(redis, stream, group); (await entries.next()).done !== true; ) count++;
+  return count;
+}
+
+interface GroupInfo {
+  readonly name: string;
+  readonly pending: number | string;
+  readonly 'last-delivered-id': string;
+  readonly lag?: number | string | null;
+}
+
+async function groupInfos(redis: RedisConnection, stream: string): Promise<GroupInfo[]> {
+  try {
+    const groups = (await redis.command(['xinfo', 'GROUPS', stream])) as string[][];
+    return groups.map((fields) => Object.fromEntries(pairs(fields)) as unknown as GroupInfo);
+  } catch (error) {
+    if (describeError(error).includes('no such key')) return [];
+    throw error;
+  }
+}
+
+/** The last id that each group has read. */
+async function groupsOf(redis: RedisConnection, stream: string): Promise<Map<string, string>> {
+  return new Map((await groupInfos(redis, stream)).map((info) => [info.name, info['last-delivered-id']]));
+}
+
+/** The message in the fields of an entry. */
+export function toRecord(topic: string, fields: readonly string[]): BrokerRecord {
+  const {
+    id = '',
+    key = id,
+    payload = '',
+    headers,
+    createdAt,
+  } = Object.fromEntries(pairs(fields)) as Partial<Record<string, string>>;
+  return { id, topic, key, payload, headers: headersOf(headers), createdAt: Number(createdAt ?? 0) };
+}
+
+/** Redis answers a table as a list of names and values. */
+export function pairs<T>(list: readonly T[]): [T, T][] {
+  return Array.from(
+    { length: list.length >> 1 },
+    (_, index) => [list[2 * index], list[2 * index + 1]] as [T, T],
+  );
+}
+
+/** The lower of two ids such as `1526919030474-55`, whose parts have 64 bits. */
+export function lowerOf(a: string, b = a): string {
+  const [aTime = '0', aCount = '0'] = a.split('-');
+  const [bTime = '0', bCount = '0'] = b.split('-');
+  return (aTime === bTime ? BigInt(aCount) < BigInt(bCount) : BigInt(aTime) < BigInt(bTime)) ? a : b;
+}

@@ -1,0 +1,130 @@
+import { type BackoffOptions, choiceOption, type ErrorReportOptions, functionOption, identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import { backoffOptions } from '@quorate/runtime/internal';
+import type { TopicMessage, Topics } from '../message.js';
+import type { PayloadSchema } from '../payload-schema.js';
+
+/** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
+export type ReceivedMessage<T extends object = Topics> = {
+  [K in keyof T & string]: Omit<TopicMessage<K, T[K]>, 'partition' | 'seq'>;
+}[keyof T & string];
+
+/**
+ * Handles one message, which is acknowledged when this resolves. `signal` aborts when the broker may have given the
+ * message to somebody else, and when the subscription closes and its time to drain is over.
+ */
+export type ConsumerHandler<T extends object = Topics> = (
+  message: ReceivedMessage<T>,
+  signal: AbortSignal,
+) => unknown;
+
+/** Options of a subscription. */
+export interface SubscribeOptions<T extends object = Topics> extends ErrorReportOptions {
+  /**
+   * The most handlers that run at a time. One that takes longer than a second frees its slot, and a free slot goes to
+   * the topic with the fewest handlers.
+   * @defaultValue 16
+   */
+  readonly concurrency?: number;
+  /**
+   * `key`: messages of a key are handled one after the other in the order in which they were published, and one process of
+   * the group receives while the others stand by; on Kafka they share the partitions. `none`:
+   * all processes share the work, in no order.
+   * @defaultValue 'key'
+   */
+  readonly orderBy?: 'key' | 'none';
+  /**
+   * How often and how soon a message is tried again. Attempts are counted by each process anew.
+   * @defaultValue 10 attempts, with full jitter below a bound that grows from 100 ms to 30 s
+   */
+  readonly retry?: BackoffOptions & { readonly attempts?: number };
+  /**
+   * The topic for messages that were given up. Read it with a subscription of its own. A letter that is too large for
+   * the broker comes in parts, with the header `dead-letter-part`.
+   * @defaultValue the group's name, followed by `.dead`
+   */
+  readonly deadLetter?: string;
+  /**
+   * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt,
+   * besides those that fit `maxBlockedBytes`.
+   * @defaultValue 16 times `concurrency`
+   */
+  readonly maxInFlight?: number;
+  /**
+   * The memory for messages that wait behind a failing one of their key, in bytes; each counts with 2 kB more than it has.
+   * Within it they take no room from other keys, as far as `capabilities.passesFailingKeys` says.
+   * @defaultValue 64 MiB; 0 if `maxInFlight` is given
+   */
+  readonly maxBlockedBytes?: number;
+  /** Checks payloads before a handler sees them. What does not fit becomes a dead letter at once. */
+  readonly schemas?: { readonly [K in keyof T & string]?: PayloadSchema<T[K]> };
+}
+
+/** Options with every default in place. */
+export interface SubscribeSettings {
+  readonly group: string;
+  readonly handler: (message: never, signal: AbortSignal) => unknown;
+  readonly concurrency: number;
+  readonly ordered: boolean;
+  readonly maxInFlight: number;
+  readonly maxBlockedBytes: number;
+  readonly attempts: number;
+  readonly growth: BackoffOptions;
+  readonly deadLetter: string;
+  readonly schemas: Readonly<Record<string, PayloadSchema | undefined>>;
+  readonly reporting: ErrorReportOptions;
+}
+
+const BLOCKED_BYTES = 2 ** 26;
+
+/** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
+export function subscribeSettings<T extends object>(
+  group: string,
+  handler: ConsumerHandler<T>,
+  options: SubscribeOptions<T>,
+): SubscribeSettings {
+  optionNames('options', options, {
+    concurrency: true,
+    orderBy: true,
+    retry: true,
+    deadLetter: true,
+    maxInFlight: true,
+    maxBlockedBytes: true,
+    schemas: true,
+    onError: true,
+    logger: true,
+  });
+  const concurrency = integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: 10_000 });
+  const attempts = options.retry?.attempts ?? 10;
+  return {
+    group,
+    handler: functionOption('handler', handler),
+    concurrency,
+    ordered: isOrdered(options.orderBy),
+    maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? 16 * concurrency, {
+      min: 1,
+      max: 65_535,
+    }),
+    maxBlockedBytes: integerOption('maxBlockedBytes', options.maxBlockedBytes ?? (options.maxInFlight === undefined ? BLOCKED_BYTES : 0), { min: 0 }),
+    attempts:
+      attempts === Number.POSITIVE_INFINITY
+        ? attempts
+        : integerOption('retry.attempts', attempts, { min: 1 }),
+    growth: backoffOptions(options.retry, { minMs: 100, maxMs: 30_000 }),
+    deadLetter: identifierOption('deadLetter', options.deadLetter ?? `${group}.dead`),
+    schemas: options.schemas ?? {},
+    reporting: { onError: options.onError, logger: options.logger },
+  };
+}
+
+/** Whether a group keeps the order of its keys, which is the default. */
+export function isOrdered(orderBy: SubscribeOptions['orderBy']): boolean {
+  return choiceOption('orderBy', orderBy ?? 'key', ['key', 'none']) === 'key';
+}
+
+/** Checks a list of topics, and drops repetitions. */
+export function topicsOption(topics: readonly string[]): readonly string[] {
+  if (!Array.isArray(topics) || topics.length === 0)
+    throw new InvalidOptionError('topics', topics, 'an array of at least one topic');
+  return [...new Set(topics.map((topic, index) => identifierOption(`topics[${index}]`, topic)))];
+}
+
