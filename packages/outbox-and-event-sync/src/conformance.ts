@@ -3,31 +3,18 @@
  *
  * @packageDocumentation
  */
-import { deadline, abortable, deferred, randomId, retry, systemRuntime } from '@quorate/runtime';
-import type { Broker, Message, ReceivedMessage, Subscription } from '@quorate/outbox-and-event-sync';
+import { abortable, deferred } from '@quorate/runtime';
+import type { ReceivedMessage, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
+import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './brokers/conformance-context.js';
+import { groupChecks } from './brokers/conformance-groups.js';
+
+export type { ConformancePlace };
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {
   describe(name: string, define: () => void): void;
   it(name: string, run: () => Promise<void>): void;
-}
-
-/** A broker's server under check. */
-export interface ConformancePlace {
-  /** A broker as another process would make it: it shares nothing with the others but the server. */
-  readonly open: () => Broker | Promise<Broker>;
-  /**
-   * Stops the server as a power failure would. Without it the checks of restarts are left out, which is right only for a
-   * broker that has no server.
-   */
-  readonly kill?: () => Promise<void>;
-  /** Starts the server again, with its data. */
-  readonly restart?: () => Promise<void>;
-  /** Cuts every connection to the server, as a network does. Without it that check is left out. */
-  readonly cut?: () => void;
-  /** Called after the check, when all brokers are closed. */
-  readonly close?: () => Promise<void>;
 }
 
 /** Options of {@link conformance}. */
@@ -54,103 +41,6 @@ export interface ConformanceOptions {
    */
   readonly timeoutMs?: number;
 }
-
-interface Check {
-  readonly name: string;
-  readonly fault?: 'cut' | 'kill';
-  readonly run: (context: Context) => Promise<void>;
-}
-
-/** The names and helpers of one check. */
-class Context {
-  readonly topic = `order.placed-${randomId(systemRuntime).slice(0, 8)}`;
-  readonly group = `mailer-${randomId(systemRuntime).slice(0, 8)}`;
-  readonly #brokers: Broker[] = [];
-  #count = 0;
-
-  constructor(
-    readonly place: ConformancePlace,
-    readonly timeoutMs: number,
-  ) {}
-
-  async open(): Promise<Broker> {
-    const broker = await this.place.open();
-    this.#brokers.push(broker);
-    return broker;
-  }
-
-  message(key: string, payload: unknown, more: Partial<Message> = {}): Message {
-    return {
-      id: `${this.topic}:${++this.#count}`,
-      topic: this.topic,
-      key,
-      payload,
-      headers: {},
-      createdAt: systemRuntime.now(),
-      attempts: 0,
-      partition: 0,
-      seq: this.#count,
-      ...more,
-    };
-  }
-
-  /** Publishes as a relay does: until the broker has taken each message. */
-  async publish(broker: Broker, ...messages: readonly Message[]): Promise<void> {
-    let left = messages;
-    await retry(
-      systemRuntime,
-      async () => {
-        const outcomes = await broker.publish(left, new AbortController().signal);
-        assert.equal(outcomes.length, left.length, 'publish must return one outcome per message');
-        left = left.filter((_, index) => outcomes[index] !== 'published');
-        assert.deepEqual(left, [], `${left.length} messages were not published`);
-      },
-      { attempts: Number.POSITIVE_INFINITY, minMs: 20, maxMs: 200 },
-    );
-  }
-
-  async within<T>(what: string, promise: Promise<T>): Promise<T> {
-    using limit = deadline(systemRuntime, this.timeoutMs, { what });
-    return await abortable(promise, limit.signal);
-  }
-
-  async end(): Promise<void> {
-    await Promise.all(this.#brokers.map((broker) => broker.close({ drainMs: 0 })));
-  }
-}
-
-/** Collects what a handler gets, and lets a check wait for it. */
-class Inbox {
-  readonly messages: ReceivedMessage[] = [];
-  #changed = deferred();
-
-  readonly add = (message: ReceivedMessage): void => {
-    this.messages.push(message);
-    this.#changed.resolve();
-  };
-
-  payloads(): unknown[] {
-    return this.messages.map(({ payload }) => payload);
-  }
-
-  async until(context: Context, done: () => boolean, what: string): Promise<void> {
-    const wait = async (): Promise<void> => {
-      while (!done()) {
-        this.#changed = deferred();
-        await this.#changed.promise;
-      }
-    };
-    await context.within(`${what} (got ${JSON.stringify(this.payloads()).slice(0, 300)})`, wait());
-  }
-
-  /** Waits until as many different messages are there. Copies do not count. */
-  count(context: Context, count: number): Promise<void> {
-    const ids = (): number => new Set(this.messages.map(({ id }) => id)).size;
-    return this.until(context, () => ids() >= count, `${count} messages`);
-  }
-}
-
-const QUICK = { minMs: 1, maxMs: 10 } as const;
 
 const checks: readonly Check[] = [
   {
@@ -469,7 +359,7 @@ const checks: readonly Check[] = [
 export function conformance(options: ConformanceOptions): void {
   const { name, runner, restarts = true, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
-    for (const check of checks) {
+    for (const check of [...checks, ...groupChecks]) {
       const alone = check.fault === 'kill';
       if (alone && !restarts) continue;
       runner.it(check.name, async () => {

@@ -1,3 +1,5 @@
+export { type BatchInbox, createBatchInbox } from './batch-inbox.js';
+export type { BatchHandler, BatchOptions } from './brokers/batches.js';
 export { type Broker, type BrokerOptions, createBroker, publishByKey } from './brokers/broker.js';
 export type {
   BrokerCapabilities,

@@ -14,7 +14,7 @@ local function advance(change)
   local text = string.format('%d', revision)
   redis.call('SET', counter, text)
   redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change), 'at', clock[1] .. '.' .. clock[2])
-  redis.call('PUBLISH', counter, text)
+  redis.pcall('PUBLISH', counter, text)
 end
 
 local expired = redis.call('ZRANGEBYSCORE', times, '-inf', now)

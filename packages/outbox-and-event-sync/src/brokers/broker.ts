@@ -20,11 +20,18 @@ import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';
 import { stringifyPayload } from '../payload-json.js';
 import type { PublishBatch } from '../publisher.js';
+import { batched, type BatchHandler, type BatchOptions } from './batches.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
 import { BrokerError } from './errors.js';
 import { type GroupAdmin, groupAdmin } from './group-admin.js';
 import { sizeOf } from './record-size.js';
-import { type ConsumerHandler, isOrdered, type SubscribeOptions, subscribeSettings, topicsOption } from './subscribe-options.js';
+import {
+  type ConsumerHandler,
+  isOrdered,
+  type SubscribeOptions,
+  subscribeSettings,
+  topicsOption,
+} from './subscribe-options.js';
 import { GroupSubscription, type Subscription } from './subscription.js';
 
 /** Options that every broker has. */
@@ -71,6 +78,16 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
     group: string,
     handler: ConsumerHandler<Pick<T, K>>,
     options?: SubscribeOptions<Pick<T, K>>,
+  ) => Promise<Subscription>;
+  /**
+   * Like `subscribe`, with a handler that gets the messages that are at hand together; in an ordered group at most one of
+   * each key. A batch that fails is halved and tried again, so only a message that fails alone uses up its attempts.
+   */
+  readonly subscribeBatch: <K extends keyof T & string>(
+    topics: readonly K[],
+    group: string,
+    handler: BatchHandler<Pick<T, K>>,
+    options?: BatchOptions<Pick<T, K>>,
   ) => Promise<Subscription>;
   /** Runs a group: its lag, its dead letters, its removal. Asks the server nothing until one of them is called. */
   readonly group: (name: string) => GroupAdmin<T>;
@@ -170,6 +187,8 @@ export function createBroker<T extends object = Topics>(
       }
       return subscription;
     },
+    subscribeBatch: async (topics, group, handler, batchOptions = {}) =>
+      broker.subscribe(topics, group, ...batched(handler, batchOptions)),
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,
@@ -185,7 +204,8 @@ export function createBroker<T extends object = Topics>(
 function checkSameTopics(driver: BrokerDriver, members: Iterable<Member>, { group, topics }: Member): void {
   for (const other of members) {
     if (other.group !== group) continue;
-    if (other.topics.length === topics.length && other.topics.every((topic) => topics.includes(topic))) continue;
+    if (other.topics.length === topics.length && other.topics.every((topic) => topics.includes(topic)))
+      continue;
     throw new BrokerError(
       'GROUP_TOPICS_DIFFER',
       `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(other.topics)}, and on ${driver.name} its ` +

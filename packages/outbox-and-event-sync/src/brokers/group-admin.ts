@@ -74,7 +74,11 @@ export function forGroup(delivery: Delivery, group: string): Delivery | undefine
 }
 
 /** The operations on one group of a driver. */
-export function groupAdmin<T extends object>(driver: BrokerDriver, group: string, owner: Owner): GroupAdmin<T> {
+export function groupAdmin<T extends object>(
+  driver: BrokerDriver,
+  group: string,
+  owner: Owner,
+): GroupAdmin<T> {
   const unsupported = (what: string, advice = 'use the tools of its server'): BrokerError =>
     new BrokerError('BROKER_UNSUPPORTED', `the adapter for ${driver.name} cannot ${what}; ${advice}`);
 
@@ -87,7 +91,8 @@ export function groupAdmin<T extends object>(driver: BrokerDriver, group: string
     owner.checkOpen();
     optionNames('filter', filter, { deadLetter: true, id: true, topic: true, key: true, limit: true });
     const place = identifierOption('deadLetter', filter.deadLetter ?? `${group}.dead`);
-    const limit = filter.limit === undefined ? defaultLimit : integerOption('limit', filter.limit, { min: 1 });
+    const limit =
+      filter.limit === undefined ? defaultLimit : integerOption('limit', filter.limit, { min: 1 });
     if (driver.waiting === undefined || driver.lag === undefined)
       throw unsupported('look at dead letters', `subscribe to the topic ${JSON.stringify(place)}`);
     // A redriven message may fail again at once, and must not be met a second time.
@@ -98,7 +103,8 @@ export function groupAdmin<T extends object>(driver: BrokerDriver, group: string
       const { id, key, headers } = record;
       const topic = headers[`${VERDICT}topic`];
       if (topic === undefined || headers[`${VERDICT}group`] !== group) continue;
-      if ((filter.id ?? id) !== id || (filter.key ?? key) !== key || (filter.topic ?? topic) !== topic) continue;
+      if ((filter.id ?? id) !== id || (filter.key ?? key) !== key || (filter.topic ?? topic) !== topic)
+        continue;
       if ((await visit({ ...record, topic }, remove)) && ++count === limit) break;
     }
     return count;
@@ -132,7 +138,9 @@ export function groupAdmin<T extends object>(driver: BrokerDriver, group: string
         const headers = { ...Object.fromEntries(own), [REDRIVEN_HEADER]: group };
         const [outcome] = await driver.publish([{ ...record, headers }], new AbortController().signal);
         if (outcome !== 'published')
-          throw typeof outcome === 'object' ? outcome.failed : new BrokerError('BROKER_REFUSED', `${driver.name} skipped the message`);
+          throw typeof outcome === 'object'
+            ? outcome.failed
+            : new BrokerError('BROKER_REFUSED', `${driver.name} skipped the message`);
         await remove();
         return true;
       }),

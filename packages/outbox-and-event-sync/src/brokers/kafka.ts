@@ -98,7 +98,12 @@ export function kafkaBroker<T extends object = Topics>(
   const underWay = new Set<Promise<unknown>>();
   const driver: BrokerDriver = {
     name: 'Kafka',
-    capabilities: { order: 'group', maxBytes: BATCH_BYTES - 4_096 },
+    capabilities: {
+      order: 'group',
+      maxBytes: BATCH_BYTES - 4_096,
+      mixedTopics: true,
+      passesFailingKeys: 'buffered',
+    },
     async publish(records, signal) {
       const outcomes = records.map((): PublishOutcome => 'skipped');
       const topics = [...new Set(records.map(({ topic }) => topic))];

@@ -2,7 +2,13 @@ import { type Deferred, deferred } from '@quorate/runtime';
 import type { PublishOutcome } from '../core/delivery.js';
 import type { Topics } from '../message.js';
 import { type Broker, type BrokerOptions, createBroker } from './broker.js';
-import type { BrokerDriver, BrokerRecord, ConsumeRequest, DriverConsumer, WaitingRecord } from './contract.js';
+import type {
+  BrokerDriver,
+  BrokerRecord,
+  ConsumeRequest,
+  DriverConsumer,
+  WaitingRecord,
+} from './contract.js';
 import { noSubscriber } from './errors.js';
 
 /** A message that waits for a group, or is with one of its members. */
@@ -28,7 +34,12 @@ export function memoryBroker<T extends object = Topics>(options: BrokerOptions =
 
 class MemoryDriver implements BrokerDriver {
   readonly name = 'the broker in memory';
-  readonly capabilities = { order: 'group', maxBytes: Number.POSITIVE_INFINITY, mixedTopics: true, passesFailingKeys: 'always' } as const;
+  readonly capabilities = {
+    order: 'group',
+    maxBytes: Number.POSITIVE_INFINITY,
+    mixedTopics: true,
+    passesFailingKeys: 'always',
+  } as const;
   readonly #groups = new Map<string, Group>();
 
   readonly publish: BrokerDriver['publish'] = (records) => {

@@ -151,7 +151,12 @@ class MqttDriver implements BrokerDriver {
     readonly settings: Settings,
   ) {
     this.#deadlines = new Deadlines(runtime);
-    this.capabilities = { order: 'group', maxBytes: settings.maxBytes - ENVELOPE_BYTES } as const;
+    this.capabilities = {
+      order: 'group',
+      maxBytes: settings.maxBytes - ENVELOPE_BYTES,
+      mixedTopics: false,
+      passesFailingKeys: 'window',
+    } as const;
   }
 
   readonly publish: BrokerDriver['publish'] = async (records) => {

@@ -18,9 +18,11 @@ import {
   type MemberPort,
   noSubscriber,
   publishByKey,
+  TopicLeases,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import { natsLease } from './nats-lease.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -37,6 +39,7 @@ export interface JetStreamMessage {
 /** The methods of the manager of `@nats-io/jetstream` that the broker calls. */
 export interface JetStreamAdmin {
   readonly streams: {
+    names?(subject: string): AsyncIterable<string>;
     info(stream: string): Promise<unknown>;
     add(config: Readonly<Record<string, unknown>> & { name: string }): Promise<unknown>;
     getMessage(
@@ -172,7 +175,12 @@ export function natsBroker<T extends object = Topics>(
 
   const driver: BrokerDriver = {
     name: 'NATS',
-    capabilities: { order: 'group', maxBytes: MAX_BYTES - 4_096 },
+    capabilities: {
+      order: 'group',
+      maxBytes: MAX_BYTES - 4_096,
+      mixedTopics: true,
+      passesFailingKeys: 'buffered',
+    },
     async publish(records) {
       const topics = new Set(records.map(({ topic }) => topic));
       const subjects = new Map([...topics].map((topic) => [topic, subjectOf(stream, topic)]));
@@ -229,9 +237,8 @@ export function natsBroker<T extends object = Topics>(
     const { topics, group, ordered, room, deliver } = request;
     /** Messages that are not acknowledged, by topic and number. */
     const held = new Map<string, Map<number, JetStreamMessage>>(topics.map((topic) => [topic, new Map()]));
-    const leaseSubject = subjectOf(leases, group);
-    /** The sequence number of our lease. */
-    let lease: number | undefined;
+    const record = natsLease({ client, admin, stream: leases, subjectIn: (name) => subjectOf(name, group) });
+    const topicLeases = new TopicLeases(record, topics, runtime);
     let heldUnder: AbortSignal | undefined;
     /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
     const delivered = new WeakSet<JetStreamMessage>();
@@ -278,38 +285,27 @@ export function natsBroker<T extends object = Topics>(
 
     return {
       advice: ADVICE,
-      async lease(token, forMs) {
-        const { streams } = await admin();
-        const last = await streams.getMessage(leases, { last_by_subj: leaseSubject }).catch(() => null);
-        const holder = last === null ? undefined : Buffer.from(last.data).toString();
-        const isOurs = holder === token && last?.seq === lease;
-        if (!isOurs && holder !== undefined && holder !== '') return false;
-        if (!isOurs && forMs === 0) return false;
-        try {
-          const answer = await client.publish(leaseSubject, forMs === 0 ? '' : token, {
-            expect: { lastSubjectSequence: last?.seq ?? 0 },
-          });
-          lease = (answer as { readonly seq: number }).seq;
-          return forMs > 0;
-        } catch (error) {
-          if (String(error).includes('wrong last sequence')) return false;
-          throw error;
-        }
-      },
+      lease: topicLeases.lease,
       async receive(open, signal, answered) {
         // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
         if (heldUnder !== signal) for (const own of held.values()) own.clear();
         heldUnder = signal;
         const ended = new AbortController();
         const any = AbortSignal.any([open, ended.signal]);
+        const readers = new Map<string, Promise<void>>();
         // The first failure ends the other topics.
-        await Promise.all(
-          topics.map((topic) =>
-            receiveTopic(topic, any, signal, answered).catch((error: unknown) => {
-              ended.abort(error);
-            }),
-          ),
-        );
+        const fail = (error: unknown): void => {
+          ended.abort(error);
+        };
+        const begin = (): void => {
+          for (const topic of ordered ? topicLeases.held : topics)
+            if (!readers.has(topic))
+              readers.set(topic, receiveTopic(topic, any, signal, answered).catch(fail));
+        };
+        // Another member may have some of the topics, until it leaves.
+        for (begin(); readers.size < topics.length && !any.aborted; begin())
+          await sleep(runtime, FETCH_MS / 4, { signal: any }).catch(() => undefined);
+        await Promise.all(readers.values());
         ended.signal.throwIfAborted();
       },
       async keep() {

@@ -143,11 +143,19 @@ export function postgresBroker<T extends object = Topics>(
       return Number(rows[0]?.count);
     },
     async *waiting(topic, group) {
-      for (let after: string | undefined = '0'; after !== undefined; ) {
-        const { rows }: { rows: readonly Row[] } = await db.query<Row>(sql['queue-waiting'], [group, topic, after, PAGE_ROWS]);
+      for (let after: string | undefined = '0'; after !== undefined;) {
+        const { rows }: { rows: readonly Row[] } = await db.query<Row>(sql['queue-waiting'], [
+          group,
+          topic,
+          after,
+          PAGE_ROWS,
+        ]);
         for (const row of rows) {
           const remove = async (): Promise<void> => {
-            await db.query('delete from queue_message where group_name = $1 and seq = $2::bigint', [group, row.seq]);
+            await db.query('delete from queue_message where group_name = $1 and seq = $2::bigint', [
+              group,
+              row.seq,
+            ]);
           };
           yield { record: toRecord(row), remove };
         }
@@ -219,12 +227,13 @@ export function postgresBroker<T extends object = Topics>(
           alarms.delete(alarm);
           alarm.ring();
         });
-        for (let freed = 0; !open.aborted; ) {
+        for (let freed = 0; !open.aborted;) {
           const most = await room();
           open.throwIfAborted();
           const own = ordered ? leases.held : topics;
           // Those of former members, and those whose answer was lost on its way to this one.
-          if (own.length !== freed) await db.query(sql['queue-free'], [group, own, [...held], ordered ? null : holder]);
+          if (own.length !== freed)
+            await db.query(sql['queue-free'], [group, own, [...held], ordered ? null : holder]);
           freed = own.length;
           const rows = await take(own, most);
           answered?.();

@@ -38,6 +38,7 @@ import {
   type Line,
   openLine,
 } from './rabbitmq-line.js';
+import { matchesBinding } from './rabbitmq-binding.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -128,7 +129,14 @@ type Layout = Required<Omit<RabbitmqBrokerOptions, keyof BrokerOptions>> & { rea
 
 class RabbitmqDriver implements BrokerDriver {
   readonly name = 'RabbitMQ';
-  readonly capabilities = { order: 'group', maxBytes: MAX_BYTES } as const;
+  readonly capabilities = {
+    order: 'group',
+    maxBytes: MAX_BYTES,
+    mixedTopics: false,
+    passesFailingKeys: 'window',
+  } as const;
+  readonly covers = (pattern: string, topic: string): boolean =>
+    this.layout.exchangeType === 'topic' && matchesBinding(pattern, topic);
   /** Messages that no queue wants, once for each copy. RabbitMQ returns a message just before it confirms it. */
   readonly #returned: AmqpMessage[] = [];
   readonly #underWay = new Set<Promise<unknown>>();

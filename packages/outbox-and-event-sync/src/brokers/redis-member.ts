@@ -1,7 +1,12 @@
 import { onAbort, randomId, type Runtime } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Redis, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
-import { type ConsumeRequest, type LeaseRecord, type MemberPort, TopicLeases } from '@quorate/outbox-and-event-sync';
+import {
+  type ConsumeRequest,
+  type LeaseRecord,
+  type MemberPort,
+  TopicLeases,
+} from '@quorate/outbox-and-event-sync';
 import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './redis-streams.js';
 
 /** The surroundings of a member of a group in Redis. */
@@ -68,7 +73,9 @@ export class RedisMember implements MemberPort {
   /** The streams that this member may read now. */
   #ownStreams(): string[] {
     const { streams, ordered } = this.#group;
-    return [...streams].filter(([, topic]) => !ordered || this.#leases.held.includes(topic)).map(([name]) => name);
+    return [...streams]
+      .filter(([, topic]) => !ordered || this.#leases.held.includes(topic))
+      .map(([name]) => name);
   }
 
   /** Reads first what a former member has left behind, then what is new. */
@@ -189,7 +196,9 @@ export class RedisMember implements MemberPort {
     const { control, group, ordered, leaseMs, failed } = this.#group;
     for (const [stream, ids] of this.#held) {
       if (!ordered) await this.#setIdle(stream, this.#name, [...ids], 0, signal);
-      trim(control, stream).then(() => forgetConsumers(control, stream, group, leaseMs)).catch(failed);
+      trim(control, stream)
+        .then(() => forgetConsumers(control, stream, group, leaseMs))
+        .catch(failed);
     }
   };
 
@@ -236,4 +245,3 @@ function byStream(answer: readonly unknown[]): [stream: string, entries: Entry[]
   const isFlat = typeof answer[0] === 'string';
   return (isFlat ? pairs<unknown>(answer) : answer) as [stream: string, entries: Entry[]][];
 }
-

@@ -27,7 +27,13 @@ if #redis.call('xinfo', 'GROUPS', KEYS[1]) == 0 then redis.call('del', KEYS[1]) 
 return 0`);
 
 /** Removes the consumers of a group that hold nothing, and have been idle for `idleMs` or are the one that is `leaving`. */
-export async function forgetConsumers(redis: RedisConnection, stream: string, group: string, idleMs: number, leaving = ''): Promise<void> {
+export async function forgetConsumers(
+  redis: RedisConnection,
+  stream: string,
+  group: string,
+  idleMs: number,
+  leaving = '',
+): Promise<void> {
   await redis.run(FORGET_CONSUMERS, [stream], [group, Math.ceil(idleMs), leaving]);
 }
 
@@ -48,17 +54,30 @@ export async function trim(redis: RedisConnection, stream: string): Promise<void
 }
 
 /** The entries that a group has not acknowledged: those that are pending, then those that it has not read. */
-export async function* unacknowledged(redis: RedisConnection, stream: string, group: string): AsyncGenerator<Entry> {
+export async function* unacknowledged(
+  redis: RedisConnection,
+  stream: string,
+  group: string,
+): AsyncGenerator<Entry> {
   const delivered = (await groupsOf(redis, stream)).get(group);
   if (delivered === undefined) return;
-  for (let from = '-'; ; ) {
-    const page = (await redis.command(['xpending', stream, group, from, delivered, PAGE_ENTRIES])) as [id: string][];
+  for (let from = '-'; ;) {
+    const page = (await redis.command(['xpending', stream, group, from, delivered, PAGE_ENTRIES])) as [
+      id: string,
+    ][];
     for (const [id] of page) yield* (await redis.command(['xrange', stream, id, id])) as Entry[];
     if (page.length < PAGE_ENTRIES) break;
     from = `(${page.at(-1)?.[0] ?? ''}`;
   }
-  for (let after: string | undefined = delivered; after !== undefined; ) {
-    const page = (await redis.command(['xrange', stream, `(${after}`, '+', 'COUNT', PAGE_ENTRIES])) as Entry[];
+  for (let after: string | undefined = delivered; after !== undefined;) {
+    const page = (await redis.command([
+      'xrange',
+      stream,
+      `(${after}`,
+      '+',
+      'COUNT',
+      PAGE_ENTRIES,
+    ])) as Entry[];
     yield* page;
     after = page.at(-1)?.[0];
   }
@@ -70,7 +89,7 @@ export async function lagOf(redis: RedisConnection, stream: string, group: strin
   if (info === undefined) return 0;
   if (info.lag !== undefined && info.lag !== null) return Number(info.pending) + Number(info.lag);
   let count = 0;
-  for (const entries = unacknowledged(redis, stream, group); (await entries.next()).done !== true; ) count++;
+  for (const entries = unacknowledged(redis, stream, group); (await entries.next()).done !== true;) count++;
   return count;
 }
 

@@ -85,7 +85,12 @@ export function redisBroker<T extends object = Topics>(
 
 class RedisDriver implements BrokerDriver {
   readonly name = 'Redis';
-  readonly capabilities = { order: 'group', maxBytes: MAX_BYTES, mixedTopics: true, passesFailingKeys: 'buffered' } as const;
+  readonly capabilities = {
+    order: 'group',
+    maxBytes: MAX_BYTES,
+    mixedTopics: true,
+    passesFailingKeys: 'buffered',
+  } as const;
   readonly #publisher: RedisConnection;
   readonly #control: RedisConnection;
 
@@ -166,7 +171,10 @@ class RedisDriver implements BrokerDriver {
     for await (const [id, fields] of unacknowledged(this.#control, stream, group)) {
       // An entry that the group has not read cannot be acknowledged.
       const remove = async (): Promise<void> => {
-        await this.#control.multi([['xack', stream, group, id], ['xdel', stream, id]]);
+        await this.#control.multi([
+          ['xack', stream, group, id],
+          ['xdel', stream, id],
+        ]);
       };
       if (fields !== null) yield { record: toRecord(topic, fields), remove };
     }

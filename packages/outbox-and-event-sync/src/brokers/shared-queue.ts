@@ -1,7 +1,13 @@
 // Where a group has one queue for all its topics, a member also gets those that only other members have, as during a
 // deployment. It leaves the group for a moment, so that the messages go to another member in their order.
 import { type BackoffOptions, deferred, type Health, retry, type Runtime, sleep } from '@quorate/runtime';
-import { backoffDelayMs, describeValue, HealthTracker, settleWithin, worstHealth } from '@quorate/runtime/internal';
+import {
+  backoffDelayMs,
+  describeValue,
+  HealthTracker,
+  settleWithin,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { BrokerDriver, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 
@@ -140,7 +146,8 @@ export class SharedQueueConsumer implements DriverConsumer {
     this.#forgetLost();
     if (this.#own.size === 0) return;
     this.#drained = deferred();
-    if (!this.#stopping.signal.aborted) await settleWithin(this.options.runtime, DRAIN_MS, this.#drained.promise);
+    if (!this.#stopping.signal.aborted)
+      await settleWithin(this.options.runtime, DRAIN_MS, this.#drained.promise);
   }
 
   #countReturns(): void {

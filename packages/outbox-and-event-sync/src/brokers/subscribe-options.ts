@@ -1,4 +1,13 @@
-import { type BackoffOptions, choiceOption, type ErrorReportOptions, functionOption, identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import {
+  type BackoffOptions,
+  choiceOption,
+  type ErrorReportOptions,
+  functionOption,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+} from '@quorate/runtime';
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
 import type { PayloadSchema } from '../payload-schema.js';
@@ -52,7 +61,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   /**
    * The memory for messages that wait behind a failing one of their key, in bytes; each counts with 2 kB more than it has.
    * Within it they take no room from other keys, as far as `capabilities.passesFailingKeys` says.
-   * @defaultValue 64 MiB; 0 if `maxInFlight` is given
+   * @defaultValue 64 MiB
    */
   readonly maxBlockedBytes?: number;
   /** Checks payloads before a handler sees them. What does not fit becomes a dead letter at once. */
@@ -104,7 +113,7 @@ export function subscribeSettings<T extends object>(
       min: 1,
       max: 65_535,
     }),
-    maxBlockedBytes: integerOption('maxBlockedBytes', options.maxBlockedBytes ?? (options.maxInFlight === undefined ? BLOCKED_BYTES : 0), { min: 0 }),
+    maxBlockedBytes: integerOption('maxBlockedBytes', options.maxBlockedBytes ?? BLOCKED_BYTES, { min: 0 }),
     attempts:
       attempts === Number.POSITIVE_INFINITY
         ? attempts
@@ -127,4 +136,3 @@ export function topicsOption(topics: readonly string[]): readonly string[] {
     throw new InvalidOptionError('topics', topics, 'an array of at least one topic');
   return [...new Set(topics.map((topic, index) => identifierOption(`topics[${index}]`, topic)))];
 }
-

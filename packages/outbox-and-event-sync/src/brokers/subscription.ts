@@ -118,8 +118,8 @@ export class GroupSubscription implements Subscription {
       room: () => this.#room(),
       blockedKeys: () => this.#held.blockedKeys(),
       onUnblocked: (wake) => {
- this.#held.onUnblocked = wake;
- },
+        this.#held.onUnblocked = wake;
+      },
       deliver: (delivery) => {
         this.#accept(delivery);
       },
@@ -132,7 +132,12 @@ export class GroupSubscription implements Subscription {
     };
     const refuse = this.#accept.bind(this);
     this.#consumer = await (this.#driver.capabilities.mixedTopics === false
-      ? new SharedQueueConsumer(this.#driver, request, { runtime: this.#runtime, attempts, growth, refuse }).start()
+      ? new SharedQueueConsumer(this.#driver, request, {
+          runtime: this.#runtime,
+          attempts,
+          growth,
+          refuse,
+        }).start()
       : this.#driver.consume(request));
   }
 
@@ -205,7 +210,11 @@ export class GroupSubscription implements Subscription {
   }
 
   /** The life of one message: its turn, its attempts, its acknowledgement. Never rejects. */
-  async #take(delivery: Delivery, predecessor: Promise<void> | undefined, refusal: UnusableMessageError | undefined): Promise<void> {
+  async #take(
+    delivery: Delivery,
+    predecessor: Promise<void> | undefined,
+    refusal: UnusableMessageError | undefined,
+  ): Promise<void> {
     await predecessor;
     try {
       const own = forGroup(delivery, this.#settings.group);

@@ -83,6 +83,8 @@ export class TopicLeases {
         return [token, seen?.renewal === renewal ? seen : { renewal, atMs: nowMs }];
       }),
     );
-    return others.filter(({ token, leaseMs }) => askedAtMs - (this.#seen.get(token)?.atMs ?? nowMs) < leaseMs);
+    return others.filter(
+      ({ token, leaseMs }) => askedAtMs - (this.#seen.get(token)?.atMs ?? nowMs) < leaseMs,
+    );
   }
 }

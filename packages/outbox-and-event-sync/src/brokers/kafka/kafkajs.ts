@@ -1,4 +1,5 @@
 // KafkaJS, and Confluent's client, which has the same calls and takes its settings in other places.
+import { assignerBySubscription } from './assigner.js';
 import {
   ALL_REPLICAS,
   FETCH_WAIT_MS,
@@ -46,6 +47,7 @@ export function kafkajsClient(kafka: KafkaFactory): KafkaClient {
     member(request) {
       const consumer = kafka.consumer({
         ...groupSettings(request),
+        partitionAssigners: [assignerBySubscription],
         // A restart by the client would go on after `leave`.
         retry: { restartOnFailure: () => Promise.resolve(false) },
       } as never) as Consumer;

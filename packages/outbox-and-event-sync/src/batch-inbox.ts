@@ -1,0 +1,157 @@
+import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@quorate/sql';
+import {
+  databaseOption,
+  DIALECTS,
+  transactionOption,
+  withSchema,
+  workLimits,
+  type WorkLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
+import type { InboxOptions } from './inbox.js';
+import { gapCheck, identify, type InboxMessage, type KeySequence } from './key-gaps.js';
+
+/** Lets each message of a batch take effect once. It shares its marks with the `createInbox` of the same consumer. */
+export interface BatchInbox {
+  /**
+   * Marks the messages (or ids) in one statement, and runs `work` with those that the consumer has not taken before, in their
+   * order, as part of `tx`. Returns them; if there are none, `work` is not called. When it throws, the marks and its writes
+   * are undone. No result is kept for duplicates. At most 10,000 messages.
+   */
+  once<M extends string | InboxMessage>(
+    tx: SqlTransaction<Dialect>,
+    messages: readonly M[],
+    work: (fresh: readonly M[]) => unknown,
+  ): Promise<readonly M[]>;
+  /** Like {@link BatchInbox.once}, in a transaction of its own, with the limits of `Inbox.transaction`. */
+  transaction<M extends string | InboxMessage, D extends Dialect>(
+    db: SqlDatabase<D>,
+    messages: readonly M[],
+    work: (tx: SqlTransaction<D>, fresh: readonly M[]) => unknown,
+    options?: TransactionOptions,
+  ): Promise<readonly M[]>;
+}
+
+/** Three parameters for each stay below the limits of all databases. */
+const MAX_MESSAGES = 10_000;
+
+/** An inbox for batches, over the tables of `inboxSchema`. Prune its marks with `createInbox`. */
+export function createBatchInbox(options: InboxOptions): BatchInbox {
+  optionNames('options', options, { consumer: true, onGap: true });
+  const checkGap = gapCheck(options.onGap);
+  const consumer = identifierOption('consumer', options.consumer);
+
+  /** Marks the messages, and returns the new ones. The caller undoes it if anything throws. */
+  async function take<M extends string | InboxMessage>(
+    tx: SqlTransaction<Dialect>,
+    messages: readonly M[],
+  ): Promise<M[]> {
+    if (!Array.isArray(messages) || messages.length > MAX_MESSAGES)
+      throw new InvalidOptionError('messages', messages, `an array of at most ${MAX_MESSAGES} messages`);
+    const batch = (messages as readonly M[]).map((message) => ({ message, ...identify(message) }));
+    if (batch.length === 0) return [];
+    // In one order, so that two batches that overlap cannot deadlock.
+    const marked = await mark(tx, consumer, [...new Set(batch.map(({ id }) => id))].sort());
+    const fresh = batch.filter(({ id }) => marked.delete(id));
+    await advance(
+      tx,
+      fresh.flatMap(({ sequence }) => sequence ?? []),
+    );
+    return fresh.map(({ message }) => message);
+  }
+
+  /** Checks numbered messages for gaps, and stores the highest number of each series. */
+  async function advance(tx: SqlTransaction<Dialect>, sequences: readonly KeySequence[]): Promise<void> {
+    const names = [...new Set(sequences.map(({ series }) => series))].sort();
+    if (names.length === 0) return;
+    const { dialect } = tx;
+    const { rows } = await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
+      `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
+      [consumer, ...names],
+    );
+    const last = new Map(rows.map((row) => [Buffer.from(row.series).toString(), Number(row.last_number)]));
+    for (const sequence of sequences) {
+      const before = last.get(sequence.series) ?? 0;
+      await checkGap(sequence, before);
+      last.set(sequence.series, Math.max(before, sequence.number));
+    }
+    const ifHigher =
+      dialect === 'mysql'
+        ? 'on duplicate key update last_number = greatest(last_number, values(last_number))'
+        : 'on conflict (consumer, series) do update set last_number = excluded.last_number where inbox_series.last_number < excluded.last_number';
+    await tx.query(
+      `insert into inbox_series (consumer, series, last_number) values ${tuples(dialect, names.length, 3)} ${ifHigher}`,
+      names.flatMap((series) => [consumer, series, last.get(series)]),
+    );
+  }
+
+  async function run<M extends string | InboxMessage>(
+    tx: SqlTransaction<Dialect>,
+    messages: readonly M[],
+    work: (fresh: readonly M[]) => unknown,
+  ): Promise<readonly M[]> {
+    const fresh = await withSchema('inboxSchema', () => take(tx, messages));
+    if (fresh.length > 0) await work(fresh);
+    return fresh;
+  }
+
+  return {
+    async once(tx, messages, work) {
+      transactionOption('tx', tx, ...DIALECTS);
+      return tx.savepoint(() => run(tx, messages, work));
+    },
+    async transaction(db, messages, work, transactionOptions = {}) {
+      databaseOption('db', db, ...DIALECTS);
+      const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
+      return workTransaction(db, limits, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
+    },
+  };
+}
+
+/** Thrown to undo an insert of MySQL that does not tell which of its rows were new. */
+const MIXED = new Error('some of the messages were marked before');
+
+/** Inserts the marks that are missing, and returns their ids. */
+async function mark(
+  tx: SqlTransaction<Dialect>,
+  consumer: string,
+  ids: readonly string[],
+): Promise<Set<string>> {
+  const { dialect } = tx;
+  const into = `into inbox_seen (consumer, message_id) values ${tuples(dialect, ids.length, 2)}`;
+  const values = ids.flatMap((id) => [consumer, id]);
+  if (dialect !== 'mysql') {
+    const { rows } = await tx.query<{ message_id: string }>(
+      `insert ${into} on conflict do nothing returning message_id`,
+      values,
+    );
+    return new Set(rows.map((row) => row.message_id));
+  }
+  const insert = async (): Promise<Set<string>> => {
+    const { rowCount } = await tx.query(`insert ignore ${into}`, values);
+    if (rowCount > 0 && rowCount < ids.length) throw MIXED;
+    return new Set(rowCount === 0 ? [] : ids);
+  };
+  try {
+    return await (ids.length === 1 ? insert() : tx.savepoint(insert));
+  } catch (error) {
+    if (error !== MIXED) throw error;
+    const middle = ids.length >> 1;
+    const first = await mark(tx, consumer, ids.slice(0, middle));
+    return new Set([...first, ...(await mark(tx, consumer, ids.slice(middle)))]);
+  }
+}
+
+/** The placeholders of `count` parameters, of which the first has the number `from`. */
+function marks(dialect: Dialect, from: number, count: number): string {
+  return Array.from({ length: count }, (_, at) => (dialect === 'postgres' ? `$${from + at}` : '?')).join(
+    ', ',
+  );
+}
+
+function tuples(dialect: Dialect, rows: number, columns: number): string {
+  return Array.from({ length: rows }, (_, row) => `(${marks(dialect, row * columns + 1, columns)})`).join(
+    ', ',
+  );
+}

@@ -1,0 +1,106 @@
+import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
+import type { Topics } from '../message.js';
+import type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './subscribe-options.js';
+
+/** Handles several messages, which are acknowledged when this resolves. `signal` aborts with that of any of them. */
+export type BatchHandler<T extends object = Topics> = (
+  messages: readonly ReceivedMessage<T>[],
+  signal: AbortSignal,
+) => unknown;
+
+/** Options of a subscription that handles batches. */
+export interface BatchOptions<T extends object = Topics> extends Omit<
+  SubscribeOptions<T>,
+  'concurrency' | 'maxInFlight'
+> {
+  /**
+   * The most messages in a batch. A batch never waits to become full.
+   * @defaultValue 100
+   */
+  readonly maxBatch?: number;
+  /**
+   * The most batches that are handled at a time.
+   * @defaultValue 4
+   */
+  readonly concurrency?: number;
+  /**
+   * The most messages that are held and not acknowledged.
+   * @defaultValue twice `concurrency` times `maxBatch`
+   */
+  readonly maxInFlight?: number;
+}
+
+interface Member<T extends object> {
+  readonly message: ReceivedMessage<T>;
+  readonly signal: AbortSignal;
+  readonly done: Deferred<void>;
+}
+
+/** The most handlers that a subscription runs at a time. */
+const MAX_MESSAGES = 10_000;
+
+/**
+ * Turns a handler of batches into one of messages, with the options for it. Order, attempts and dead letters remain those of
+ * single messages: the next of a key begins when the last has ended, so a batch has at most one of each.
+ */
+export function batched<T extends object>(
+  handler: BatchHandler<T>,
+  { maxBatch = 100, concurrency = 4, ...options }: BatchOptions<T>,
+): [ConsumerHandler<T>, SubscribeOptions<T>] {
+  functionOption('handler', handler);
+  integerOption('concurrency', concurrency, { min: 1, max: MAX_MESSAGES });
+  integerOption('maxBatch', maxBatch, { min: 1, max: Math.floor(MAX_MESSAGES / concurrency) });
+  const waiting: Member<T>[] = [];
+  let running = 0;
+  let isPlanned = false;
+
+  /** Halves a batch that fails, so that only the messages that fail alone use up an attempt. Never rejects. */
+  async function run(batch: readonly Member<T>[]): Promise<void> {
+    for (const { signal, done } of batch) if (signal.aborted) done.reject(signal.reason);
+    const members = batch.filter(({ signal }) => !signal.aborted);
+    if (members.length === 0) return;
+    try {
+      await call(members);
+      for (const { done } of members) done.resolve();
+    } catch (error) {
+      if (members.length === 1) members[0]?.done.reject(error);
+      else for (const half of halves(members)) await run(half);
+    }
+  }
+
+  async function call(members: readonly Member<T>[]): Promise<void> {
+    using any = linkSignals(...members.map(({ signal }) => signal));
+    await handler(
+      members.map(({ message }) => message),
+      any.signal,
+    );
+  }
+
+  function plan(): void {
+    if (isPlanned || waiting.length === 0) return;
+    isPlanned = true;
+    // Messages that arrive together begin within one turn of the event loop.
+    setImmediate(() => {
+      isPlanned = false;
+      for (; running < concurrency && waiting.length > 0; running++)
+        void run(waiting.splice(0, maxBatch)).then(() => {
+          running--;
+          plan();
+        });
+    });
+  }
+
+  const join: ConsumerHandler<T> = (message, signal) => {
+    const done = deferred();
+    waiting.push({ message, signal, done });
+    plan();
+    return done.promise;
+  };
+  const messages = concurrency * maxBatch;
+  return [join, { ...options, concurrency: messages, maxInFlight: options.maxInFlight ?? 2 * messages }];
+}
+
+function halves<M>(list: readonly M[]): (readonly M[])[] {
+  const middle = list.length >> 1;
+  return [list.slice(0, middle), list.slice(middle)];
+}

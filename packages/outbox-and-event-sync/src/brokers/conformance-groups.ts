@@ -1,0 +1,235 @@
+// The checks of what happens between the members of a group, and of running one.
+import { errorCode, retry, systemRuntime } from '@quorate/runtime';
+import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
+import { strict as assert } from 'node:assert';
+import { type Check, type Context, Inbox, QUICK } from './conformance-context.js';
+
+const QUIET = { onError: () => undefined } as const;
+
+const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
+
+/** The payloads of a key, without copies. */
+const firstsOf = (inbox: Inbox, key: string): unknown[] => [
+  ...new Set(inbox.messages.filter((message) => message.key === key).map(({ payload }) => payload)),
+];
+
+/** Repeats an assertion until it holds. */
+async function eventually(context: Context, check: () => Promise<void>): Promise<void> {
+  await retry(systemRuntime, check, { attempts: context.timeoutMs / 50, minMs: 50, maxMs: 100 });
+}
+
+/** Whether the broker has an operation; one that has not must say so. */
+async function isSupported(call: Promise<unknown>): Promise<boolean> {
+  try {
+    await call;
+    return true;
+  } catch (error) {
+    if (errorCode(error) !== 'BROKER_UNSUPPORTED') throw error;
+    return false;
+  }
+}
+
+/** Checks for {@link conformance}. */
+export const groupChecks: readonly Check[] = [
+  {
+    name: 'gives each subscription of a group its own topics, or refuses the second',
+    async run(context) {
+      const { topic, group } = context;
+      const other = `${topic}-other`;
+      const broker = await context.open();
+      const [first, second] = [new Inbox(), new Inbox()];
+      await broker.subscribe([topic], group, first.add);
+      const subscribed = broker.subscribe([other], group, second.add);
+      if (broker.capabilities.mixedTopics === false) {
+        await assert.rejects(subscribed, { code: 'GROUP_TOPICS_DIFFER' });
+        return;
+      }
+      await subscribed;
+      await context.publish(
+        broker,
+        context.message('a', 'second', { topic: other }),
+        context.message('a', 'first'),
+      );
+      await first.count(context, 1);
+      await second.count(context, 1);
+      assert.deepEqual([first.payloads(), second.payloads()], [['first'], ['second']]);
+    },
+  },
+  {
+    name: 'brings a new topic to the member that has it, in order, while an older member runs',
+    async run(context) {
+      const { topic, group } = context;
+      const added = `${topic}-added`;
+      const all = new Inbox();
+      const older = new Inbox();
+      const handleOlder = (message: ReceivedMessage): void => {
+        older.add(message);
+        all.add(message);
+      };
+      const patient = { ...QUIET, retry: { attempts: Number.POSITIVE_INFINITY, maxMs: 200 } };
+      await (await context.open()).subscribe([topic], group, handleOlder, patient);
+      const publisher = await context.open();
+      await context.publish(publisher, context.message('old', 0));
+      await all.count(context, 1);
+      await (await context.open()).subscribe([topic, added], group, all.add, patient);
+      await context.publish(
+        publisher,
+        ...range(10).flatMap((n) => [
+          context.message('new', n, { topic: added }),
+          context.message('old', n + 1),
+        ]),
+      );
+      await all.count(context, 21);
+      assert.deepEqual(firstsOf(older, 'new'), [], 'a handler got a topic that it did not subscribe to');
+      assert.deepEqual([firstsOf(all, 'old'), firstsOf(all, 'new')], [range(11), range(10)]);
+    },
+  },
+  {
+    name: 'keeps the messages of a topic that no member has any more',
+    async run(context) {
+      const { topic, group } = context;
+      const retired = `${topic}-retired`;
+      const broker = await context.open();
+      await broker.declare([topic, retired], group);
+      await context.publish(
+        broker,
+        context.message('a', 'retired', { topic: retired }),
+        context.message('b', 'own'),
+      );
+      const [inbox, kept] = [new Inbox(), new Inbox()];
+      await broker.subscribe([topic], group, inbox.add, { ...QUIET, retry: { ...QUICK, attempts: 1 } });
+      await inbox.count(context, 1);
+      // One queue cannot keep them for ever without stopping the other topics.
+      if (broker.capabilities.mixedTopics === false)
+        await broker.subscribe([`${group}.dead`], `${group}.dead`, kept.add);
+      else await broker.subscribe([retired], group, kept.add);
+      await kept.count(context, 1);
+      assert.deepEqual([[...new Set(inbox.payloads())], kept.payloads()], [['own'], ['retired']]);
+    },
+  },
+  {
+    name: 'lets other keys pass a failing one with a long backlog, as far as its capabilities say',
+    async run(context) {
+      const { topic, group } = context;
+      const broker = await context.open();
+      const { passesFailingKeys = 'window' } = broker.capabilities;
+      const backlog = passesFailingKeys === 'window' ? 10 : 100;
+      const inbox = new Inbox();
+      let mostHeld = 0;
+      await broker.declare([topic], group);
+      await context.publish(broker, ...range(backlog).map((n) => context.message('bad', n)));
+      await context.publish(broker, ...range(5).map((n) => context.message(`good${n}`, n)));
+      const subscription = await broker.subscribe(
+        [topic],
+        group,
+        (message) => {
+          if (message.key === 'bad' && inbox.messages.length < 5) throw new Error('not yet');
+          inbox.add(message);
+        },
+        { ...QUIET, maxInFlight: 16, retry: { ...QUICK, attempts: Number.POSITIVE_INFINITY } },
+      );
+      await inbox.until(
+        context,
+        () => {
+          mostHeld = Math.max(mostHeld, subscription.inFlight);
+          return inbox.messages.length >= backlog + 5;
+        },
+        'all messages',
+      );
+      assert.deepEqual(firstsOf(inbox, 'bad'), range(backlog));
+      if (passesFailingKeys === 'always') assert.ok(mostHeld <= 32, `it held ${mostHeld} messages`);
+    },
+  },
+  {
+    name: 'hands over batches in the order of their keys, and gives up only the message that fails',
+    async run(context) {
+      const { topic, group } = context;
+      const broker = await context.open();
+      await broker.declare([topic], group);
+      const good = range(30).map((n) => context.message(`k${n % 10}`, Math.floor(n / 10)));
+      await context.publish(broker, context.message('bad', 'bad'), ...good);
+      const [inbox, dead] = [new Inbox(), new Inbox()];
+      const sizes: number[] = [];
+      await broker.subscribeBatch(
+        [topic],
+        group,
+        (messages) => {
+          sizes.push(messages.length);
+          if (messages.some(({ key }) => key === 'bad')) throw new Error('refused');
+          for (const message of messages) inbox.add(message);
+        },
+        { ...QUIET, maxBatch: 8, retry: { attempts: 1 } },
+      );
+      await broker.subscribe([`${group}.dead`], `${group}.dead`, dead.add);
+      await inbox.count(context, 30);
+      await dead.count(context, 1);
+      for (const n of range(10)) assert.deepEqual(firstsOf(inbox, `k${n}`), range(3));
+      assert.deepEqual(dead.payloads(), ['bad']);
+      assert.ok(Math.max(...sizes) <= 8, `batches had ${sizes.join(', ')} messages`);
+    },
+  },
+  {
+    name: 'counts what waits for a group, and removes it without touching another, or says that it cannot',
+    async run(context) {
+      const { topic, group } = context;
+      const broker = await context.open();
+      const [retired, staying] = [broker.group(`${group}-retired`), broker.group(group)];
+      await broker.declare([topic], `${group}-retired`);
+      await broker.declare([topic], group);
+      if (!(await isSupported(retired.lag([topic])))) return;
+      await context.publish(broker, ...range(3).map((n) => context.message('a', n)));
+      const lags = (expected: readonly number[]): Promise<void> =>
+        eventually(context, async () => {
+          assert.deepEqual([await retired.lag([topic]), await staying.lag([topic])], expected);
+        });
+      await lags([3, 3]);
+      if (!(await isSupported(retired.remove([topic])))) return;
+      await retired.remove([topic]);
+      await context.publish(broker, context.message('a', 3));
+      await lags([0, 4]);
+      const inbox = new Inbox();
+      await broker.subscribe([topic], group, inbox.add);
+      await assert.rejects(staying.remove([topic]), { code: 'GROUP_IN_USE' });
+      await inbox.count(context, 4);
+      await lags([0, 0]);
+    },
+  },
+  {
+    name: 'lists dead letters, and redrives them to their group alone, or says that it cannot',
+    async run(context) {
+      const { topic, group } = context;
+      const broker = await context.open();
+      const admin = broker.group(group);
+      if (!(await isSupported(admin.listDead()))) return;
+      const [inbox, neighbour] = [new Inbox(), new Inbox()];
+      let isBroken = true;
+      const handle = (message: ReceivedMessage): void => {
+        if (isBroken) throw new Error('broken');
+        inbox.add(message);
+      };
+      await broker.subscribe([topic], group, handle, { ...QUIET, retry: { attempts: 1 } });
+      await broker.subscribe([topic], `${group}-2`, neighbour.add);
+      const messages = range(3).map((n) => context.message('a', n, { headers: { own: 'yes' } }));
+      await context.publish(broker, ...messages);
+      await eventually(context, async () => {
+        assert.deepEqual(
+          (await admin.listDead()).map((one) => [one.id, one.topic, one.payload, one.attempts, one.reason]),
+          messages.map(({ id, payload }) => [id, topic, payload, 1, 'broken']),
+        );
+      });
+      assert.equal((await admin.listDead({ limit: 2 })).length, 2);
+      isBroken = false;
+      assert.equal(await admin.redrive({ id: messages[1]?.id }), 1);
+      assert.equal(await admin.redrive(), 2);
+      assert.deepEqual(await admin.listDead(), []);
+      await context.publish(broker, context.message('a', 3));
+      await inbox.count(context, 4);
+      await neighbour.count(context, 4);
+      assert.deepEqual([inbox.payloads(), neighbour.payloads()], [[1, 0, 2, 3], range(4)]);
+      assert.deepEqual(
+        [inbox.messages[0]?.id, inbox.messages[0]?.headers],
+        [messages[1]?.id, { own: 'yes' }],
+      );
+    },
+  },
+];
