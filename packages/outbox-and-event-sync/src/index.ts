@@ -13,6 +13,7 @@ export type {
 export { BrokerError, noSubscriber, UnusableMessageError } from './brokers/errors.js';
 export type { DeadLetter, DeadLetterFilter, GroupAdmin } from './brokers/group-admin.js';
 export { GroupMember, type MemberPort } from './brokers/group-member.js';
+export type { PartitionShare } from './brokers/partition-share.js';
 export { memoryBroker } from './brokers/memory.js';
 export type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './brokers/subscribe-options.js';
 export type { Subscription } from './brokers/subscription.js';

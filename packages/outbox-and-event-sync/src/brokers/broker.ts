@@ -167,6 +167,11 @@ export function createBroker<T extends object = Topics>(
       const settings = subscribeSettings(identifierOption('group', group), handler, subscribeOptions);
       if (names.includes(settings.deadLetter))
         throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
+      if (settings.partitioned && driver.capabilities.partitioned === undefined)
+        throw new BrokerError(
+          'BROKER_UNSUPPORTED',
+          `the adapter for ${driver.name} does not have the option partitioned; leave it out, and one member receives`,
+        );
       const member = { group: settings.group, topics: names };
       if (driver.capabilities.mixedTopics === false) checkSameTopics(driver, members, member);
       members.add(member);

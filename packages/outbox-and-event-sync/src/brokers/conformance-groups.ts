@@ -1,6 +1,6 @@
 // The checks of what happens between the members of a group, and of running one.
-import { errorCode, retry, systemRuntime } from '@quorate/runtime';
-import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
+import { errorCode, retry, sleep, systemRuntime } from '@quorate/runtime';
+import type { ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
 import { type Check, type Context, Inbox, QUICK } from './conformance-context.js';
 
@@ -138,6 +138,64 @@ export const groupChecks: readonly Check[] = [
       );
       assert.deepEqual(firstsOf(inbox, 'bad'), range(backlog));
       if (passesFailingKeys === 'always') assert.ok(mostHeld <= 32, `it held ${mostHeld} messages`);
+    },
+  },
+  {
+    name: 'changes a group over to partitions and back, in which all members work, one at a time on a key; or refuses',
+    async run(context) {
+      const { topic, group } = context;
+      const publisher = await context.open();
+      const partitioned = { ...QUIET, partitioned: true };
+      // Where it always holds, there is nothing to change over.
+      if (publisher.capabilities.partitioned === 'always') return;
+      if (publisher.capabilities.partitioned === undefined) {
+        await assert.rejects(
+          publisher.subscribe([topic], group, () => undefined, partitioned),
+          { code: 'BROKER_UNSUPPORTED' },
+        );
+        return;
+      }
+      const inbox = new Inbox();
+      const inWork = new Set<string>();
+      const workers = new Set<string>();
+      let overlaps = 0;
+      const join = async (name: string, options: SubscribeOptions): Promise<Subscription> => {
+        const handle = async (message: ReceivedMessage): Promise<void> => {
+          if (inWork.has(message.key)) overlaps++;
+          inWork.add(message.key);
+          await sleep(systemRuntime, 5);
+          inWork.delete(message.key);
+          workers.add(name);
+          inbox.add(message);
+        };
+        return (await context.open()).subscribe([topic], group, handle, options);
+      };
+      const keys = range(32).map((n) => `k${n}`);
+      let rounds = 0;
+      /** Publishes until these members have worked in one round, and leaves messages in work. */
+      const publishUntil = async (...names: readonly string[]): Promise<void> => {
+        await eventually(context, async () => {
+          await inbox.count(context, (rounds - 1) * keys.length);
+          const worked = names.filter((name) => workers.has(name));
+          workers.clear();
+          const round = rounds++;
+          await context.publish(publisher, ...keys.map((key) => context.message(key, round)));
+          assert.deepEqual(worked, names);
+        });
+      };
+      const plain = await join('plain', QUIET);
+      await publishUntil('plain');
+      const first = await join('first', partitioned);
+      await plain.close();
+      await publishUntil('first');
+      const second = await join('second', partitioned);
+      await publishUntil('first', 'second');
+      await join('plain again', QUIET);
+      await Promise.all([first.close(), second.close()]);
+      await publishUntil('plain again');
+      await inbox.count(context, rounds * keys.length);
+      for (const key of keys) assert.deepEqual(firstsOf(inbox, key), range(rounds));
+      assert.equal(overlaps, 0, 'two members worked on one key at a time');
     },
   },
   {

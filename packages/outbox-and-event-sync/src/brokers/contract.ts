@@ -29,6 +29,8 @@ export interface BrokerCapabilities {
    * there they take turns, and one broker object refuses a second subscription of a group with other topics.
    */
   readonly mixedTopics?: boolean;
+  /** Whether it has the option `partitioned` of `subscribe`, by which all members of an ordered group work, or `always` does so. */
+  readonly partitioned?: 'optional' | 'always';
   /**
    * How far other keys go on while one fails and has a backlog. `always`: the backlog stays on the server. `buffered`: until
    * it fills `maxBlockedBytes`. `window`, also if it is missing: until the messages from the failing one on fill `maxInFlight`.
@@ -56,6 +58,8 @@ export interface ConsumeRequest {
   readonly group: string;
   /** Whether one process of the group at a time receives, so that the order of keys is kept. */
   readonly ordered: boolean;
+  /** Whether the members of an ordered group divide its keys instead. Only if the capabilities offer it. */
+  readonly partitioned?: boolean;
   /** The most deliveries that are not acknowledged at a time. */
   readonly maxInFlight: number;
   /** Resolves with the number of deliveries that may come now, at least one: for drivers that fetch. */

@@ -10,7 +10,7 @@ import { OutboxError } from '../errors.js';
  * - `TOPIC_NOT_SUBSCRIBED`: a member got a topic that its group has and it has not. Give all members the same topics.
  * - `GROUP_TOPICS_DIFFER`: this broker has one queue for a group. Subscribe once with all topics, or use a group for each.
  * - `GROUP_IN_USE`: the group cannot be removed while it has a subscription. Close that first.
- * - `BROKER_UNSUPPORTED`: this broker does not have the operation. Use the tools of its server.
+ * - `BROKER_UNSUPPORTED`: this broker does not have the operation or option. Use the tools of its server, or leave the option out.
  * - `BROKER_CLOSED`: `close()` was called.
  */
 export class BrokerError extends OutboxError {

@@ -3,6 +3,7 @@ import {
   type HeldLease,
   holdLease,
   type Loop,
+  renewalSchedule,
   startLoop,
   type Turn,
   worstHealth,
@@ -120,7 +121,25 @@ export class GroupMember implements DriverConsumer {
     onAbort(lease.signal, () => {
       held.abort(lease.signal.reason);
     });
+    if (request.partitioned === true) this.#followMembers(lease, held.signal);
     return { lease, held };
+  }
+
+  /** Partitions move with the calls of `lease`, so a partitioned member makes them as often as a standby. */
+  #followMembers(lease: HeldLease, held: AbortSignal): void {
+    const loop = startLoop({
+      runtime: this.runtime,
+      what: 'dividing the partitions',
+      firstDelayMs: POLL_MS,
+      turnTimeoutMs: renewalSchedule(this.leaseMs).turnTimeoutMs,
+      keepAlive: false,
+      report: this.#report,
+      turn: async ({ signal }) => {
+        if (!(await this.port.lease(this.#token, this.leaseMs, signal))) lease.lose();
+        return POLL_MS;
+      },
+    });
+    onAbort(held, () => void loop.stop(Infinity));
   }
 
   readonly #report = (cause: unknown, what: string): void => {

@@ -101,6 +101,7 @@ export function kafkaBroker<T extends object = Topics>(
     capabilities: {
       order: 'group',
       maxBytes: BATCH_BYTES - 4_096,
+      partitioned: 'always',
       mixedTopics: true,
       passesFailingKeys: 'buffered',
     },

@@ -37,6 +37,7 @@ class MemoryDriver implements BrokerDriver {
   readonly capabilities = {
     order: 'group',
     maxBytes: Number.POSITIVE_INFINITY,
+    partitioned: 'optional',
     mixedTopics: true,
     passesFailingKeys: 'always',
   } as const;
@@ -63,6 +64,7 @@ class MemoryDriver implements BrokerDriver {
     const member = new MemoryConsumer(request, group);
     group.members.add(member);
     void member.receive();
+    wake(group);
     return Promise.resolve(member);
   };
 
@@ -126,18 +128,22 @@ class MemoryConsumer implements DriverConsumer {
     }
   }
 
-  /** What nobody holds. Where the order counts, a topic belongs to the first member that has it. */
+  /** What nobody holds, and is this member's to take. */
   #available(most: number): Entry[] {
     const { topics, ordered, blockedKeys } = this.request;
-    const members = [...this.group.members];
-    const own = topics.filter(
-      (topic) => !ordered || members.find(({ request }) => request.topics.includes(topic)) === this,
+    const receivers = new Map(
+      topics.map((topic) => [topic, ordered ? receiversOf(this.group, topic) : [this]]),
     );
+    if (![...receivers.values()].flat().includes(this)) return [];
     const blocked = new Set(blockedKeys?.());
     const entries: Entry[] = [];
-    for (const entry of own.length === 0 ? [] : this.group.entries) {
+    for (const entry of this.group.entries) {
       const { holder, record } = entry;
-      if (holder === undefined && own.includes(record.topic) && !blocked.has(record.key)) entries.push(entry);
+      const members = receivers.get(record.topic);
+      if (members === undefined || holder === this || blocked.has(record.key)) continue;
+      if (holder === undefined && members[hashOf(record.key) % members.length] === this) entries.push(entry);
+      // A key moves only when its former holder is done with it.
+      else if (holder !== undefined && members.length > 1) blocked.add(record.key);
       if (entries.length === most) break;
     }
     return entries;
@@ -150,6 +156,7 @@ class MemoryConsumer implements DriverConsumer {
       signal: this.#lost.signal,
       acknowledge: () => {
         if (entry.holder === this) this.group.entries.delete(entry);
+        if (this.request.partitioned === true) wake(this.group);
       },
     });
   }
@@ -175,4 +182,17 @@ class MemoryConsumer implements DriverConsumer {
 
 function wake(group: Group): void {
   for (const member of group.members) member.wake();
+}
+
+/** In an ordered group a topic belongs to the first member that has it; if that is partitioned, to all that are. */
+function receiversOf(group: Group, topic: string): MemoryConsumer[] {
+  const members = [...group.members].filter(({ request }) => request.topics.includes(topic));
+  if (members[0]?.request.partitioned !== true) return members.slice(0, 1);
+  return members.filter(({ request }) => request.partitioned === true);
+}
+
+function hashOf(key: string): number {
+  let hash = 0;
+  for (let at = 0; at < key.length; at++) hash = (31 * hash + key.charCodeAt(at)) % 65_521;
+  return hash;
 }

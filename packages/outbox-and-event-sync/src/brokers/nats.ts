@@ -238,7 +238,7 @@ export function natsBroker<T extends object = Topics>(
     /** Messages that are not acknowledged, by topic and number. */
     const held = new Map<string, Map<number, JetStreamMessage>>(topics.map((topic) => [topic, new Map()]));
     const record = natsLease({ client, admin, stream: leases, subjectIn: (name) => subjectOf(name, group) });
-    const topicLeases = new TopicLeases(record, topics, runtime);
+    const topicLeases = new TopicLeases(record, request, runtime);
     let heldUnder: AbortSignal | undefined;
     /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
     const delivered = new WeakSet<JetStreamMessage>();

@@ -32,6 +32,7 @@ export const queueSchema: MigrationSet = {
   migrations: [
     { id: 1, name: 'queue', sql: { postgres: sql['queue-1.postgres'] } },
     { id: 2, name: 'take by the primary key', sql: { postgres: sql['queue-2.postgres'] } },
+    { id: 3, name: 'take from partitions', sql: { postgres: sql['queue-3.postgres'] } },
   ],
 };
 
@@ -54,6 +55,9 @@ export interface PostgresBrokerOptions extends BrokerOptions {
 const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
   from queue_take($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean)`;
 
+const TAKE_SHARE = `select seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
+  from queue_take_share($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::text[], $7::integer[])`;
+
 /**
  * Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock,
  * and one by one, or the planner would read the group's whole backlog.
@@ -73,6 +77,7 @@ interface Row {
   readonly payload: string;
   readonly headers: string;
   readonly created_at: number | string;
+  readonly share?: number | string;
 }
 
 /**
@@ -116,7 +121,13 @@ export function postgresBroker<T extends object = Topics>(
   const driver: BrokerDriver = {
     name: 'PostgreSQL',
     // Half of the longest text, because JSON may grow when it is sent.
-    capabilities: { order: 'group', maxBytes: 2 ** 28, mixedTopics: true, passesFailingKeys: 'always' },
+    capabilities: {
+      order: 'group',
+      maxBytes: 2 ** 28,
+      partitioned: 'optional',
+      mixedTopics: true,
+      passesFailingKeys: 'always',
+    },
     async publish(records) {
       const { rows } = await db.query<{ topic: string }>(sql['queue-publish'], [
         records.map(({ id }) => id),
@@ -175,7 +186,8 @@ export function postgresBroker<T extends object = Topics>(
   };
   return createBroker<T>(driver, common);
 
-  function leasesOf({ group, topics }: ConsumeRequest): TopicLeases {
+  function leasesOf(request: ConsumeRequest): TopicLeases {
+    const { group } = request;
     const record: LeaseRecord = {
       async read(signal) {
         const { rows } = await db.query<{ holder: string }>(
@@ -190,7 +202,7 @@ export function postgresBroker<T extends object = Topics>(
         return rows.length > 0;
       },
     };
-    return new TopicLeases(record, topics, runtime);
+    return new TopicLeases(record, request, runtime);
   }
 
   function memberPort(request: ConsumeRequest): MemberPort {
@@ -201,16 +213,41 @@ export function postgresBroker<T extends object = Topics>(
     const held = new Set<string>();
     let heldUnder: AbortSignal | undefined;
     const alarm = new Alarm(runtime);
-    request.onUnblocked?.(() => {
+    const { share } = leases;
+    const ring = (): void => {
       alarm.ring();
-    });
-    const take = async (own: readonly string[], most: number): Promise<Row[]> => {
+    };
+    request.onUnblocked?.(ring);
+    if (share !== undefined) share.onGain = ring;
+    const take = async (
+      own: readonly string[],
+      most: number,
+      partitions?: readonly number[],
+    ): Promise<readonly Row[]> => {
       const blocked = blockedKeys?.() ?? [];
       const values = [group, own, holder, leaseMs, most];
-      const { rows } = await (blocked.length === 0
-        ? db.query<Row>(TAKE, [...values, ordered])
-        : db.query<Row>(sql['queue-take-others'], [...values, blocked]));
-      return [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)));
+      if (partitions?.length === 0) return [];
+      if (partitions !== undefined)
+        return (await db.query<Row>(TAKE_SHARE, [...values, blocked, partitions])).rows;
+      if (blocked.length === 0) return (await db.query<Row>(TAKE, [...values, ordered])).rows;
+      return (await db.query<Row>(sql['queue-take-others'], [...values, blocked])).rows;
+    };
+    /** Delivers the rows in their order, and returns how many there were. */
+    const handOver = (rows: readonly Row[], signal: AbortSignal): number => {
+      for (const row of rows.toSorted((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
+        const { seq } = row;
+        // A late statement of a partition's former holder may have marked it as its own.
+        if (signal.aborted || (share !== undefined && held.has(seq))) continue;
+        held.add(seq);
+        const letGo = share?.hold(Number(row.share), row.key);
+        const acknowledge = async (): Promise<void> => {
+          await remove(seq);
+          held.delete(seq);
+          letGo?.();
+        };
+        deliver({ record: toRecord(row), signal, acknowledge });
+      }
+      return rows.length;
     };
     const remove = coalesce<string, undefined>(async (numbers) => {
       await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
@@ -220,7 +257,10 @@ export function postgresBroker<T extends object = Topics>(
     return {
       lease: leases.lease,
       async receive(open, signal, answered) {
-        if (heldUnder !== signal) held.clear();
+        if (heldUnder !== signal) {
+          held.clear();
+          share?.forgetMessages();
+        }
         heldUnder = signal;
         alarms.add(alarm);
         onAbort(open, () => {
@@ -233,24 +273,13 @@ export function postgresBroker<T extends object = Topics>(
           const own = ordered ? leases.held : topics;
           // Those of former members, and those whose answer was lost on its way to this one.
           if (own.length !== freed)
-            await db.query(sql['queue-free'], [group, own, [...held], ordered ? null : holder]);
+            await db.query(sql['queue-free'], [group, own, [...held], ordered && !share ? null : holder]);
           freed = own.length;
-          const rows = await take(own, most);
+          const fetch = async (partitions?: readonly number[]): Promise<number> =>
+            handOver(await take(own, most, partitions), signal);
+          const count = await (share === undefined ? fetch() : share.fetch(fetch));
           answered?.();
-          if (rows.length === 0) await alarm.wait(pollMs);
-          for (const row of rows) {
-            const { seq } = row;
-            if (signal.aborted) return;
-            held.add(seq);
-            deliver({
-              record: toRecord(row),
-              signal,
-              async acknowledge() {
-                await remove(seq);
-                held.delete(seq);
-              },
-            });
-          }
+          if (count === 0) await alarm.wait(pollMs);
         }
       },
       async keep(signal) {

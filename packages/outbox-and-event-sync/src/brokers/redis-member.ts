@@ -1,12 +1,14 @@
-import { onAbort, randomId, type Runtime } from '@quorate/runtime';
+import { onAbort, randomId, type Runtime, sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Redis, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
 import {
   type ConsumeRequest,
   type LeaseRecord,
   type MemberPort,
+  type PartitionShare,
   TopicLeases,
 } from '@quorate/outbox-and-event-sync';
+import { PartitionReader } from './redis-partitions.js';
 import { type Entry, forgetConsumers, lowerOf, pairs, toRecord, trim } from './redis-streams.js';
 
 /** The surroundings of a member of a group in Redis. */
@@ -33,6 +35,8 @@ interface Reading {
 
 /** A read waits for so long. Members without an order then check for messages that a dead one has left. */
 const BLOCK_MS = 1_000;
+/** A partitioned member then looks whether it has got more partitions. */
+const SHARE_BLOCK_MS = 250;
 /** Replaces a group's lease if it is still the expected one. The empty text stands for none. */
 const SWAP = redisScript(`
 if (redis.call('get', KEYS[1]) or '') ~= ARGV[1] then return 0 end
@@ -66,7 +70,7 @@ export class RedisMember implements MemberPort {
       swap: async (expected, next, forMs, signal) =>
         Number(await control.run(SWAP, [leaseKey], [expected, next, forMs], { signal })) === 1,
     };
-    this.#leases = new TopicLeases(record, group.topics, group.runtime);
+    this.#leases = new TopicLeases(record, group, group.runtime);
     this.lease = this.#leases.lease;
   }
 
@@ -81,7 +85,11 @@ export class RedisMember implements MemberPort {
   /** Reads first what a former member has left behind, then what is new. */
   readonly receive: MemberPort['receive'] = async (open, held, answered) => {
     const { redis, runtime, ordered, leaseMs } = this.#group;
-    if (this.#heldUnder !== held) for (const ids of [...this.#held.values(), this.#last]) ids.clear();
+    const { share } = this.#leases;
+    if (this.#heldUnder !== held) {
+      for (const ids of [...this.#held.values(), this.#last]) ids.clear();
+      share?.forgetMessages();
+    }
     this.#heldUnder = held;
     const reader = redis.connection();
     const reading = { reader, open, held };
@@ -89,6 +97,7 @@ export class RedisMember implements MemberPort {
       reader.close();
     });
     try {
+      if (share !== undefined) await this.#receiveShare(reading, share, answered);
       /** When this reading first claimed each stream. */
       const begunAt = new Map<string, number>();
       for (let claimAt = -Infinity; !open.aborted; answered?.()) {
@@ -115,6 +124,37 @@ export class RedisMember implements MemberPort {
       reader.close();
     }
   };
+
+  /** Receives the partitions of this member until the reading ends. */
+  async #receiveShare(reading: Reading, share: PartitionShare, answered?: () => void): Promise<void> {
+    const { runtime, group, streams, room } = this.#group;
+    const { reader, open } = reading;
+    const readers = [...streams.keys()].map((stream) => new PartitionReader(stream, group));
+    for (; !open.aborted; answered?.()) {
+      const own = this.#ownStreams();
+      const idle = new Map<string, string>();
+      for (const one of readers.filter(({ stream }) => own.includes(stream))) {
+        const most = Math.ceil((await room()) / own.length);
+        await share.fetch(async (partitions) => {
+          if (partitions.length === 0) {
+            idle.set(one.stream, '$');
+            return;
+          }
+          const { found, idleAt } = await one.read(reader, partitions, most);
+          for (const [partition, entries] of found) this.#deliver(reading, one.stream, entries, partition);
+          if (idleAt !== undefined) idle.set(one.stream, idleAt);
+        });
+      }
+      if (own.length === 0) await sleep(runtime, SHARE_BLOCK_MS, { signal: open });
+      else if (idle.size === own.length)
+        await reader.command(
+          ['xread', 'COUNT', 1, 'BLOCK', SHARE_BLOCK_MS, 'STREAMS', ...idle.keys(), ...idle.values()],
+          {
+            timeoutMs: SHARE_BLOCK_MS + reader.timeoutMs,
+          },
+        );
+    }
+  }
 
   /** Claims pending entries from an id on: all of an ordered group, else those of members that are gone. */
   async #claim(reading: Reading, stream: string, from: string): Promise<void> {
@@ -155,7 +195,7 @@ export class RedisMember implements MemberPort {
     return time === undefined ? '0-0' : `${time}-${String(BigInt(count ?? 0) + 1n)}`;
   }
 
-  #deliver({ held: signal }: Reading, stream: string, entries: readonly Entry[]): void {
+  #deliver({ held: signal }: Reading, stream: string, entries: readonly Entry[], partition = 0): void {
     const { streams, ordered, deliver } = this.#group;
     const held = this.#held.get(stream);
     // Another member has them if the lease ended while Redis answered.
@@ -169,12 +209,15 @@ export class RedisMember implements MemberPort {
         continue;
       }
       held.add(id);
+      const record = toRecord(streams.get(stream) ?? '', fields);
+      const letGo = this.#leases.share?.hold(partition, record.key);
       deliver({
-        record: toRecord(streams.get(stream) ?? '', fields),
+        record,
         signal,
         acknowledge: async () => {
           await this.#acknowledge({ stream, id });
           held.delete(id);
+          letGo?.();
         },
       });
     }

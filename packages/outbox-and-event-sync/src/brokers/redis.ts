@@ -88,6 +88,7 @@ class RedisDriver implements BrokerDriver {
   readonly capabilities = {
     order: 'group',
     maxBytes: MAX_BYTES,
+    partitioned: 'optional',
     mixedTopics: true,
     passesFailingKeys: 'buffered',
   } as const;

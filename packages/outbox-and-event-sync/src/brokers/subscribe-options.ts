@@ -1,5 +1,6 @@
 import {
   type BackoffOptions,
+  booleanOption,
   choiceOption,
   type ErrorReportOptions,
   functionOption,
@@ -42,6 +43,13 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
    */
   readonly orderBy?: 'key' | 'none';
   /**
+   * Whether all processes of an ordered group work, each on its share of the keys. A key moves only when its former holder
+   * is done with it or has lost it. A running group can change over. Refused where `capabilities.partitioned` is not set;
+   * on Kafka it always holds.
+   * @defaultValue false
+   */
+  readonly partitioned?: boolean;
+  /**
    * How often and how soon a message is tried again. Attempts are counted by each process anew.
    * @defaultValue 10 attempts, with full jitter below a bound that grows from 100 ms to 30 s
    */
@@ -74,6 +82,7 @@ export interface SubscribeSettings {
   readonly handler: (message: never, signal: AbortSignal) => unknown;
   readonly concurrency: number;
   readonly ordered: boolean;
+  readonly partitioned: boolean;
   readonly maxInFlight: number;
   readonly maxBlockedBytes: number;
   readonly attempts: number;
@@ -94,6 +103,7 @@ export function subscribeSettings<T extends object>(
   optionNames('options', options, {
     concurrency: true,
     orderBy: true,
+    partitioned: true,
     retry: true,
     deadLetter: true,
     maxInFlight: true,
@@ -103,12 +113,21 @@ export function subscribeSettings<T extends object>(
     logger: true,
   });
   const concurrency = integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: 10_000 });
+  const ordered = isOrdered(options.orderBy);
+  const partitioned = booleanOption('partitioned', options.partitioned ?? false);
+  if (partitioned && !ordered)
+    throw new InvalidOptionError(
+      'partitioned',
+      true,
+      "left out with orderBy: 'none', where all members work anyway",
+    );
   const attempts = options.retry?.attempts ?? 10;
   return {
     group,
     handler: functionOption('handler', handler),
     concurrency,
-    ordered: isOrdered(options.orderBy),
+    ordered,
+    partitioned,
     maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? 16 * concurrency, {
       min: 1,
       max: 65_535,

@@ -109,11 +109,12 @@ export class GroupSubscription implements Subscription {
   }
 
   async start(): Promise<void> {
-    const { group, ordered, maxInFlight, attempts, growth } = this.#settings;
+    const { group, ordered, partitioned, maxInFlight, attempts, growth } = this.#settings;
     const request: ConsumeRequest = {
       topics: this.#topics,
       group,
       ordered,
+      partitioned,
       maxInFlight,
       room: () => this.#room(),
       blockedKeys: () => this.#held.blockedKeys(),

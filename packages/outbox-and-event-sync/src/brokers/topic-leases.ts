@@ -1,6 +1,8 @@
 // One record for each ordered group says which member receives which topics. It stands where earlier releases keep the
 // token of their one receiving member: they take it for somebody's token, and a token counts here as holding all topics.
 import type { Runtime } from '@quorate/runtime';
+import type { ConsumeRequest } from './contract.js';
+import { PartitionShare } from './partition-share.js';
 
 /** The place of a group's record on the server. A record that is missing or has expired is the empty text. */
 export interface LeaseRecord {
@@ -15,6 +17,9 @@ interface Holder {
   readonly leaseMs: number;
   /** Changes with each renewal. */
   readonly renewal: number;
+  /** Of a partitioned member: all its topics as one text. Members with the same hold them together, and divide the partitions. */
+  readonly team?: string;
+  readonly partitions?: readonly number[];
 }
 
 const MARK = 'topics-1:';
@@ -23,7 +28,7 @@ const MAX_SWAPS = 50;
 
 /**
  * The topics that one member of an ordered group may receive: those of its own that no other member holds. It takes all
- * of them at once, so members with the same topics never divide them.
+ * of them at once, so members with the same topics never divide them, unless they are partitioned: then they divide the keys.
  */
 export class TopicLeases {
   readonly #record: LeaseRecord;
@@ -33,10 +38,20 @@ export class TopicLeases {
   #seen = new Map<string, { readonly renewal: number; readonly atMs: number }>();
   #held: readonly string[] = [];
   #renewals = 0;
+  #lastCall: Promise<unknown> = Promise.resolve();
+  readonly #team: string | undefined;
+  /** The partitions of the held topics that are this member's, if the request is partitioned. */
+  readonly share: PartitionShare | undefined;
 
-  constructor(record: LeaseRecord, topics: readonly string[], runtime: Runtime) {
+  constructor(
+    record: LeaseRecord,
+    request: Pick<ConsumeRequest, 'topics' | 'partitioned' | 'blockedKeys'>,
+    runtime: Runtime,
+  ) {
     this.#record = record;
-    this.#wanted = topics;
+    this.#wanted = request.topics;
+    this.share = request.partitioned === true ? new PartitionShare(request, runtime) : undefined;
+    this.#team = this.share && JSON.stringify(request.topics.toSorted());
     this.#runtime = runtime;
   }
 
@@ -46,33 +61,58 @@ export class TopicLeases {
   }
 
   /** Serves as `MemberPort.lease`: true if the member holds a topic, and has lost none. */
-  readonly lease = async (token: string, leaseMs: number, signal?: AbortSignal): Promise<boolean> => {
-    const before = this.#held;
-    const topics = await this.#claim(token, leaseMs, signal);
-    const isWhole = before.every((topic) => topics.includes(topic));
-    this.#held = isWhole ? topics : [];
-    return this.#held.length > 0;
+  readonly lease = (token: string, leaseMs: number, signal?: AbortSignal): Promise<boolean> => {
+    if (this.share === undefined) return this.#renew(token, leaseMs, signal);
+    // A late answer must not bring back a partition that a later call has given away.
+    const call = this.#lastCall.then(() => this.#renew(token, leaseMs, signal));
+    this.#lastCall = call.catch(() => undefined);
+    return call;
   };
 
-  async #claim(token: string, leaseMs: number, signal: AbortSignal | undefined): Promise<readonly string[]> {
+  async #renew(token: string, leaseMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const before = this.#held;
+    const { topics = [], partitions = [] } = (await this.#claim(token, leaseMs, signal)) ?? {};
+    const isWhole = before.every((topic) => topics.includes(topic));
+    this.#held = isWhole ? topics : [];
+    this.share?.confirm(isWhole ? partitions : []);
+    return this.#held.length > 0;
+  }
+
+  /** Writes this member's part of the record, and returns it. */
+  async #claim(token: string, leaseMs: number, signal: AbortSignal | undefined): Promise<Holder | undefined> {
     for (let swaps = 0; swaps < MAX_SWAPS; swaps++) {
       const askedAtMs = this.#runtime.monotonic();
       const stored = await this.#record.read(signal);
-      if (stored !== '' && !stored.startsWith(MARK)) return [];
+      if (stored !== '' && !stored.startsWith(MARK)) return undefined;
       const all = stored === '' ? [] : (JSON.parse(stored.slice(MARK.length)) as Holder[]);
       const holders = this.#living(
         all.filter((one) => one.token !== token),
         askedAtMs,
       );
-      const taken = new Set(holders.flatMap((one) => one.topics));
-      const topics = leaseMs === 0 ? [] : this.#wanted.filter((topic) => !taken.has(topic));
-      if (topics.length > 0) holders.push({ token, topics, leaseMs, renewal: ++this.#renewals });
-      else if (!all.some((one) => one.token === token)) return [];
+      const own = leaseMs === 0 ? undefined : this.#beside(holders, token, leaseMs);
+      if (own !== undefined) holders.push(own);
+      else if (!all.some((one) => one.token === token)) return undefined;
       const next = holders.length === 0 ? '' : MARK + JSON.stringify(holders);
       const forMs = Math.ceil(Math.max(0, ...holders.map((one) => one.leaseMs)));
-      if (await this.#record.swap(stored, next, forMs, signal)) return topics;
+      if (await this.#record.swap(stored, next, forMs, signal)) return own;
     }
     throw new Error(`other members changed the group's lease ${MAX_SWAPS} times in a row`);
+  }
+
+  /** What this member can hold beside the others. Nothing, if they have all its topics or one of its partitions. */
+  #beside(others: readonly Holder[], token: string, leaseMs: number): Holder | undefined {
+    const { share } = this;
+    const team = this.#team;
+    const mates = others.filter((one) => team !== undefined && one.team === team);
+    const taken = new Set(others.flatMap((one) => (mates.includes(one) ? [] : one.topics)));
+    const topics = this.#wanted.filter((topic) => !taken.has(topic));
+    if (topics.length === 0) return undefined;
+    const holder = { token, topics, leaseMs, renewal: ++this.#renewals };
+    if (share === undefined || team === undefined) return holder;
+    const theirs = new Set(mates.flatMap((one) => one.partitions ?? []));
+    if (share.overlaps(theirs)) return undefined;
+    const rank = mates.filter((one) => one.token < token).length;
+    return { ...holder, team, partitions: share.plan(rank, mates.length + 1, theirs) };
   }
 
   #living(others: readonly Holder[], askedAtMs: number): Holder[] {

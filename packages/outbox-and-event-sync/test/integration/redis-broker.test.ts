@@ -191,3 +191,30 @@ it('publishes the other topics when Redis refuses one', async () => {
     'published',
   ]);
 });
+
+it('leaves no consumer behind when members restart, and removes that of one that died', async () => {
+  const { broker, redis, stream } = await behindProxy(undefined, { leaseMs: 600 });
+  await redis.xgroup('CREATECONSUMER', stream, 'mailer', 'dead');
+  const names = async () =>
+    ((await redis.xinfo('CONSUMERS', stream, 'mailer')) as string[][]).map(([, name]) => name);
+  for (let start = 0; start < 3; start++) {
+    const got = deferred<unknown>();
+    await using _member = await broker.subscribe(['placed'], 'mailer', got.resolve, { orderBy: 'none' });
+    await broker.publish(placed(1), NEVER);
+    await got.promise;
+  }
+  await broker.subscribe(['placed'], 'mailer', () => undefined, { orderBy: 'none' });
+  await expect.poll(names).not.toContain('dead');
+  await expect.poll(async () => (await names()).length).toBeLessThanOrEqual(1);
+});
+
+it('frees the entries of a group that is removed, and the stream with its last group', async () => {
+  const { broker, redis, stream } = await behindProxy();
+  await broker.declare(['placed'], 'retired');
+  await broker.publish(placed(10), NEVER);
+  await redis.xreadgroup('GROUP', 'mailer', 'one', 'NOACK', 'STREAMS', stream, '>');
+  await broker.group('retired').remove(['placed']);
+  expect(await redis.xlen(stream)).toBe(1);
+  await broker.group('mailer').remove(['placed']);
+  expect(await redis.exists(stream)).toBe(0);
+});

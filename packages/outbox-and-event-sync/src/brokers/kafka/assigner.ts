@@ -20,7 +20,10 @@ export function assignerBySubscription({ cluster }: { readonly cluster: Cluster 
   return {
     name: NAME,
     version: 0,
-    protocol: ({ topics }: { topics: readonly string[] }) => ({ name: NAME, metadata: framed(topics.map(text)) }),
+    protocol: ({ topics }: { topics: readonly string[] }) => ({
+      name: NAME,
+      metadata: framed(topics.map(text)),
+    }),
     async assign({ members }: { members: readonly Member[] }) {
       const shares = members
         .toSorted((a, b) => (a.memberId < b.memberId ? -1 : 1))
@@ -32,7 +35,9 @@ export function assignerBySubscription({ cluster }: { readonly cluster: Cluster 
       await cluster.addMultipleTargetTopics(topics);
       let turn = 0;
       for (const topic of topics) {
-        const takers = shares.map(({ partitions }) => partitions.get(topic)).filter((one) => one !== undefined);
+        const takers = shares
+          .map(({ partitions }) => partitions.get(topic))
+          .filter((one) => one !== undefined);
         for (const { partitionId } of cluster.findTopicPartitionMetadata(topic))
           takers[turn++ % takers.length]?.push(partitionId);
       }
