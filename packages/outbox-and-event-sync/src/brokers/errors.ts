@@ -12,6 +12,10 @@ import { OutboxError } from '../errors.js';
  * - `GROUP_IN_USE`: the group cannot be removed while it has a subscription. Close that first.
  * - `BROKER_UNSUPPORTED`: this broker does not have the operation or option. Use the tools of its server, or leave the option out.
  * - `BROKER_CLOSED`: `close()` was called.
+ * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server
+ *   keep messages longer.
+ * - `BROKER_UNSAFE`: the server is set up so that it can lose confirmed messages. Work goes on; change the setting that the
+ *   message names.
  */
 export class BrokerError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#BrokerError';

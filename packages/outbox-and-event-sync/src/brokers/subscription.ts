@@ -22,12 +22,13 @@ import {
   FairShare,
   HealthTracker,
   type Slot,
-  validate,
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
+import { readPayload } from '../payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
+import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterPublisher } from './dead-letter.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 import { forGroup } from './group-admin.js';
@@ -64,6 +65,7 @@ export class GroupSubscription implements Subscription {
   /** The attempts that wait for a slot, by topic. No list is empty. */
   readonly #waiting = new Map<string, (() => void)[]>();
   readonly #life: HealthTracker;
+  readonly #failed = new AttemptCounts();
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
   readonly #held: HeldMessages;
@@ -220,6 +222,7 @@ export class GroupSubscription implements Subscription {
     try {
       const own = forGroup(delivery, this.#settings.group);
       if (own !== undefined) await this.#handle(own, refusal);
+      this.#failed.forget(delivery.record);
       await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
@@ -244,13 +247,14 @@ export class GroupSubscription implements Subscription {
   /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
   async #handle(delivery: Delivery, refusal: UnusableMessageError | undefined): Promise<void> {
     const { attempts, growth } = this.#settings;
-    for (let attempt = 1; ; attempt++) {
+    for (let attempt = this.#failed.of(delivery.record) + 1; ; attempt++) {
       const failure = refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
       if (failure === undefined) return;
       using open = linkSignals(delivery.signal, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
+      this.#failed.remember(delivery.record, attempt);
       if (this.#settings.ordered) this.#held.block(delivery.record.key);
       this.#tellOfRoom();
       if (attempt >= attempts || error instanceof UnusableMessageError) {
@@ -274,7 +278,7 @@ export class GroupSubscription implements Subscription {
       this.#closing.signal.throwIfAborted();
       const message = await this.#read(record, attempt);
       await withSpan(
-        () => processSpan(record),
+        () => processSpan(record, this.#settings.group),
         () => this.#settings.handler(message as never, ending.signal),
       );
       return undefined;
@@ -321,7 +325,7 @@ export class GroupSubscription implements Subscription {
     }
     if (id === '') throw new UnusableMessageError('MALFORMED_MESSAGE', 'the message has no id');
     const schema = Object.hasOwn(this.#settings.schemas, topic) ? this.#settings.schemas[topic] : undefined;
-    const checked = schema && (await validate(schema, parsed.payload));
+    const checked = schema && (await readPayload(schema, parsed.payload));
     if (checked?.problem !== undefined)
       throw new UnusableMessageError(
         'SCHEMA_VIOLATION',
