@@ -16,6 +16,7 @@ export interface JetStreamAdmin {
   readonly consumers: {
     add(stream: string, config: object): Promise<unknown>;
     update?(stream: string, consumer: string, config: object): Promise<unknown>;
+    delete?(stream: string, consumer: string): Promise<unknown>;
     list(stream: string): AsyncIterable<{ readonly config: { readonly filter_subject?: string } }>;
   };
 }
@@ -25,11 +26,18 @@ interface StreamInfo {
   readonly cluster?: { readonly name?: string };
 }
 
+interface ConsumerCounts {
+  readonly name: string;
+  readonly num_pending: number;
+  readonly num_ack_pending: number;
+}
+
 /** The fewest replicas that outlive a server. */
 const SAFE_REPLICAS = 3;
 /** Codes of JetStream's errors: no suitable peers, insufficient resources, replicas without a cluster. */
 const TOO_FEW_SERVERS: readonly unknown[] = [10_005, 10_023, 10_074];
 const STREAM_EXISTS = 10_058;
+const NO_CONSUMER = 10_014;
 const CONSUMER_EXISTS = 10_148;
 
 const codeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
@@ -79,6 +87,24 @@ export async function ensureConsumer(
     if (codeOf(error) !== CONSUMER_EXISTS || consumers.update === undefined) throw error;
     await consumers.update(stream, name, config);
   }
+}
+
+/** Counts the messages that these consumers have not acknowledged. */
+export async function lagOf({ consumers }: JetStreamAdmin, stream: string, names: readonly string[]): Promise<number> {
+  let count = 0;
+  for await (const info of consumers.list(stream)) {
+    const { name, num_pending: unread, num_ack_pending: held } = info as unknown as ConsumerCounts;
+    if (names.includes(name)) count += unread + held;
+  }
+  return count;
+}
+
+/** Deletes a consumer if it exists. The stream then drops the messages that only it waited for. */
+export async function removeConsumer({ consumers }: JetStreamAdmin, stream: string, name: string): Promise<void> {
+  if (consumers.delete === undefined) throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete consumers');
+  await consumers.delete(stream, name).catch((error: unknown) => {
+    if (codeOf(error) !== NO_CONSUMER) throw error;
+  });
 }
 
 /** Lists the consumers of a stream, and returns the test whether any of them gets a subject. */

@@ -16,7 +16,6 @@ import {
   Kafka,
   logLevel,
   type PartitionAssigner,
-  PartitionAssigners,
 } from 'kafkajs';
 
 /** By default KafkaJS gives a connection one second. */
@@ -25,8 +24,8 @@ export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
 
 /** The mock cluster refuses a member that asks for its partitions after the leader has sent them. Kafka does not. */
-const leaderLast: PartitionAssigner = (config) => {
-  const assigner = PartitionAssigners.roundRobin(config);
+const leaderLast = (create: PartitionAssigner): PartitionAssigner => (config) => {
+  const assigner = create(config);
   return {
     ...assigner,
     async assign(group) {
@@ -67,7 +66,7 @@ const clients = {
     return kafkajsClient({
       producer: (config) => kafka.producer(config),
       admin: (config) => kafka.admin(config),
-      consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: [leaderLast] }),
+      consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: (config.partitionAssigners ?? []).map(leaderLast) }),
     });
   },
   platformatic(brokers: string[], sockets: Socket[]): KafkaClient {
