@@ -623,6 +623,31 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION queue_take_share(wanted text, topics text[], member text, lease_ms double precision, most integer, passed text[], shares integer[])
+ RETURNS SETOF queue_message
+ LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET jit TO 'off'
+AS $function$
+declare
+  places tid[];
+begin
+  execute 'select array(
+    select ctid from queue_message
+    where group_name = $1 and topic = any ($2) and holder is distinct from $3 and key <> all ($4)
+      and (hashtext(key) & 63) = any ($5)
+    order by seq limit $6 for update)'
+  into places using wanted, topics, member, passed, shares, most;
+  return query
+  update queue_message
+  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'
+  where ctid = any (places)
+  returning *;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION quorate_lock_check_fence()
  RETURNS trigger
  LANGUAGE plpgsql

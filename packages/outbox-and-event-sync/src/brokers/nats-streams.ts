@@ -90,7 +90,11 @@ export async function ensureConsumer(
 }
 
 /** Counts the messages that these consumers have not acknowledged. */
-export async function lagOf({ consumers }: JetStreamAdmin, stream: string, names: readonly string[]): Promise<number> {
+export async function lagOf(
+  { consumers }: JetStreamAdmin,
+  stream: string,
+  names: readonly string[],
+): Promise<number> {
   let count = 0;
   for await (const info of consumers.list(stream)) {
     const { name, num_pending: unread, num_ack_pending: held } = info as unknown as ConsumerCounts;
@@ -100,8 +104,13 @@ export async function lagOf({ consumers }: JetStreamAdmin, stream: string, names
 }
 
 /** Deletes a consumer if it exists. The stream then drops the messages that only it waited for. */
-export async function removeConsumer({ consumers }: JetStreamAdmin, stream: string, name: string): Promise<void> {
-  if (consumers.delete === undefined) throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete consumers');
+export async function removeConsumer(
+  { consumers }: JetStreamAdmin,
+  stream: string,
+  name: string,
+): Promise<void> {
+  if (consumers.delete === undefined)
+    throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete consumers');
   await consumers.delete(stream, name).catch((error: unknown) => {
     if (codeOf(error) !== NO_CONSUMER) throw error;
   });

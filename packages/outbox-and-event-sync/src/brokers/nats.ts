@@ -32,7 +32,14 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
 import { natsLease } from './nats-lease.js';
-import { awaitedSubjects, ensureConsumer, ensureStream, type JetStreamAdmin, lagOf, removeConsumer } from './nats-streams.js';
+import {
+  awaitedSubjects,
+  ensureConsumer,
+  ensureStream,
+  type JetStreamAdmin,
+  lagOf,
+  removeConsumer,
+} from './nats-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -213,7 +220,12 @@ export function natsBroker<T extends object = Topics>(
       const port = memberPort(request, manager);
       return Promise.resolve(new GroupMember(port, request, leaseMs, runtime));
     },
-    lag: async (topics, group) => lagOf(await manager(), stream, topics.map((topic) => consumerName(group, topic))),
+    lag: async (topics, group) =>
+      lagOf(
+        await manager(),
+        stream,
+        topics.map((topic) => consumerName(group, topic)),
+      ),
     async remove(topics, group) {
       for (const topic of topics) await removeConsumer(await manager(), stream, consumerName(group, topic));
       listedAt = Number.NEGATIVE_INFINITY;

@@ -10,13 +10,7 @@ import {
   platformaticClient,
 } from '@quorate/outbox-and-event-sync/kafka';
 import { systemRuntime } from '@quorate/runtime';
-import {
-  type ConsumerConfig,
-  type ISocketFactory,
-  Kafka,
-  logLevel,
-  type PartitionAssigner,
-} from 'kafkajs';
+import { type ConsumerConfig, type ISocketFactory, Kafka, logLevel, type PartitionAssigner } from 'kafkajs';
 
 /** By default KafkaJS gives a connection one second. */
 export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
@@ -24,16 +18,18 @@ export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
 
 /** The mock cluster refuses a member that asks for its partitions after the leader has sent them. Kafka does not. */
-const leaderLast = (create: PartitionAssigner): PartitionAssigner => (config) => {
-  const assigner = create(config);
-  return {
-    ...assigner,
-    async assign(group) {
-      for (let trip = 0; trip < 20; trip++) await config.cluster.refreshMetadata();
-      return assigner.assign(group);
-    },
+const leaderLast =
+  (create: PartitionAssigner): PartitionAssigner =>
+  (config) => {
+    const assigner = create(config);
+    return {
+      ...assigner,
+      async assign(group) {
+        for (let trip = 0; trip < 20; trip++) await config.cluster.refreshMetadata();
+        return assigner.assign(group);
+      },
+    };
   };
-};
 
 /** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
 function fitToMockCluster(client: object): void {
@@ -66,7 +62,8 @@ const clients = {
     return kafkajsClient({
       producer: (config) => kafka.producer(config),
       admin: (config) => kafka.admin(config),
-      consumer: (config: ConsumerConfig) => kafka.consumer({ ...config, partitionAssigners: (config.partitionAssigners ?? []).map(leaderLast) }),
+      consumer: (config: ConsumerConfig) =>
+        kafka.consumer({ ...config, partitionAssigners: (config.partitionAssigners ?? []).map(leaderLast) }),
     });
   },
   platformatic(brokers: string[], sockets: Socket[]): KafkaClient {
