@@ -12,7 +12,7 @@ import {
   type SqlTransaction,
   type TransactionOptions,
 } from '@quorate/sql';
-import { withPlaceholders, withSchema } from '@quorate/sql/internal';
+import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { uniqueConflict } from './merge-rows.js';
 import { useExactText, verb } from './statements.js';
@@ -39,13 +39,13 @@ export function sqlTarget(
   const UPDATE = sql('update sync_position set position = ? where name = ?');
 
   async function read(
-    on: Pick<SqlDatabase, 'query'>,
+    on: Pick<SqlDatabase, 'dialect' | 'query'>,
     name: string,
     lock: '' | 'for update',
     call?: Partial<TargetCall>,
   ): Promise<string | undefined> {
     const { rows } = await withSchema('syncSchema', () =>
-      on.query<{ position: string }>(`${READ} ${lock}`, [name], call),
+      ours(on, db).query<{ position: string }>(`${READ} ${lock}`, [name], call),
     );
     return rows[0]?.position;
   }
@@ -72,18 +72,23 @@ export function sqlTarget(
     // The last commit of the load waits for the disk, and with that for all before it.
     if (last?.provisional === true && db.dialect === 'postgres')
       await tx.query('set local synchronous_commit = off');
-    await tx.query(UPDATE, [last?.position ?? after, name]);
+    await ours(tx, db).query(UPDATE, [last?.position ?? after, name]);
     if (last?.history !== undefined) {
       const isNew = (await read(tx, historyName(name), 'for update')) === undefined;
-      await tx.query(isNew ? INSERT : UPDATE, [await historyToSave(tx, last.history), historyName(name)]);
+      await ours(tx, db).query(isNew ? INSERT : UPDATE, [
+        await historyToSave(tx, last.history),
+        historyName(name),
+      ]);
     }
     return conflicts;
   }
 
   async function claim(tx: SqlTransaction, name: string): Promise<void> {
-    await tx.query(INSERT, ['', name]).catch((error: unknown) => {
-      throw isUniqueViolation(error) ? overtaken(name, 'a first batch') : error;
-    });
+    await ours(tx, db)
+      .query(INSERT, ['', name])
+      .catch((error: unknown) => {
+        throw isUniqueViolation(error) ? overtaken(name, 'a first batch') : error;
+      });
   }
 
   const limits = (call: TargetCall | undefined): TransactionOptions => ({
