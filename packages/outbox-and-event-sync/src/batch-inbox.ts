@@ -3,6 +3,8 @@ import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@
 import {
   databaseOption,
   DIALECTS,
+  ours,
+  schemaOption,
   transactionOption,
   withSchema,
   workLimits,
@@ -38,9 +40,10 @@ const MAX_MESSAGES = 10_000;
 
 /** An inbox for batches, over the tables of `inboxSchema`. Prune its marks with `createInbox`. */
 export function createBatchInbox(options: InboxOptions): BatchInbox {
-  optionNames('options', options, { consumer: true, onGap: true });
+  optionNames('options', options, { consumer: true, onGap: true, schema: true });
   const checkGap = gapCheck(options.onGap);
   const consumer = identifierOption('consumer', options.consumer);
+  const schema = schemaOption(options.schema);
 
   /** Marks the messages, and returns the new ones. The caller undoes it if anything throws. */
   async function take<M extends string | InboxMessage>(
@@ -91,7 +94,8 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     messages: readonly M[],
     work: (fresh: readonly M[]) => unknown,
   ): Promise<readonly M[]> {
-    const fresh = await withSchema('inboxSchema', () => take(tx, messages));
+    const own = ours(tx, { quorateSchema: schema ?? tx.quorateSchema });
+    const fresh = await withSchema('inboxSchema', () => take(own, messages));
     if (fresh.length > 0) await work(fresh);
     return fresh;
   }

@@ -14,6 +14,7 @@ local function advance(change)
   local text = string.format('%d', revision)
   redis.call('SET', counter, text)
   redis.call('XADD', changes, 'MAXLEN', HISTORY, text .. '-0', 'change', cjson.encode(change), 'at', clock[1] .. '.' .. clock[2])
+  -- A user may have no channels. The change is made by now, and watchers also poll.
   redis.pcall('PUBLISH', counter, text)
 end
 

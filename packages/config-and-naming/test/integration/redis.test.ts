@@ -1,8 +1,8 @@
 import { backendConformance } from '@quorate/config-and-naming/conformance';
 import { redisBackend } from '@quorate/config-and-naming/redis';
-import { service } from '@quorate/testing';
+import { isolated, service } from '@quorate/testing';
 import { Redis } from 'ioredis';
-import { describe, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 
 const url = await service('redis');
 let worlds = 0;
@@ -37,3 +37,16 @@ for (const subscribes of [true, false])
       });
     },
   });
+
+it('confirms the write of a user who may not publish to channels', async () => {
+  const server = await isolated('redis');
+  const client = new Redis(server.url);
+  onTestFinished(async () => {
+    client.disconnect();
+    await server.stop();
+  });
+  await client.call('ACL', 'SETUSER', 'default', 'resetchannels');
+  expect(await redisBackend(client).publish([{ key: 'flag', value: 'on' }])).toMatchObject({
+    state: 'published',
+  });
+});
