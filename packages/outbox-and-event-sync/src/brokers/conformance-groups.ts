@@ -15,7 +15,7 @@ const firstsOf = (inbox: Inbox, key: string): unknown[] => [
 
 /** Repeats an assertion until it holds. */
 async function eventually(context: Context, check: () => Promise<void>): Promise<void> {
-  await retry(systemRuntime, check, { attempts: context.timeoutMs / 50, minMs: 50, maxMs: 100 });
+  await retry(systemRuntime, check, { attempts: Math.ceil(context.timeoutMs / 50), minMs: 50, maxMs: 100 });
 }
 
 /** Whether the broker has an operation; one that has not must say so. */
