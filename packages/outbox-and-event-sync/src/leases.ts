@@ -19,7 +19,7 @@ export interface LeaseKeeperHooks {
 }
 
 /** The right to publish from a partition: to all of it, or by a claim to some of its topics. */
-export type Hold = Claim | { readonly partition: number; readonly fence: string; readonly topics: TopicSet };
+export type Hold = Claim | { readonly partition: number; readonly fence: string };
 
 /** The longest pause between two heartbeats while topics change hands. */
 export const HANDOVER_MS = 250;
@@ -35,7 +35,7 @@ const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
   readonly #claims: ClaimStore;
-  readonly #topics: readonly string[] | null;
+  readonly #topics: () => readonly string[] | null;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
   readonly #owner: string;
@@ -57,7 +57,7 @@ export class LeaseKeeper<T extends object> {
     store: RelayStore<T>,
     claims: ClaimStore,
     options: {
-      readonly topics: readonly string[] | null;
+      readonly topics: () => readonly string[] | null;
       readonly runtime: Runtime;
       readonly failures: Failures;
       readonly owner: string;
@@ -89,6 +89,11 @@ export class LeaseKeeper<T extends object> {
   usable(): Hold[] {
     if (this.#lease?.isHeld() !== true) return [];
     return [...this.#held.values()].filter(({ partition }) => !this.#draining.has(partition));
+  }
+
+  /** The topics to fetch under a hold. */
+  topicsOf(hold: Hold): TopicSet {
+    return isClaim(hold) ? hold.topics : { only: this.#topics(), without: [] };
   }
 
   /** Throws if the renewals have failed for too long. */
@@ -202,7 +207,7 @@ export class LeaseKeeper<T extends object> {
     this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));
     this.#renewed(sentAt);
 
-    const wanted = planClaims({ owner: this.#owner, topics: this.#topics }, beat.relays, beat.partitions);
+    const wanted = planClaims({ owner: this.#owner, topics: this.#topics() }, beat.relays, beat.partitions);
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)
       : this.#takeClaims(wanted, signal));
@@ -234,8 +239,7 @@ export class LeaseKeeper<T extends object> {
     if (count === 0 || this.#isStopped) return [];
     const held = leasesOf([...this.#held.values()]);
     const acquired = await this.#store.acquire(count, held, signal);
-    const topics = { only: this.#topics, without: [] };
-    return [...acquired].map(([partition, fence]) => ({ partition, fence, topics }));
+    return [...acquired].map(([partition, fence]) => ({ partition, fence }));
   }
 
   /** Moves towards the wanted claims, and returns the new ones. A claim that changes is given up first. */

@@ -80,7 +80,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       ]);
       await runPlain(tx, 'replace into outbox_relay_topics (owner, topics) values (?, ?)', [
         this.#owner,
-        JSON.stringify(this.#options.topics),
+        JSON.stringify(this.#options.topics()),
       ]);
       const relays = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string }>(
         tx,

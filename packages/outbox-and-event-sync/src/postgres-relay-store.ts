@@ -66,7 +66,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
         [...leases.values()],
         processIdentity() ?? null,
         this.#options.listener !== undefined,
-        JSON.stringify(this.#options.topics),
+        JSON.stringify(this.#options.topics()),
       ],
       signal,
     );

@@ -126,8 +126,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
 export interface RelaySettings<T extends object> {
   readonly db: SqlDatabase<Dialect>;
   readonly publish: PublishCall<T>;
-  /** The topics of the handlers, sorted; null if one function takes all. */
-  readonly topics: readonly string[] | null;
+  /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
+  readonly topics: () => readonly string[] | null;
   readonly shape: CallShape;
   readonly policy: RetryPolicy;
   readonly runtime: Runtime;
@@ -198,7 +198,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   return {
     db,
     publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish), turn),
-    topics: typeof publish === 'function' ? null : Object.keys(publish).sort(),
+    topics: () => (typeof publish === 'function' ? null : Object.getOwnPropertyNames(publish).sort()),
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
       maxPerKey: MAX_PER_KEY,

@@ -93,7 +93,7 @@ export interface RelayStoreOptions<Database> {
   readonly leaseMs: number;
   readonly keepPublishedMs: number;
   readonly listener: unknown;
-  readonly topics: readonly string[] | null;
+  readonly topics: () => readonly string[] | null;
 }
 
 /** A relay as its rows describe it. `topics` is null if it has no row that says them. */

@@ -14,6 +14,7 @@ import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf } from '@quorate/sql/internal';
 import { ClaimStore } from './claims.js';
 import { InFlight } from './core/delivery.js';
+import type { TopicSet } from './core/topics.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
 import { RelayStateError } from './errors.js';
 import { HANDOVER_MS, type Hold, LeaseKeeper, leasesOf } from './leases.js';
@@ -400,12 +401,13 @@ class OutboxRelay<T extends object> implements TableRelay {
       keysInFlight: this.#inFlight.keyHashes(),
       inFlight: new Map(this.#inFlight.perPartition),
     };
-    const groups = new Map<string, { readonly topics: Hold['topics']; readonly partitions: number[] }>();
-    for (const { partition, topics } of holds) {
+    const groups = new Map<string, { readonly topics: TopicSet; readonly partitions: number[] }>();
+    for (const hold of holds) {
+      const topics = this.#leases.topicsOf(hold);
       const name = JSON.stringify(topics);
       const group = groups.get(name) ?? { topics, partitions: [] };
       groups.set(name, group);
-      group.partitions.push(partition);
+      group.partitions.push(hold.partition);
     }
     const page: Fetched<T>[] = [];
     for (const group of groups.values()) {

@@ -134,7 +134,8 @@ with alive as (
   on conflict (owner) do update set lease_until = excluded.lease_until
 ),
 announced as (
-  insert into outbox_relay_topics (owner, topics) values ($1, $7::text) on conflict do nothing
+  insert into outbox_relay_topics (owner, topics) values ($1, $7::text)
+  on conflict (owner) do update set topics = excluded.topics where outbox_relay_topics.topics <> excluded.topics
 ),
 listening as (
   -- Written at most once per lease, because every publisher reads this row.

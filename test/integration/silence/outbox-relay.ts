@@ -3,7 +3,7 @@ import { migrate } from '@quorate/sql';
 import type { Row } from '../../silence/row.js';
 
 export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
-  parts: ['Relay'],
+  parts: ['Relay', 'TableRelay'],
   backend: server,
   server,
   // On MySQL a heartbeat is a transaction, which has locked all partitions by this statement.

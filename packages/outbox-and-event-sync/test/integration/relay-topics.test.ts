@@ -127,6 +127,16 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     expect(await status()).toMatchObject({ pending: 1, dead: 0 });
   });
 
+  it('a handler that is added to a running relay gets its topic', async () => {
+    const handlers: Record<string, () => void> = { a: () => {} };
+    const one = relay({ ...QUICK_HEARTBEATS, publish: handlers });
+    await one.start();
+    await publish({ topic: 'b', payload: 0 });
+    handlers['b'] = () => {};
+    await one.drain();
+    expect(await status()).toMatchObject({ pending: 0, dead: 0 });
+  });
+
   it('a drain gets its topics beside a running relay with others, and leaves the rest', async () => {
     await relay({ ...QUICK_HEARTBEATS, publish: { a: () => {} } }).start();
     await publish(...numbers(20).map((n) => ({ topic: 'b', payload: n })), { topic: 'toString', payload: 0 });
