@@ -105,7 +105,7 @@ export class Courier<T extends object> {
   /** Throws the error of the last attempt to write verdicts down, if that failed. */
   throwIfUnwritable(): void {
     const { status, lastError } = this.#writes.health();
-    if (status !== 'working' && this.#writing && lastError !== undefined) throw lastError as Error;
+    if (status !== 'working' && this.#writing && lastError !== undefined) throw lastError;
   }
 
   /** Takes calls whose messages were admitted as in flight. */

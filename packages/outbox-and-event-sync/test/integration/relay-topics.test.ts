@@ -141,7 +141,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('relays with different t
     await relay({ ...QUICK_HEARTBEATS, publish: { a: () => {} } }).start();
     await publish(...numbers(20).map((n) => ({ topic: 'b', payload: n })), { topic: 'toString', payload: 0 });
     let handled = 0;
-    await relay({ publish: { b: () => void handled++ } }).drain();
+    await relay({ publish: { b: () => handled++ } }).drain();
     expect(handled).toBe(20);
     expect(await status()).toMatchObject({
       pending: 1,
