@@ -1,7 +1,7 @@
 // The packages in forms that install without a registry that has them.
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, posix } from 'node:path';
 import { manifestOf, published, root } from './packed.mjs';
 
 /** Builds every package. Prints errors only. */
@@ -30,7 +30,9 @@ export function bundleInto(folder) {
     if (dependencies[name] !== range)
       throw new Error(`add "${name}": "${range}" to the dependencies of the root package.json`);
   }
-  cpSync(join(root, bin.quorate), join(folder, bin.quorate));
+  mkdirSync(dirname(join(folder, bin.quorate)), { recursive: true });
+  const program = posix.relative(posix.dirname(bin.quorate), manifestOf('quorate').bin.quorate);
+  writeFileSync(join(folder, bin.quorate), `#!/usr/bin/env node\nimport '${program}';\n`, { mode: 0o755 });
 
   const own = manifestOf('quorate');
   // Another package's peer is the user's to choose: its range must not refuse a service that never loads that subpath.

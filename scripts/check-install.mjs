@@ -114,7 +114,7 @@ async function runSnippets(project, codes) {
 /** The snippets run, the command answers, and the root entry has types that need no other package's. */
 async function useBundle(project) {
   await runSnippets(project, snippets);
-  await inside(project, ['node_modules/.bin/quorate', '--help']);
+  await inside(project, ['node_modules/.bin/quorate', '--version']);
   const entries = readdirSync(join(project, 'node_modules/quorate/dist/subpaths'))
     .filter((file) => file.endsWith('.js'))
     .map((file) => `quorate/${file.slice(0, -'.js'.length)}`);
