@@ -1,13 +1,15 @@
 // Publishes the packages whose version is not on npm yet: `npm run release`. With `--dry-run` it packs all of them and lists what a
 // user would get: sizes, and the packages of ours that an install brings along. Then it checks the tarballs as `check:packages` does.
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { manifestOf, packed, root } from './packed.mjs';
+import { manifestOf, packed, published, root } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
 const MAX_INSTALL_KB = 9_000;
+/** The same for the package `quorate`, which brings all the others. */
+const MAX_WHOLE_KB = 22_000;
 
 function run(program, ...args) {
   const { status } = spawnSync(program, args, { cwd: root, stdio: 'inherit' });
@@ -23,12 +25,13 @@ if (process.argv.includes('--dry-run')) {
 } else npx('changeset', 'publish');
 
 async function list() {
-  const names = readdirSync(join(root, 'packages')).filter((name) => manifestOf(name).private !== true);
+  const names = published();
   const folder = mkdtempSync(join(tmpdir(), 'quorate-release-'));
   const kilobytes = new Map();
   const rows = [];
-  for (const name of names) {
-    const { size, unpackedSize, entryCount } = await packed(name, folder);
+  const tarballs = await packed(names, folder);
+  for (const [at, name] of names.entries()) {
+    const { size, unpackedSize, entryCount } = tarballs[at];
     kilobytes.set(name, unpackedSize / 1_000);
     rows.push({
       name,
@@ -44,9 +47,10 @@ async function list() {
     row.brings = [...brought].slice(1).join(' ') || 'nothing else';
   }
   console.table(rows);
-  const heavy = rows.filter(({ installKb }) => installKb > MAX_INSTALL_KB);
+  const limitOf = (name) => (name === 'quorate' ? MAX_WHOLE_KB : MAX_INSTALL_KB);
+  const heavy = rows.filter(({ name, installKb }) => installKb > limitOf(name));
   for (const { name, installKb } of heavy)
-    console.error(`@quorate/${name}: an install brings ${installKb} kB, more than ${MAX_INSTALL_KB}`);
+    console.error(`${manifestOf(name).name}: an install brings ${installKb} kB, more than ${limitOf(name)}`);
   process.exitCode = heavy.length === 0 ? 0 : 1;
 }
 

@@ -328,8 +328,11 @@ export function natsBroker<T extends object = Topics>(
               readers.set(topic, receiveTopic(topic, any, signal, answered).catch(fail));
         };
         // Another member may have some of the topics, until it leaves.
-        for (begin(); readers.size < topics.length && !any.aborted; begin())
+        begin();
+        while (readers.size < topics.length && !any.aborted) {
           await sleep(runtime, FETCH_MS / 4, { signal: any }).catch(() => undefined);
+          begin();
+        }
         await Promise.all(readers.values());
         ended.signal.throwIfAborted();
       },

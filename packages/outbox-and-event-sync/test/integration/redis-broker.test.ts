@@ -199,9 +199,10 @@ it('leaves no consumer behind when members restart, and removes that of one that
     ((await redis.xinfo('CONSUMERS', stream, 'mailer')) as string[][]).map(([, name]) => name);
   for (let start = 0; start < 3; start++) {
     const got = deferred<unknown>();
-    await using _member = await broker.subscribe(['placed'], 'mailer', got.resolve, { orderBy: 'none' });
+    const member = await broker.subscribe(['placed'], 'mailer', got.resolve, { orderBy: 'none' });
     await broker.publish(placed(1), NEVER);
     await got.promise;
+    await member.close();
   }
   await broker.subscribe(['placed'], 'mailer', () => undefined, { orderBy: 'none' });
   await expect.poll(names).not.toContain('dead');
