@@ -27,10 +27,19 @@ import {
   type MemberPort,
   noSubscriber,
   publishByKey,
+  TopicLeases,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
-import { awaitedSubjects, ensureConsumer, ensureStream, type JetStreamAdmin } from './nats-streams.js';
+import { natsLease } from './nats-lease.js';
+import {
+  awaitedSubjects,
+  ensureConsumer,
+  ensureStream,
+  type JetStreamAdmin,
+  lagOf,
+  removeConsumer,
+} from './nats-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -181,7 +190,12 @@ export function natsBroker<T extends object = Topics>(
 
   const driver: BrokerDriver = {
     name: 'NATS',
-    capabilities: { order: 'group', maxBytes: MAX_BYTES - 4_096 },
+    capabilities: {
+      order: 'group',
+      maxBytes: MAX_BYTES - 4_096,
+      mixedTopics: true,
+      passesFailingKeys: 'buffered',
+    },
     async publish(records) {
       const topics = new Set(records.map(({ topic }) => topic));
       const subjects = new Map([...topics].map((topic) => [topic, subjectOf(stream, topic)]));
@@ -205,6 +219,16 @@ export function natsBroker<T extends object = Topics>(
     consume(request) {
       const port = memberPort(request, manager);
       return Promise.resolve(new GroupMember(port, request, leaseMs, runtime));
+    },
+    lag: async (topics, group) =>
+      lagOf(
+        await manager(),
+        stream,
+        topics.map((topic) => consumerName(group, topic)),
+      ),
+    async remove(topics, group) {
+      for (const topic of topics) await removeConsumer(await manager(), stream, consumerName(group, topic));
+      listedAt = Number.NEGATIVE_INFINITY;
     },
     close: () => Promise.resolve(),
   };
@@ -238,9 +262,8 @@ export function natsBroker<T extends object = Topics>(
     const { topics, group, ordered, room, deliver } = request;
     /** Messages that are not acknowledged, by topic and number. */
     const held = new Map<string, Map<number, JetStreamMessage>>(topics.map((topic) => [topic, new Map()]));
-    const leaseSubject = subjectOf(leases, group);
-    /** The sequence number of our lease. */
-    let lease: number | undefined;
+    const record = natsLease({ client, admin, stream: leases, subjectIn: (name) => subjectOf(name, group) });
+    const topicLeases = new TopicLeases(record, request, runtime);
     let heldUnder: AbortSignal | undefined;
     /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
     const delivered = new WeakSet<JetStreamMessage>();
@@ -287,38 +310,30 @@ export function natsBroker<T extends object = Topics>(
 
     return {
       advice: ADVICE,
-      async lease(token, forMs) {
-        const { streams } = await admin();
-        const last = await streams.getMessage(leases, { last_by_subj: leaseSubject }).catch(() => null);
-        const holder = last === null ? undefined : Buffer.from(last.data).toString();
-        const isOurs = holder === token && last?.seq === lease;
-        if (!isOurs && holder !== undefined && holder !== '') return false;
-        if (!isOurs && forMs === 0) return false;
-        try {
-          const answer = await client.publish(leaseSubject, forMs === 0 ? '' : token, {
-            expect: { lastSubjectSequence: last?.seq ?? 0 },
-          });
-          lease = (answer as { readonly seq: number }).seq;
-          return forMs > 0;
-        } catch (error) {
-          if (String(error).includes('wrong last sequence')) return false;
-          throw error;
-        }
-      },
+      lease: topicLeases.lease,
       async receive(open, signal, answered) {
         // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
         if (heldUnder !== signal) for (const own of held.values()) own.clear();
         heldUnder = signal;
         const ended = new AbortController();
         const any = AbortSignal.any([open, ended.signal]);
+        const readers = new Map<string, Promise<void>>();
         // The first failure ends the other topics.
-        await Promise.all(
-          topics.map((topic) =>
-            receiveTopic(topic, any, signal, answered).catch((error: unknown) => {
-              ended.abort(error);
-            }),
-          ),
-        );
+        const fail = (error: unknown): void => {
+          ended.abort(error);
+        };
+        const begin = (): void => {
+          for (const topic of ordered ? topicLeases.held : topics)
+            if (!readers.has(topic))
+              readers.set(topic, receiveTopic(topic, any, signal, answered).catch(fail));
+        };
+        // Another member may have some of the topics, until it leaves.
+        begin();
+        while (readers.size < topics.length && !any.aborted) {
+          await sleep(runtime, FETCH_MS / 4, { signal: any }).catch(() => undefined);
+          begin();
+        }
+        await Promise.all(readers.values());
         ended.signal.throwIfAborted();
       },
       async keep() {
