@@ -172,7 +172,12 @@ class MqttDriver implements BrokerDriver {
           'that no group waits for counts as published; declare each group before you publish for it',
       );
     });
-    this.capabilities = { order: 'group', maxBytes: settings.maxBytes - ENVELOPE_BYTES } as const;
+    this.capabilities = {
+      order: 'group',
+      maxBytes: settings.maxBytes - ENVELOPE_BYTES,
+      mixedTopics: false,
+      passesFailingKeys: 'window',
+    } as const;
   }
 
   readonly publish: BrokerDriver['publish'] = async (records) => {

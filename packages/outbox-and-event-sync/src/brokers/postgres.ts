@@ -9,12 +9,15 @@ import {
   type Broker,
   type BrokerDriver,
   type BrokerOptions,
+  type BrokerRecord,
   type ConsumeRequest,
   createBroker,
   GroupMember,
+  type LeaseRecord,
   type MemberPort,
   noSubscriber,
   type NotificationListener,
+  TopicLeases,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
@@ -29,6 +32,7 @@ export const queueSchema: MigrationSet = {
   migrations: [
     { id: 1, name: 'queue', sql: { postgres: sql['queue-1.postgres'] } },
     { id: 2, name: 'take by the primary key', sql: { postgres: sql['queue-2.postgres'] } },
+    { id: 3, name: 'take from partitions', sql: { postgres: sql['queue-3.postgres'] } },
   ],
 };
 
@@ -51,6 +55,9 @@ export interface PostgresBrokerOptions extends BrokerOptions {
 const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
   from queue_take($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean)`;
 
+const TAKE_SHARE = `select seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
+  from queue_take_share($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::text[], $7::integer[])`;
+
 /**
  * Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock,
  * and one by one, or the planner would read the group's whole backlog.
@@ -58,6 +65,9 @@ const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
 const HELD_ROWS = `group_name = $1 and seq = any (array(
   select (select seq from queue_message where group_name = $1 and seq = wanted and holder = $3 for update)
   from (select unnest($2::bigint[]) as wanted order by 1) as numbers))`;
+
+/** The rows that one statement lists or deletes. */
+const PAGE_ROWS = 500;
 
 interface Row {
   readonly seq: string;
@@ -67,6 +77,7 @@ interface Row {
   readonly payload: string;
   readonly headers: string;
   readonly created_at: number | string;
+  readonly share?: number | string;
 }
 
 /**
@@ -110,7 +121,13 @@ export function postgresBroker<T extends object = Topics>(
   const driver: BrokerDriver = {
     name: 'PostgreSQL',
     // Half of the longest text, because JSON may grow when it is sent.
-    capabilities: { order: 'group', maxBytes: 2 ** 28 },
+    capabilities: {
+      order: 'group',
+      maxBytes: 2 ** 28,
+      partitioned: 'optional',
+      mixedTopics: true,
+      passesFailingKeys: 'always',
+    },
     async publish(records) {
       const { rows } = await db.query<{ topic: string }>(sql['queue-publish'], [
         records.map(({ id }) => id),
@@ -129,6 +146,38 @@ export function postgresBroker<T extends object = Topics>(
         await (listening ??= listener.listen(channelOf(db, 'quorate_queue'), wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
+    async lag(topics, group) {
+      const { rows } = await db.query<{ count: string }>(
+        'select count(*)::text as count from queue_message where group_name = $1 and topic = any ($2::text[])',
+        [group, topics],
+      );
+      return Number(rows[0]?.count);
+    },
+    async *waiting(topic, group) {
+      for (let after: string | undefined = '0'; after !== undefined;) {
+        const { rows }: { rows: readonly Row[] } = await db.query<Row>(sql['queue-waiting'], [
+          group,
+          topic,
+          after,
+          PAGE_ROWS,
+        ]);
+        for (const row of rows) {
+          const remove = async (): Promise<void> => {
+            await db.query('delete from queue_message where group_name = $1 and seq = $2::bigint', [
+              group,
+              row.seq,
+            ]);
+          };
+          yield { record: toRecord(row), remove };
+        }
+        after = rows.at(-1)?.seq;
+      }
+    },
+    async remove(topics, group) {
+      await db.query('delete from queue_group where name = $1 and topic = any ($2::text[])', [group, topics]);
+      while ((await db.query(sql['queue-drop'], [group, topics, 20 * PAGE_ROWS])).rowCount > 0);
+      await db.query('delete from queue_lease where name = $1 and until < clock_timestamp()', [group]);
+    },
     async close() {
       await (
         await listening
@@ -137,58 +186,100 @@ export function postgresBroker<T extends object = Topics>(
   };
   return createBroker<T>(driver, common);
 
-  function memberPort({ topics, group, ordered, room, deliver }: ConsumeRequest): MemberPort {
+  function leasesOf(request: ConsumeRequest): TopicLeases {
+    const { group } = request;
+    const record: LeaseRecord = {
+      async read(signal) {
+        const { rows } = await db.query<{ holder: string }>(
+          'select holder from queue_lease where name = $1 and until > clock_timestamp()',
+          [group],
+          { signal },
+        );
+        return rows[0]?.holder ?? '';
+      },
+      async swap(expected, next, forMs, signal) {
+        const { rows } = await db.query(sql['queue-lease'], [group, expected, next, forMs], { signal });
+        return rows.length > 0;
+      },
+    };
+    return new TopicLeases(record, request, runtime);
+  }
+
+  function memberPort(request: ConsumeRequest): MemberPort {
+    const { topics, group, ordered, room, deliver, blockedKeys } = request;
+    const leases = leasesOf(request);
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
     let heldUnder: AbortSignal | undefined;
     const alarm = new Alarm(runtime);
+    const { share } = leases;
+    const ring = (): void => {
+      alarm.ring();
+    };
+    request.onUnblocked?.(ring);
+    if (share !== undefined) share.onGain = ring;
+    const take = async (
+      own: readonly string[],
+      most: number,
+      partitions?: readonly number[],
+    ): Promise<readonly Row[]> => {
+      const blocked = blockedKeys?.() ?? [];
+      const values = [group, own, holder, leaseMs, most];
+      if (partitions?.length === 0) return [];
+      if (partitions !== undefined)
+        return (await db.query<Row>(TAKE_SHARE, [...values, blocked, partitions])).rows;
+      if (blocked.length === 0) return (await db.query<Row>(TAKE, [...values, ordered])).rows;
+      return (await db.query<Row>(sql['queue-take-others'], [...values, blocked])).rows;
+    };
+    /** Delivers the rows in their order, and returns how many there were. */
+    const handOver = (rows: readonly Row[], signal: AbortSignal): number => {
+      for (const row of rows.toSorted((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
+        const { seq } = row;
+        // A late statement of a partition's former holder may have marked it as its own.
+        if (signal.aborted || (share !== undefined && held.has(seq))) continue;
+        held.add(seq);
+        const letGo = share?.hold(Number(row.share), row.key);
+        const acknowledge = async (): Promise<void> => {
+          await remove(seq);
+          held.delete(seq);
+          letGo?.();
+        };
+        deliver({ record: toRecord(row), signal, acknowledge });
+      }
+      return rows.length;
+    };
     const remove = coalesce<string, undefined>(async (numbers) => {
       await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
       return [];
     });
 
     return {
-      async lease(token, forMs, signal) {
-        const { rows } = await db.query(sql['queue-lease'], [group, token, forMs], { signal });
-        return rows.length > 0;
-      },
+      lease: leases.lease,
       async receive(open, signal, answered) {
-        if (heldUnder !== signal) held.clear();
+        if (heldUnder !== signal) {
+          held.clear();
+          share?.forgetMessages();
+        }
         heldUnder = signal;
         alarms.add(alarm);
         onAbort(open, () => {
           alarms.delete(alarm);
           alarm.ring();
         });
-        // Those of former members, and those whose answer was lost on its way to this one.
-        await db.query(sql['queue-free'], [group, topics, [...held], ordered ? null : holder]);
-        while (!open.aborted) {
+        for (let freed = 0; !open.aborted;) {
           const most = await room();
           open.throwIfAborted();
-          const { rows } = await db.query<Row>(TAKE, [group, topics, holder, leaseMs, most, ordered]);
+          const own = ordered ? leases.held : topics;
+          // Those of former members, and those whose answer was lost on its way to this one.
+          if (own.length !== freed)
+            await db.query(sql['queue-free'], [group, own, [...held], ordered && !share ? null : holder]);
+          freed = own.length;
+          const fetch = async (partitions?: readonly number[]): Promise<number> =>
+            handOver(await take(own, most, partitions), signal);
+          const count = await (share === undefined ? fetch() : share.fetch(fetch));
           answered?.();
-          if (rows.length === 0) await alarm.wait(pollMs);
-          for (const row of [...rows].sort((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
-            const { seq, id, topic, key, payload, created_at: createdAt } = row;
-            if (signal.aborted) return;
-            held.add(seq);
-            deliver({
-              record: {
-                id,
-                topic,
-                key,
-                payload,
-                headers: headersOf(row.headers),
-                createdAt: Number(createdAt),
-              },
-              signal,
-              async acknowledge() {
-                await remove(seq);
-                held.delete(seq);
-              },
-            });
-          }
+          if (count === 0) await alarm.wait(pollMs);
         }
       },
       async keep(signal) {
@@ -205,4 +296,8 @@ export function postgresBroker<T extends object = Topics>(
       declare: () => declare(topics, group, ordered),
     };
   }
+}
+
+function toRecord({ id, topic, key, payload, headers, created_at: createdAt }: Row): BrokerRecord {
+  return { id, topic, key, payload, headers: headersOf(headers), createdAt: Number(createdAt) };
 }
