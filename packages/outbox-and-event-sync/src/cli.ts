@@ -23,7 +23,7 @@ import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
 import { NEVER, runPlain } from './plain-sql.js';
-import { syncCommand } from './sync-command.js';
+import { syncCommand } from './admin/sync-command.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
 const filters = {

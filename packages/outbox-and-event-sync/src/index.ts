@@ -1,4 +1,4 @@
-export { type BatchInbox, createBatchInbox } from './batch-inbox.js';
+export { type BatchInbox, createBatchInbox } from './inbox/batch-inbox.js';
 export type { BatchHandler, BatchOptions } from './brokers/batches.js';
 export { type Broker, type BrokerOptions, createBroker, publishByKey } from './brokers/broker.js';
 export type {
@@ -20,7 +20,7 @@ export type { Subscription } from './brokers/subscription.js';
 export { type LeaseRecord, TopicLeases } from './brokers/topic-leases.js';
 export { type CloudEvent, toCloudEvent } from './cloud-event.js';
 export type { PublishOutcome } from './core/delivery.js';
-export { type DeadMessage, discardDead, listDead, type ListDeadOptions, redrive } from './dead-letters.js';
+export { type DeadMessage, discardDead, listDead, type ListDeadOptions, redrive } from './admin/dead-letters.js';
 export {
   InvalidMessageError,
   InvalidOutcomeError,
@@ -38,23 +38,23 @@ export {
   type RelayLeasesEvent,
   type RelaySettledEvent,
 } from './events.js';
-export { findMessages, type FindMessagesOptions, type FoundMessage } from './find-messages.js';
-export { createInbox, type Inbox, type InboxOptions, type OnceResult } from './inbox.js';
-export type { InboxMessage, KeyGap } from './key-gaps.js';
+export { findMessages, type FindMessagesOptions, type FoundMessage } from './admin/find-messages.js';
+export { createInbox, type Inbox, type InboxOptions, type OnceResult } from './inbox/inbox.js';
+export type { InboxMessage, KeyGap } from './inbox/key-gaps.js';
 export { createLogRelay, type LogRelayOptions } from './log/relay.js';
 export { createOutboxSlot, outboxSlotStatus, type OutboxSlotStatus } from './log/slot.js';
 export type { Message, OutgoingMessage, Priority, TopicMessage, Topics } from './message.js';
 export { inboxSchema, outboxSchema, outboxSchemaWith } from './schemas.js';
-export { createOutbox, type Outbox, type OutboxOptions } from './outbox.js';
-export type { PayloadSchema } from './payload-schema.js';
+export { createOutbox, type Outbox, type OutboxOptions } from './publish/outbox.js';
+export type { PayloadSchema } from './publish/payload-schema.js';
 export {
   findPublished,
   type PublishedFilter,
   type PublishedMessage,
   replayPublished,
-} from './published-messages.js';
-export type { Handlers, MessageHandler, PublishBatch } from './publisher.js';
-export { createRelay, type Relay, type RelayStatus, type TableRelay } from './relay.js';
-export type { NotificationListener, RelayOptions } from './relay-options.js';
-export type { OutboxStatus } from './status.js';
+} from './admin/published-messages.js';
+export type { Handlers, MessageHandler, PublishBatch } from './relay/publisher.js';
+export { createRelay, type Relay, type RelayStatus, type TableRelay } from './relay/relay.js';
+export type { NotificationListener, RelayOptions } from './relay/relay-options.js';
+export type { OutboxStatus } from './admin/status.js';
 export * from './deprecated.js';

@@ -8,8 +8,8 @@ import {
 import { identifierOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
-import { resultCodec } from './inbox-result.js';
-import { gapCheck, identify } from './key-gaps.js';
+import { resultCodec } from './inbox/inbox-result.js';
+import { gapCheck, identify } from './inbox/key-gaps.js';
 import { lua } from './lua.gen.js';
 
 /** The method of an `ioredis` client that the inbox calls. */

@@ -1,7 +1,7 @@
 import { memoryBroker, toCloudEvent } from '@quorate/outbox-and-event-sync';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
-import { checkPayload } from '../src/payload-schema.js';
+import { checkPayload } from '../src/publish/payload-schema.js';
 import { message, NEVER } from './integration/broker-messages.js';
 
 const at = new Date(1_700_000_000_000);

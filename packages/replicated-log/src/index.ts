@@ -23,9 +23,9 @@ export {
   type RefusedEvent,
   type TroubleEvent,
 } from './events.js';
-export { startNode } from './start-node.js';
-export type { NodeOptions } from './options.js';
+export { startNode } from './node/start-node.js';
+export type { NodeOptions } from './node/options.js';
 export type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from './replicated-log.js';
-export { type Recovery, recoverLog } from './recover.js';
-export type { Trouble } from './troubles.js';
-export { witnessMachine } from './witness.js';
+export { type Recovery, recoverLog } from './node/recover.js';
+export type { Trouble } from './node/troubles.js';
+export { witnessMachine } from './node/witness.js';

@@ -5,6 +5,6 @@ export {
   type KvListOptions,
   type KvPutOptions,
   type KvReadOptions,
-} from './kv-client.js';
-export type { KvEvent } from './kv-feed.js';
-export { type KvAnswer, KvMachine, type KvQuery } from './kv-machine.js';
+} from './kv/client.js';
+export type { KvEvent } from './kv/feed.js';
+export { type KvAnswer, KvMachine, type KvQuery } from './kv/machine.js';

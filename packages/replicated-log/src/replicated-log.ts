@@ -2,7 +2,7 @@ import type { Index } from '@quorate/durable-log';
 import type { Health } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import type { CoreStatus, Membership, ReadLevel } from './contract.js';
-import type { Trouble } from './troubles.js';
+import type { Trouble } from './node/troubles.js';
 
 /** How long a call waits, and how to cancel it. */
 export interface CallOptions {

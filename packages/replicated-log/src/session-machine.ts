@@ -5,7 +5,7 @@ import { ChunkReader, frozen } from './chunks.js';
 import { ReplicatedLogError } from './errors.js';
 import { type Command, decodeCommand } from './core/commands.js';
 import { later, ReplicatedTime } from './core/replicated-time.js';
-import { isWitnessMachine } from './witness.js';
+import { isWitnessMachine } from './node/witness.js';
 
 /** The outcome of one command in the log. */
 export type Outcome<R> =

@@ -2,7 +2,7 @@
  * The option `schema`. A handle only carries the name, and passes statements on as they are. The toolkit runs its own
  * statements on a second view of that handle, which rewrites them.
  */
-import { connectionOption, USED_AS_TRANSACTION } from './connection-options.js';
+import { connectionOption, USED_AS_TRANSACTION } from './drivers/connection-options.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from './contract.js';
 import { DIALECTS } from './core/dialects.js';
 import { qualify, schemaOption } from './core/own-names.js';

@@ -46,15 +46,15 @@ export {
 } from './errors.js';
 export { UnsupportedEngineError } from './engines.js';
 export { inSchema } from './in-schema.js';
-export { migrate, type MigrateOptions, type MigrateResult } from './migrate.js';
-export type { MigrationSet } from './migration-set.js';
+export { migrate, type MigrateOptions, type MigrateResult } from './migrations/migrate.js';
+export type { MigrationSet } from './migrations/migration-set.js';
 export {
   printGrants,
   type PrintGrantsOptions,
   printMigrations,
   type PrintMigrationsOptions,
-} from './print-migrations.js';
-export { MissingSchemaError } from './missing-schema.js';
+} from './migrations/print-migrations.js';
+export { MissingSchemaError } from './migrations/missing-schema.js';
 export { SharedSessionError } from './own-session.js';
 export type { PruneOptions } from './prune.js';
 export type { Session, SessionSource } from './session.js';

@@ -13,4 +13,4 @@ export {
   joinGossip,
 } from './gossip/gossip.js';
 export { type Datagrams, udp, type UdpOptions } from './gossip/udp.js';
-export type { SharedSecret } from './tcp-options.js';
+export type { SharedSecret } from './tcp/options.js';

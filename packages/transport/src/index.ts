@@ -1,4 +1,4 @@
-export { type BrokerLinkOptions, type Bus, type BusEvents, createBrokerLink } from './broker-link.js';
+export { type BrokerLinkOptions, type Bus, type BusEvents, createBrokerLink } from './brokers/broker-link.js';
 export {
   type BlobSummary,
   type IncomingBlob,

@@ -10,8 +10,8 @@ export {
   type TcpRefusedEvent,
   type TcpUnreachableEvent,
   type TcpUpEvent,
-} from './tcp-events.js';
-export { createTcpLink } from './tcp-link.js';
+} from './tcp/events.js';
+export { createTcpLink } from './tcp/link.js';
 export type {
   PeerAddress,
   SharedSecret,
@@ -19,5 +19,5 @@ export type {
   TcpLink,
   TcpLinkOptions,
   TcpTlsOptions,
-} from './tcp-options.js';
-export { TcpListenError } from './tcp-sockets.js';
+} from './tcp/options.js';
+export { TcpListenError } from './tcp/sockets.js';

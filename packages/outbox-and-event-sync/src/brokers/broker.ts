@@ -19,7 +19,7 @@ import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';
 import { stringifyPayload } from '../payload-json.js';
-import type { PublishBatch } from '../publisher.js';
+import type { PublishBatch } from '../relay/publisher.js';
 import { batched, type BatchHandler, type BatchOptions } from './batches.js';
 import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
 import { BrokerError } from './errors.js';

@@ -11,7 +11,7 @@ import {
 } from '@quorate/runtime';
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
-import type { PayloadSchema } from '../payload-schema.js';
+import type { PayloadSchema } from '../publish/payload-schema.js';
 
 /** A message that a consumer has received: comparing its `topic` tells what its `payload` is. */
 export type ReceivedMessage<T extends object = Topics> = {

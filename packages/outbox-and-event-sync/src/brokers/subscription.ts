@@ -25,7 +25,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
-import { readPayload } from '../payload-schema.js';
+import { readPayload } from '../publish/payload-schema.js';
 import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
 import { AttemptCounts } from './attempt-counts.js';

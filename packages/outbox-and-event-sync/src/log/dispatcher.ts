@@ -13,10 +13,10 @@ import { Alarm, describeValue } from '@quorate/runtime/internal';
 import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
-import { Courier } from '../courier.js';
+import { Courier } from '../relay/courier.js';
 import type { Message } from '../message.js';
-import type { RelaySettings } from '../relay-options.js';
-import { type Failure, type Fetched, type Judged, type Settlement, sortVerdicts } from '../relay-store.js';
+import type { RelaySettings } from '../relay/relay-options.js';
+import { type Failure, type Fetched, type Judged, type Settlement, sortVerdicts } from '../relay/relay-store.js';
 import { decodeRecord, type TextReader } from './record.js';
 
 /** The settings of a log relay. */

@@ -5,7 +5,7 @@ import { type Dialect, isDataError, type SqlConnection, type SqlTransaction } fr
 import { stringsOf } from '../brokers/headers.js';
 import { hashKey, type Message, type MessageRow } from '../message.js';
 import { payloadIn } from '../payload-json.js';
-import type { Fetched } from '../relay-store.js';
+import type { Fetched } from '../relay/relay-store.js';
 import { missingSlot } from './slot.js';
 
 /** Without a working slot nothing would keep the message, so the statement writes only if it finds one. */

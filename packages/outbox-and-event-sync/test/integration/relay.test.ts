@@ -16,7 +16,7 @@ import {
   type RelaySettledEvent,
   RelayStateError,
 } from '@quorate/outbox-and-event-sync';
-import { processIdentity } from '../../src/process-identity.js';
+import { processIdentity } from '../../src/relay/process-identity.js';
 import { useRelays } from './relay-fixture.js';
 import { Collector, gate, QUICK_HEARTBEATS, stealPartitions } from './support.js';
 

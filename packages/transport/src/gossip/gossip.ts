@@ -18,7 +18,7 @@ import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { HealthTracker } from '@quorate/runtime/internal';
 import type { NodeId, Unsubscribe } from '../contract.js';
 import { TransportError } from '../errors.js';
-import { parseAddress, secretBytes, type SharedSecret } from '../tcp-options.js';
+import { parseAddress, secretBytes, type SharedSecret } from '../tcp/options.js';
 import { Inbox, Outbox } from './broadcasts.js';
 import { MAX_TOPICS } from './directory.js';
 import { Flapping } from './flapping.js';

@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, createHash } from 'node:crypto';
 import type { Runtime } from '@quorate/runtime';
-import type { SharedSecret } from '../tcp-options.js';
+import type { SharedSecret } from '../tcp/options.js';
 
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;

@@ -2,7 +2,7 @@ import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
-import { parseAddress, splitAddress } from '../tcp-options.js';
+import { parseAddress, splitAddress } from '../tcp/options.js';
 
 /** Carries packets between addresses. Packets may be lost, repeated and overtaken. */
 export interface Datagrams {

@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import { systemRuntime } from '@quorate/runtime';
 import { afterEach, expect, it, vi } from 'vitest';
-import { addressTimeoutMs, connectTo } from '../../src/tcp-sockets.js';
+import { addressTimeoutMs, connectTo } from '../../src/tcp/sockets.js';
 
 afterEach(() => {
   vi.restoreAllMocks();

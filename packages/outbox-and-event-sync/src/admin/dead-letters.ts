@@ -1,0 +1,164 @@
+import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { connectionOption, ours } from '@quorate/sql/internal';
+import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
+import { sql } from '../sql.gen.js';
+
+/** A message that was given up. */
+export interface DeadMessage {
+  readonly id: string;
+  readonly topic: string;
+  readonly key: string;
+  readonly payload: unknown;
+  readonly headers: Readonly<Record<string, string>>;
+  /** How often it was tried. */
+  readonly attempts: number;
+  /** The last error. */
+  readonly reason: string;
+  /** When it was published: milliseconds since the Unix epoch by the database's clock. */
+  readonly createdAt: number;
+  /** When it was given up, likewise. */
+  readonly diedAt: number;
+  readonly partition: number;
+  readonly seq: number;
+}
+
+/** Options of {@link listDead}. */
+export interface ListDeadOptions {
+  /** @defaultValue all topics */
+  readonly topic?: string;
+  /** Begins after this message, the last of the page before. */
+  readonly after?: Pick<DeadMessage, 'partition' | 'seq'> & { readonly id?: string };
+  /** @defaultValue 100 */
+  readonly limit?: number;
+}
+
+type Text = string | Uint8Array;
+
+interface DeadColumns {
+  readonly partition: number | string;
+  readonly seq: number | string;
+  readonly id: Text;
+  readonly topic: Text;
+  readonly key: Text;
+  readonly payload: string;
+  readonly headers: string;
+  readonly attempts: number | string;
+  readonly reason: string;
+  readonly created_at: number | string;
+  readonly died_at: number | string;
+}
+
+/** A page of the dead messages, in the order of their places. */
+export async function listDead(
+  connection: SqlConnection<Dialect>,
+  options: ListDeadOptions = {},
+): Promise<DeadMessage[]> {
+  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
+  const { after } = options;
+  const topic = options.topic === undefined ? undefined : identifierOption('topic', options.topic);
+  const partition = after === undefined ? -1 : integerOption('after.partition', after.partition);
+  // Without an id, the page begins after every message of that number.
+  const seq =
+    after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
+  const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
+  const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
+  const { rows } =
+    dialect === 'postgres'
+      ? await ours(connection).query<DeadColumns>(sql['list-dead.postgres'], [
+          topic ?? null,
+          partition,
+          seq,
+          id,
+          limit,
+        ])
+      : await runPlain<DeadColumns>(
+          ours(connection),
+          sql['list-dead.plain'].replace('{limit}', String(limit)),
+          [...[topic ?? '', topic ?? ''], ...[partition, partition, seq, seq, id]],
+        );
+  return rows.map((row) => ({
+    id: textOf(row.id),
+    topic: textOf(row.topic),
+    key: textOf(row.key),
+    payload: JSON.parse(row.payload) as unknown,
+    headers: JSON.parse(row.headers) as Record<string, string>,
+    attempts: Number(row.attempts),
+    reason: row.reason,
+    createdAt: Number(row.created_at),
+    diedAt: Number(row.died_at),
+    partition: Number(row.partition),
+    seq: Number(row.seq),
+  }));
+}
+
+/**
+ * Puts dead messages back to the places that they had, with all their attempts before them, and lets their keys go
+ * on: under `afterDead: 'block-key'` the order of a key is kept. Returns how many there were; unknown ids are
+ * ignored, so that doing it twice does no harm.
+ */
+export async function redrive(connection: SqlConnection<Dialect>, ids: readonly string[]): Promise<number> {
+  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
+  const wanted = idsOption(ids);
+  if (dialect === 'postgres')
+    return (await ours(connection).query(sql['redrive.postgres'], [wanted])).rows.length;
+  return takeDead(connection, wanted, async (tx, place) => {
+    await runPlain(tx, sql['redrive.plain'], place);
+  });
+}
+
+/** Deletes dead messages for good and lets their keys go on without them. Returns how many there were. */
+export async function discardDead(
+  connection: SqlConnection<Dialect>,
+  ids: readonly string[],
+): Promise<number> {
+  const { dialect } = connectionOption('connection', connection, ...DIALECTS);
+  const wanted = idsOption(ids);
+  if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
+  const { rows } = await ours(connection).query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
+  return Number(rows[0]?.discarded ?? 0);
+}
+
+type Place = readonly [partition: number, seq: number, id: string];
+
+/** Removes dead messages and lets their keys go on, after `keep` has had each of them. Returns how many there were. */
+async function takeDead(
+  connection: SqlConnection<Dialect>,
+  ids: readonly string[],
+  keep: (tx: SqlConnection<Dialect>, place: Place) => Promise<void>,
+): Promise<number> {
+  let taken = 0;
+  for (const id of new Set(ids))
+    await atomically(ours(connection), async (tx) => {
+      const { rows } = await runPlain<DeadColumns>(
+        tx,
+        'select `partition`, seq, topic, `key` from outbox_dead where id = ? order by `partition`, seq {lock}',
+        [id],
+      );
+      for (const { partition, seq, topic, key } of rows) {
+        const place: Place = [Number(partition), Number(seq), id];
+        await keep(tx, place);
+        await runPlain(tx, 'delete from outbox_dead where `partition` = ? and seq = ? and id = ?', place);
+        await runPlain(tx, 'delete from outbox_key_block where `partition` = ? and topic = ? and `key` = ?', [
+          partition,
+          topic,
+          key,
+        ]);
+        taken++;
+      }
+    });
+  return taken;
+}
+
+/** Runs `work` in a transaction, unless the connection is in one. */
+function atomically(
+  connection: SqlConnection<Dialect> | SqlDatabase<Dialect>,
+  work: (tx: SqlConnection<Dialect>) => Promise<void>,
+): Promise<void> {
+  return 'transaction' in connection ? connection.transaction(work) : work(connection);
+}
+
+function idsOption(ids: readonly string[]): readonly string[] {
+  if (!Array.isArray(ids)) throw new InvalidOptionError('ids', ids, 'an array of message ids');
+  return ids.map((id, index) => identifierOption(`ids[${String(index)}]`, id));
+}

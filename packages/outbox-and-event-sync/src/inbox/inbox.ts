@@ -1,0 +1,196 @@
+import { identifierOption, optionNames } from '@quorate/runtime';
+import type {
+  Dialect,
+  PruneOptions,
+  SqlConnection,
+  SqlDatabase,
+  SqlTransaction,
+  TransactionOptions,
+} from '@quorate/sql';
+import {
+  connectionOption,
+  databaseOption,
+  DIALECTS,
+  ours,
+  pruneInBatches,
+  schemaOption,
+  transactionOption,
+  withSchema,
+  type WorkLimits,
+  workLimits,
+  workTransaction,
+} from '@quorate/sql/internal';
+import { resultCodec } from './inbox-result.js';
+import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
+import { sql } from '../sql.gen.js';
+
+/** Options of {@link createInbox}. */
+export interface InboxOptions {
+  /**
+   * Names the consumer: each takes every message once. Two services that share a database need two names. 1 to 255
+   * bytes.
+   */
+  readonly consumer: string;
+  /**
+   * Called before the work when earlier messages of the key have not taken effect: the broker lost them, they are dead letters,
+   * or the consumer joined later. Return to go on without them; throw to refuse the message. Needs
+   * `createOutbox({ numbered: true })`, delivery in order, and the whole message passed to `once`.
+   * @defaultValue a warning of the process with the code `KEY_GAP`
+   */
+  readonly onGap?: (gap: KeyGap) => unknown;
+  /**
+   * The schema of the inbox's tables. Set it if you use transactions of an ORM, which do not know it.
+   * @defaultValue that of the transaction's database
+   */
+  readonly schema?: string | undefined;
+}
+
+/** Whether a message took effect now or had before, with the result of its work. */
+export interface OnceResult<R> {
+  readonly outcome: 'executed' | 'duplicate';
+  /** The work's result; for a duplicate a copy of that of the first run. */
+  readonly result: R;
+}
+
+/** Lets each message take effect once. */
+export interface Inbox {
+  /**
+   * Runs `work` unless the consumer has taken the message (or id) before, as part of `tx`: the mark and the work's own writes
+   * commit together or not at all. So the effects on this database happen exactly once per id, under crashes,
+   * redeliveries and concurrent duplicates (of which the second waits for the first). Effects elsewhere happen at least
+   * once.
+   *
+   * When `work` throws, the mark and its writes are undone, also if the caller goes on and commits, and the error is
+   * thrown on. A result other than `undefined` is stored and returned for duplicates, with its Dates, bigints, Maps, Sets and
+   * bytes; an instance of another class comes back as its data. Two calls side by side in one
+   * transaction are refused with `SAVEPOINT_BUSY`: wait for the first.
+   *
+   * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
+   * `SqlDatabase.transaction` retries.
+   */
+  once<R>(
+    tx: SqlTransaction<Dialect>,
+    message: string | InboxMessage,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>>;
+  /**
+   * Like {@link Inbox.once}, in a transaction of its own, which needs no savepoint and so saves two round trips. Unless `options`
+   * say otherwise, each statement has 30 seconds, and the server ends the transaction of a process that is silent for as long.
+   */
+  transaction<R, D extends Dialect>(
+    db: SqlDatabase<D>,
+    message: string | InboxMessage,
+    work: (tx: SqlTransaction<D>) => R | PromiseLike<R>,
+    options?: TransactionOptions,
+  ): Promise<OnceResult<R>>;
+  /**
+   * Whether a committed transaction of this consumer took `messageId`. For consumers whose work is not in a transaction;
+   * another process may be about to take the same message.
+   */
+  has(db: SqlConnection<Dialect>, messageId: string): Promise<boolean>;
+  /**
+   * Removes the marks of this consumer that are older, and returns how many. Choose an age beyond any redelivery: a
+   * duplicate whose mark is gone takes effect again.
+   */
+  prune(db: SqlConnection<Dialect>, options: PruneOptions): Promise<number>;
+}
+
+const ADVANCE = 'insert into inbox_series (consumer, series, last_number) values';
+const IF_HIGHER =
+  'on conflict (consumer, series) do update set last_number = excluded.last_number ' +
+  'where inbox_series.last_number < excluded.last_number';
+
+const SQL = {
+  postgres: {
+    mark: 'insert into inbox_seen (consumer, message_id) values ($1, $2) on conflict do nothing returning 1 as marked',
+    keep: 'update inbox_seen set result = $1::text::json where consumer = $2 and message_id = $3',
+    recall: 'select result::text as result from inbox_seen where consumer = $1 and message_id = $2',
+    has: 'select 1 as marked from inbox_seen where consumer = $1 and message_id = $2',
+    prune: sql['inbox-prune.postgres'],
+    last: 'select last_number from inbox_series where consumer = $1 and series = $2',
+    advance: `${ADVANCE} ($1, $2, $3) ${IF_HIGHER}`,
+  },
+  mysql: {
+    // IGNORE hides nothing else: both values were checked to fit their columns.
+    mark: 'insert ignore into inbox_seen (consumer, message_id) values (?, ?)',
+    keep: 'update inbox_seen set result = ? where consumer = ? and message_id = ?',
+    // A locking read sees the rows that the first transaction committed, even under the snapshot of REPEATABLE READ.
+    recall: 'select result from inbox_seen where consumer = ? and message_id = ? for update',
+    has: 'select 1 as marked from inbox_seen where consumer = ? and message_id = ?',
+    prune: sql['inbox-prune.mysql'],
+    last: 'select last_number from inbox_series where consumer = ? and series = ?',
+    advance: `${ADVANCE} (?, ?, ?) on duplicate key update last_number = greatest(last_number, values(last_number))`,
+  },
+  sqlite: {
+    mark: 'insert into inbox_seen (consumer, message_id) values (?, ?) on conflict do nothing',
+    keep: 'update inbox_seen set result = ? where consumer = ? and message_id = ?',
+    recall: 'select result from inbox_seen where consumer = ? and message_id = ?',
+    has: 'select 1 as marked from inbox_seen where consumer = ? and message_id = ?',
+    prune: sql['inbox-prune.sqlite'],
+    last: 'select last_number from inbox_series where consumer = ? and series = ?',
+    advance: `${ADVANCE} (?, ?, ?) ${IF_HIGHER}`,
+  },
+} as const;
+
+/** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
+export function createInbox(options: InboxOptions): Inbox {
+  optionNames('options', options, { consumer: true, onGap: true, schema: true });
+  const checkGap = gapCheck(options.onGap);
+  const consumer = identifierOption('consumer', options.consumer);
+  const schema = schemaOption(options.schema);
+  const own = <H extends SqlConnection<Dialect>>(handle: H): H =>
+    ours(handle, { quorateSchema: schema ?? handle.quorateSchema });
+  /** Marks the message and runs `work`. The caller undoes both if this throws. */
+  async function take<R>(
+    tx: SqlTransaction<Dialect>,
+    { id, sequence }: ReturnType<typeof identify>,
+    work: () => R | PromiseLike<R>,
+  ): Promise<OnceResult<R>> {
+    const { dialect } = tx;
+    const { mark, keep, recall, last, advance } = SQL[dialect];
+    const marked = await withSchema('inboxSchema', () => tx.query(mark, [consumer, id]));
+    const isNew = (dialect === 'postgres' ? marked.rows.length : marked.rowCount) > 0;
+    if (!isNew) {
+      const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
+      const stored = rows[0]?.result ?? null;
+      return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
+    }
+    if (sequence !== undefined) {
+      const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
+      await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
+      await tx.query(advance, [consumer, sequence.series, sequence.number]);
+    }
+    const result = await work();
+    if (result !== undefined) await tx.query(keep, [resultCodec.stringify('result', result), consumer, id]);
+    return { outcome: 'executed', result };
+  }
+  return {
+    async once<R>(
+      tx: SqlTransaction<Dialect>,
+      message: string | InboxMessage,
+      work: () => R | PromiseLike<R>,
+    ): Promise<OnceResult<R>> {
+      transactionOption('tx', tx, ...DIALECTS);
+      const identity = identify(message);
+      return tx.savepoint(() => take(own(tx), identity, work));
+    },
+    async transaction(db, message, work, transactionOptions = {}) {
+      databaseOption('db', db, ...DIALECTS);
+      const identity = identify(message);
+      const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
+      return workTransaction(db, limits, (tx) => take(own(tx), identity, () => work(tx)));
+    },
+    async has(db, messageId) {
+      const { dialect } = connectionOption('db', db, ...DIALECTS);
+      const values = [consumer, identifierOption('messageId', messageId)];
+      return (await withSchema('inboxSchema', () => own(db).query(SQL[dialect].has, values))).rows.length > 0;
+    },
+    prune(db, pruneOptions) {
+      const { dialect } = connectionOption('db', db, ...DIALECTS);
+      return pruneInBatches(pruneOptions, async (olderThanMs, batchSize) => {
+        const text = SQL[dialect].prune.replace('{limit}', String(batchSize));
+        return (await withSchema('inboxSchema', () => own(db).query(text, [consumer, olderThanMs]))).rowCount;
+      });
+    },
+  };
+}

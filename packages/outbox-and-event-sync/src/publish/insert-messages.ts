@@ -1,0 +1,115 @@
+import { type Dialect, isUndefinedTable, sqlStateOf, type SqlTransaction } from '@quorate/sql';
+import { OutboxNotMigratedError } from '../errors.js';
+import type { MessageRow } from '../message.js';
+import { listOf, runPlain } from '../plain-sql.js';
+import { LOCK_CLASS, LOCK_SLOTS } from '../schemas.js';
+import { sql } from '../sql.gen.js';
+
+/**
+ * Writes messages as part of `tx`. With `inCommitOrder`, their keys are locked before the first number is drawn and until the
+ * transaction ends, so that the numbers of a key rise in the order of the commits.
+ */
+export async function insertMessages(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly MessageRow[],
+  inCommitOrder: boolean,
+): Promise<void> {
+  const isPostgres = tx.dialect === 'postgres';
+  const due = rows.filter(({ deliverAt }) => deliverAt === undefined);
+  const scheduled = rows.filter(({ deliverAt }) => deliverAt !== undefined);
+  const slots = inCommitOrder ? lockSlots(due) : [];
+  try {
+    if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, slots);
+    if (scheduled.length > 0) await (isPostgres ? schedulePostgres : schedulePlain)(tx, scheduled);
+  } catch (error) {
+    if (!isUndefinedTable(error) && sqlStateOf(error) !== UNDEFINED_FUNCTION) throw error;
+    throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
+      cause: error,
+    });
+  }
+}
+
+const UNDEFINED_FUNCTION = '42883';
+const PUBLISH_ONE = 'call outbox_publish_hashed($1, $2, $3, $4, $5, $6::integer, $7::integer, $8::integer)';
+const PUBLISH_MANY = sql['publish.postgres'].replace('{lock_class}', String(LOCK_CLASS));
+
+/** The locks to take, in one order for all transactions. */
+function lockSlots(rows: readonly MessageRow[]): number[] {
+  const slots = new Set<number>();
+  for (const { ordered, keyHash } of rows) if (ordered) slots.add((keyHash >>> 0) % LOCK_SLOTS);
+  return [...slots].sort((a, b) => a - b);
+}
+
+async function insertPostgres(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly MessageRow[],
+  slots: readonly number[],
+): Promise<void> {
+  const [only] = rows;
+  if (only !== undefined && rows.length === 1) {
+    const { id, topic, key, keyHash, payload, headers, priority } = only;
+    await tx.query(PUBLISH_ONE, [topic, key, payload, headers, id, priority, keyHash, slots[0] ?? null]);
+    return;
+  }
+  const written = await tx.query(PUBLISH_MANY, [slots, ...columnsOf(rows)]);
+  // The partition comes from the row of outbox_settings, so that no publisher can disagree with the relays.
+  if (written.rows.length !== rows.length) throw new OutboxNotMigratedError('outbox_settings has no row');
+}
+
+async function schedulePostgres(tx: SqlTransaction<Dialect>, rows: readonly MessageRow[]): Promise<void> {
+  await tx.query(sql['schedule.postgres'], [...columnsOf(rows), rows.map(({ deliverAt }) => deliverAt)]);
+}
+
+function columnsOf(rows: readonly MessageRow[]): unknown[] {
+  return [
+    rows.map(({ keyHash }) => keyHash),
+    rows.map(({ id }) => id),
+    rows.map(({ topic }) => topic),
+    rows.map(({ key }) => key),
+    rows.map(({ payload }) => payload),
+    rows.map(({ headers }) => headers),
+    rows.map(({ priority }) => priority),
+  ];
+}
+
+async function insertPlain(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly MessageRow[],
+  slots: readonly number[],
+): Promise<void> {
+  // In SQLite, a transaction that writes has locked out all others.
+  if (tx.dialect === 'mysql' && slots.length > 0)
+    await runPlain(tx, `select slot from outbox_lock where slot in (${listOf(slots)}) order by slot {lock}`);
+  await insertRows(tx, 'outbox_message', rows);
+}
+
+function schedulePlain(tx: SqlTransaction<Dialect>, rows: readonly MessageRow[]): Promise<void> {
+  return insertRows(tx, 'outbox_scheduled', rows);
+}
+
+/** Inserts many rows per statement, in numbers that are powers of two, so that the client prepares few statements. */
+async function insertRows(
+  tx: SqlTransaction<Dialect>,
+  table: 'outbox_message' | 'outbox_scheduled',
+  rows: readonly MessageRow[],
+): Promise<void> {
+  const isScheduled = table === 'outbox_scheduled';
+  const columns = 'key_hash, id, topic, `key`, payload, headers, priority';
+  const places = `(? % (select partitions from outbox_settings), {now}, ?, ?, ?, ?, ?, ?, ?${isScheduled ? ', ?' : ''})`;
+  let from = 0;
+  while (from < rows.length) {
+    const count = Math.min(64, 2 ** Math.floor(Math.log2(rows.length - from)));
+    const values = rows
+      .slice(from, (from += count))
+      .flatMap(({ keyHash, id, topic, key, payload, headers, priority, deliverAt }) => [
+        ...[keyHash >>> 0, keyHash, id, topic, key, payload, headers, priority],
+        ...(isScheduled ? [deliverAt] : []),
+      ]);
+    await runPlain(
+      tx,
+      `insert into ${table} (\`partition\`, created_at, ${columns}${isScheduled ? ', deliver_at' : ''})
+       values ${Array.from({ length: count }, () => places).join(', ')}`,
+      values,
+    );
+  }
+}

@@ -1,0 +1,173 @@
+import {
+  booleanOption,
+  choiceOption,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+  systemRuntime,
+  traceHeaders,
+  withSpan,
+} from '@quorate/runtime';
+import { type Dialect, inSchema, type SqlConnection, type SqlTransaction } from '@quorate/sql';
+import { connectionOption, ours, schemaOption, transactionOption } from '@quorate/sql/internal';
+import { OutboxError } from '../errors.js';
+import { insertMessages } from './insert-messages.js';
+import { numberMessages } from './key-numbers.js';
+import { checkLoggable, emitMessages } from '../log/record.js';
+import { slotOption } from '../log/slot.js';
+import { idSource, type MessageRow, type OutgoingMessage, type Topics, toRow } from '../message.js';
+import { DIALECTS } from '../plain-sql.js';
+import { checkPayload, type PayloadSchema } from './payload-schema.js';
+import { sendSpan } from '../spans.js';
+import { type OutboxStatus, readStatus } from '../admin/status.js';
+
+/** Options of {@link createOutbox}. */
+export interface OutboxOptions<T extends object = Topics> {
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+  /**
+   * The order of the messages of a key. `commit`: the order of the commits; a transaction that publishes holds a lock
+   * on the key until it ends, and others that publish for the key wait. `insert`: the order of the calls of `publish`,
+   * without a lock; it is the order of the commits only if the transaction has locked the key's row before.
+   * @defaultValue 'commit'
+   */
+  readonly order?: 'commit' | 'insert';
+  /**
+   * The most bytes of a payload as JSON. A relay holds up to `maxInFlight` payloads in memory.
+   * @defaultValue 262_144
+   */
+  readonly maxPayloadBytes?: number;
+  /**
+   * The most bytes of the headers as JSON.
+   * @defaultValue 16_384
+   */
+  readonly maxHeaderBytes?: number;
+  /**
+   * The schema of each topic's payload, by any library that follows Standard Schema. Payloads that do not fit, and topics
+   * without a schema, are refused.
+   * @defaultValue payloads are not checked
+   */
+  readonly schemas?: { readonly [K in keyof T & string]: PayloadSchema<T[K]> };
+  /**
+   * Makes headers for the messages of a call, such as the tenant of the request that is being served. Headers of a message
+   * itself come first. The trace context needs no such function, see `@quorate/opentelemetry`.
+   */
+  readonly headers?: () => Readonly<Record<string, string>>;
+  /**
+   * Numbers the messages of each topic, key and priority in the header `key-sequence`, so that an inbox notices when one is
+   * missing. Costs a statement per key and call (two on MySQL and MariaDB), and a row of `outbox_key` per key. Messages
+   * without a key or with `deliverAt` get no number.
+   * @defaultValue false
+   */
+  readonly numbered?: boolean;
+  /**
+   * Writes messages to PostgreSQL's log instead of a table, for {@link createLogRelay}. Names the slot that
+   * {@link createOutboxSlot} made in the same database; without it `publish` fails with `SLOT_MISSING`. No lock is taken.
+   * `priority` and `deliverAt` are refused, and {@link outboxSlotStatus} replaces `status`.
+   */
+  readonly slot?: string;
+  /**
+   * The schema of the outbox's tables. Set it if you publish in transactions of an ORM, which do not know it.
+   * @defaultValue that of the transaction's database
+   */
+  readonly schema?: string | undefined;
+}
+
+/** Publishes within transactions. */
+export interface Outbox<T extends object = Topics> {
+  /**
+   * Adds messages to the outbox as part of `tx`: they are published if and only if it commits, those of one topic and
+   * key in the order of the commits and, within a call, in the order given. One statement, whatever their number.
+   *
+   * Two transactions that publish for the same two keys in separate calls and in opposite order deadlock; the
+   * database ends one of them, and `SqlDatabase.transaction` runs it again. One call with both messages cannot.
+   *
+   * Returns the ids. Throws `InvalidOptionError` or {@link InvalidMessageError} before anything is written, and
+   * {@link OutboxNotMigratedError} when the tables are missing.
+   */
+  publish(
+    tx: SqlTransaction<Dialect>,
+    messages: OutgoingMessage<T> | readonly OutgoingMessage<T>[],
+  ): Promise<string[]>;
+  /** Counts messages, keys and relays. Reads the whole outbox: for a dashboard, not for every request. */
+  status(connection: SqlConnection<Dialect>): Promise<OutboxStatus>;
+}
+
+/** The most messages of one call: it bounds the statement that goes over the wire. */
+const MAX_MESSAGES = 10_000;
+
+/**
+ * Publishes messages in the transactions of a service. The payloads are checked against `Topics` at compile time:
+ * `createOutbox<{ 'order.confirmed': { orderId: string } }>()`.
+ */
+export function createOutbox<T extends object = Topics>(options: OutboxOptions<T> = {}): Outbox<T> {
+  optionNames('options', options, {
+    runtime: true,
+    order: true,
+    maxPayloadBytes: true,
+    maxHeaderBytes: true,
+    schemas: true,
+    headers: true,
+    numbered: true,
+    slot: true,
+    schema: true,
+  });
+  const { schemas, headers } = options;
+  const runtime = options.runtime ?? systemRuntime;
+  const schema = schemaOption(options.schema);
+  const ids = idSource(runtime);
+  const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
+  const numbered = booleanOption('numbered', options.numbered ?? false);
+  const slot = options.slot === undefined ? undefined : slotOption(options.slot);
+  const dialects: readonly Dialect[] = slot === undefined ? DIALECTS : ['postgres'];
+  const bounds = {
+    maxPayloadBytes: integerOption('maxPayloadBytes', options.maxPayloadBytes ?? 262_144, {
+      min: 2,
+      max: 64 * 2 ** 20,
+    }),
+    maxHeaderBytes: integerOption('maxHeaderBytes', options.maxHeaderBytes ?? 16_384, {
+      min: 2,
+      max: 2 ** 20,
+    }),
+  };
+  return {
+    async publish(given, messages) {
+      const tx = ours(inSchema(transactionOption('tx', given, ...dialects), schema));
+      const many = Array.isArray(messages);
+      const list = (many ? messages : [messages]) as readonly OutgoingMessage[];
+      if (list.length > MAX_MESSAGES)
+        throw new InvalidOptionError(
+          'messages',
+          messages,
+          `at most ${String(MAX_MESSAGES)} messages in a call`,
+        );
+      if (list.length === 0) return [];
+      const topics = list.map((message) => (message as OutgoingMessage | null)?.topic);
+      return withSpan(
+        () => sendSpan(topics),
+        async () => {
+          const common = { ...traceHeaders(), ...headers?.() };
+          let rows: MessageRow[] = [];
+          for (const [index, message] of list.entries()) {
+            const at = many ? `messages[${String(index)}]` : 'message';
+            const row = toRow(message, at, ids, bounds, common);
+            if (slot !== undefined) checkLoggable(row, at);
+            rows.push(row);
+            if (schemas !== undefined) await checkPayload(schemas, message, at);
+          }
+          if (numbered) rows = await numberMessages(tx, rows, runtime);
+          await (slot === undefined
+            ? insertMessages(tx, rows, order === 'commit')
+            : emitMessages(tx, slot, rows));
+          return rows.map(({ id }) => id);
+        },
+      );
+    },
+    async status(connection) {
+      if (slot !== undefined)
+        throw new OutboxError('NO_TABLES', `the log cannot be counted; call outboxSlotStatus(db, '${slot}')`);
+      return readStatus(ours(inSchema(connectionOption('connection', connection, ...DIALECTS), schema)));
+    },
+  };
+}

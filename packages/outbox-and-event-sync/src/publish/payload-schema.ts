@@ -1,0 +1,80 @@
+import { isDeepStrictEqual } from 'node:util';
+import { validate } from '@quorate/runtime/internal';
+import { InvalidMessageError } from '../errors.js';
+
+/** A schema of Zod, Valibot, ArkType or any other library that follows Standard Schema (https://standardschema.dev). */
+export interface PayloadSchema<Output = unknown> {
+  readonly '~standard': {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+  };
+}
+
+type SchemaResult<Output> =
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
+
+interface SchemaIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/**
+ * Checks a payload before it is published. It stays as it is: a schema that also converts does so at the consumer, which gets
+ * what was published. What JSON changes must still fit there.
+ */
+export async function checkPayload(
+  schemas: Readonly<Record<string, PayloadSchema>>,
+  { topic, payload }: { readonly topic: string; readonly payload: unknown },
+  at: string,
+): Promise<void> {
+  const schema = Object.hasOwn(schemas, topic) ? schemas[topic] : undefined;
+  if (schema === undefined)
+    throw new InvalidMessageError(
+      'UNKNOWN_TOPIC',
+      `${at}.topic is ${JSON.stringify(topic)}, which has no schema; there are: ${Object.keys(schemas).join(', ')}`,
+    );
+  const { problem } = await validate(schema, payload);
+  if (problem !== undefined)
+    throw new InvalidMessageError(
+      'SCHEMA_VIOLATION',
+      `${at}.payload does not fit the schema of ${JSON.stringify(topic)}: ${problem}`,
+    );
+  const sent: unknown = JSON.parse(JSON.stringify(payload));
+  const received = isDeepStrictEqual(sent, payload) ? undefined : await readPayload(schema, sent);
+  if (received?.problem !== undefined)
+    throw new InvalidMessageError(
+      'SCHEMA_VIOLATION',
+      `${at}.payload would not fit the schema of ${JSON.stringify(topic)} at the consumer, which gets it as JSON: ` +
+        `${received.problem}; let the schema convert it`,
+    );
+}
+
+/** Checks a payload that came as JSON. Where the schema refuses the text of a date, it gets the date. */
+export async function readPayload(schema: PayloadSchema, payload: unknown): ReturnType<typeof validate> {
+  const checked = await validate(schema, payload);
+  if (checked.problem === undefined) return checked;
+  const paths = checked.issues.map(({ path = [] }) =>
+    path.map((step) => String(typeof step === 'object' ? step.key : step)),
+  );
+  const revived = withDates(payload, paths);
+  return isDeepStrictEqual(revived, payload) ? checked : validate(schema, revived);
+}
+
+/** A copy with dates for the texts that JSON makes of them, at the paths and below them. */
+function withDates(value: unknown, paths: readonly (readonly string[])[]): unknown {
+  if (paths.length === 0) return value;
+  const isReached = paths.some((path) => path.length === 0);
+  if (typeof value === 'string')
+    return isReached && new Date(value).toJSON() === value ? new Date(value) : value;
+  if (typeof value !== 'object' || value === null) return value;
+  const below = new Map<string, (readonly string[])[]>();
+  for (const [first = '', ...rest] of paths) {
+    if (!below.has(first)) below.set(first, []);
+    below.get(first)?.push(rest);
+  }
+  const member = (name: string, one: unknown): unknown =>
+    withDates(one, isReached ? [[]] : (below.get(name) ?? []));
+  if (Array.isArray(value)) return value.map((one, at) => member(String(at), one));
+  return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, member(name, one)]));
+}

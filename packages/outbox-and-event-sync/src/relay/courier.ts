@@ -1,0 +1,278 @@
+import {
+  abortable,
+  backoff,
+  type Deadline,
+  deadline,
+  deferred,
+  type Health,
+  onAbort,
+  sleep,
+} from '@quorate/runtime';
+import { FairShare, HealthTracker, type Slot, worstHealth } from '@quorate/runtime/internal';
+import { CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
+import { isRetried, Lanes } from '../core/lanes.js';
+import { LeaseLostError, RelayClosedError } from '../errors.js';
+import { outboxEvents } from '../events.js';
+import type { RelaySettings } from './relay-options.js';
+import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
+
+interface Call<T extends object> {
+  readonly messages: readonly Fetched<T>[];
+  readonly slot: Slot;
+  readonly deadline: Deadline;
+}
+
+/** The size of a page, and the topics that it leaves out. */
+export interface NextPage {
+  readonly limit: number;
+  readonly withoutTopics: readonly string[];
+}
+
+/** A topic whose calls have waited this long has had its share, and other topics are fetched past it. */
+export const BACKED_UP_MS = 250;
+/** Retries of a topic wait while this many times `concurrency` of its calls run, which leaves room for its other keys. */
+const CROWDED_FACTOR = 8;
+
+/**
+ * Carries messages to the publisher and its verdicts to the database.
+ *
+ * Calls wait until one of the `concurrency` slots is free; topics with handlers share those fairly, see `FairShare`. Keys that
+ * failed before wait in a line of their own and take at most half of the slots, so that healthy ones always get on. Verdicts gather
+ * while the previous ones are being written, so that many small calls share one statement. A message stays in flight from
+ * `accept` until its verdict is written.
+ */
+export class Courier<T extends object> {
+  readonly #settings: RelaySettings<T>;
+  readonly #store: Pick<RelayStore<T>, 'settle'>;
+  readonly #inFlight: InFlight<Fetched<T>>;
+  readonly #onSettled: () => void;
+  readonly #slots: FairShare;
+  readonly #waiting = new Lanes<Fetched<T>>();
+  readonly #writes: HealthTracker;
+  readonly #publishes: HealthTracker;
+  readonly #active = new Set<Call<T>>();
+  #verdicts: Judged<T>[] = [];
+  #writing = false;
+  readonly #idle = deferred();
+  #closing: AbortSignal | undefined;
+
+  constructor(
+    settings: RelaySettings<T>,
+    store: Pick<RelayStore<T>, 'settle'>,
+    inFlight: InFlight<Fetched<T>>,
+    onSettled: () => void,
+  ) {
+    this.#settings = settings;
+    this.#store = store;
+    this.#inFlight = inFlight;
+    this.#onSettled = onSettled;
+    this.#slots = new FairShare(settings.runtime, { limit: settings.concurrency }, () => {
+      this.#pump();
+    });
+    this.#writes = new HealthTracker(settings.runtime);
+    // One message that fails in a quiet outbox must not take the service out of its load balancer.
+    this.#publishes = new HealthTracker(settings.runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
+  }
+
+  /** Whether to fetch more: slots would stay empty, and the bound on messages leaves room for a page. */
+  get hungry(): boolean {
+    const { concurrency, batchSize, maxInFlight } = this.#settings;
+    return this.#freshWithout([]) < concurrency && this.#inFlight.messages + batchSize <= maxInFlight;
+  }
+
+  /**
+   * The page to fetch next, if any. It leaves out the topics that have had their share: those whose calls back up, and slow
+   * ones that hold more messages than there is room left. Beside those, a page takes at most half of the room, so that some
+   * always remains for one more topic.
+   */
+  nextPage(): NextPage | undefined {
+    const { concurrency, batchSize, maxInFlight, runtime, shape } = this.#settings;
+    const room = maxInFlight - this.#inFlight.messages;
+    const hadShare = ([topic, messages]: readonly [string, number]): boolean =>
+      (messages >= room && this.#slots.congested(topic)) ||
+      this.#waiting.filledSinceMs(topic, concurrency) <= runtime.monotonic() - BACKED_UP_MS;
+    const topics = shape.callOf === 'key' ? [...this.#inFlight.perTopic] : [];
+    const withoutTopics = topics.filter(hadShare).map(([topic]) => topic);
+    if (withoutTopics.length === 0) return this.hungry ? { limit: batchSize, withoutTopics } : undefined;
+    if (room <= 0 || this.#freshWithout(withoutTopics) >= concurrency) return undefined;
+    return { limit: Math.min(batchSize, Math.ceil(room / 2)), withoutTopics };
+  }
+
+  health(): Health {
+    return worstHealth(this.#writes.health(), this.#publishes.health());
+  }
+
+  /** Throws the error of the last attempt to write verdicts down, if that failed. */
+  throwIfUnwritable(): void {
+    const { status, lastError } = this.#writes.health();
+    if (status !== 'working' && this.#writing && lastError !== undefined) throw lastError;
+  }
+
+  /** Takes calls whose messages were admitted as in flight. */
+  accept(calls: readonly (readonly Fetched<T>[])[]): void {
+    const { runtime, shape } = this.#settings;
+    const nowMs = runtime.monotonic();
+    // A publisher of batches is one destination, whatever the topics.
+    for (const call of calls)
+      this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
+    this.#pump();
+  }
+
+  /** Ends the work on partitions that are lost. */
+  drop(partitions: readonly number[]): void {
+    const lost = new Set(partitions);
+    const isLost = ({ partition }: Fetched<T>): boolean => lost.has(partition);
+    this.#inFlight.settle(this.#waiting.remove(isLost));
+    for (const call of this.#active) {
+      const gone = new Set(call.messages.filter(isLost).map(({ partition }) => partition));
+      if (gone.size > 0) call.deadline.abort(new LeaseLostError([...gone]));
+    }
+    this.#checkIdle();
+  }
+
+  /** Lets the calls under way end, aborts them after `drainMs`, and writes down their verdicts. */
+  async close(drainMs: number): Promise<void> {
+    this.#inFlight.settle(this.#waiting.remove(() => true));
+    const drain = deadline(this.#settings.runtime, drainMs);
+    this.#closing = drain.signal;
+    onAbort(drain.signal, () => {
+      for (const call of this.#active) call.deadline.abort(new RelayClosedError(drainMs));
+    });
+    this.#checkIdle();
+    await this.#idle.promise;
+    drain[Symbol.dispose]();
+  }
+
+  #freshWithout(topics: readonly string[]): number {
+    const lanes = this.#waiting.names().filter((name) => !topics.includes(name));
+    return lanes.reduce((sum, name) => sum + this.#waiting.fresh(name), 0);
+  }
+
+  #pump(): void {
+    while (this.#slots.free > 0) {
+      const ready = this.#waiting
+        .names()
+        .filter((name) => this.#waiting.fresh(name) > 0 || this.#mayRetry(name));
+      const lane = this.#slots.next(ready);
+      const messages = lane === undefined ? undefined : this.#waiting.take(lane, this.#mayRetry(lane));
+      if (lane === undefined || messages === undefined) return;
+      void this.#carry(messages, this.#slots.take(lane));
+    }
+  }
+
+  #mayRetry(lane: string): boolean {
+    const { concurrency } = this.#settings;
+    if (!this.#waiting.hasRetries(lane) || this.#slots.running(lane) >= CROWDED_FACTOR * concurrency)
+      return false;
+    let retrying = 0;
+    for (const { messages, slot } of this.#active) if (isRetried(messages) && !slot.slow) retrying++;
+    return retrying < concurrency / 2;
+  }
+
+  async #carry(messages: readonly Fetched<T>[], slot: Slot): Promise<void> {
+    const { runtime, publish, publishTimeoutMs, policy } = this.#settings;
+    const limit = deadline(runtime, publishTimeoutMs, { what: 'publish' });
+    const call: Call<T> = { messages, deadline: limit, slot };
+    this.#active.add(call);
+    const judge = new CallJudge(messages, policy);
+    const report = (fetched: Fetched<T> | undefined, outcome: PublishOutcome): void => {
+      const verdict = fetched && judge.judge(fetched, outcome);
+      if (fetched === undefined || verdict === undefined) return;
+      if (verdict.do === 'ack') this.#publishes.succeeded();
+      else if (verdict.do !== 'release') this.#publishes.failed(verdict.error);
+      this.#verdicts.push({ fetched, verdict });
+      void this.#write();
+    };
+    let rest: PublishOutcome = 'skipped';
+    try {
+      const published = publish(
+        messages.map(({ message }) => message),
+        limit.signal,
+        (index, outcome) => {
+          report(messages[index], outcome);
+        },
+      );
+      // A publisher that ignores its signal is left alone: whatever it still sends arrives twice, in order.
+      await abortable(published, limit.signal);
+    } catch (error) {
+      const ours = error instanceof LeaseLostError || error instanceof RelayClosedError;
+      if (!ours) rest = { failed: error };
+    }
+    for (const message of judge.unjudged()) report(message, rest);
+    limit[Symbol.dispose]();
+    this.#active.delete(call);
+    slot.leave();
+    this.#checkIdle();
+  }
+
+  /** Writes verdicts down until there are none. While the database is away it keeps trying, until the relay closes. */
+  async #write(): Promise<void> {
+    if (this.#writing) return;
+    this.#writing = true;
+    const { runtime, failures } = this.#settings;
+    const delays = backoff(runtime, { minMs: 20, maxMs: 1_000 });
+    // Verdicts that come in the same turn share the statement.
+    await Promise.resolve();
+    while (this.#verdicts.length > 0) {
+      const judged = this.#verdicts;
+      this.#verdicts = [];
+      let refused: Settlement<T>['refused'] = [];
+      try {
+        const startedAt = runtime.monotonic();
+        const settlement = await this.#store.settle(judged);
+        ({ refused } = settlement);
+        delays.reset();
+        this.#writes.succeeded();
+        this.#announce(judged, settlement.fenced, runtime.monotonic() - startedAt);
+      } catch (error) {
+        this.#writes.failed(error);
+        failures.error('settle', error);
+        if (this.#closing?.aborted !== true) {
+          this.#verdicts = [...judged, ...this.#verdicts];
+          await sleep(runtime, delays.nextMs(), { signal: this.#closing, keepAlive: true }).catch(
+            () => undefined,
+          );
+          continue;
+        }
+      }
+      const held = new Set(refused.map(({ fetched }) => fetched));
+      for (const { fetched, error } of refused) this.#holdBack(fetched, error);
+      this.#inFlight.settle(judged.map(({ fetched }) => fetched).filter((fetched) => !held.has(fetched)));
+      this.#onSettled();
+    }
+    this.#writing = false;
+    this.#checkIdle();
+  }
+
+  /** The database refuses the verdict on a message. Its key waits as after a failure; nothing else does. */
+  #holdBack(fetched: Fetched<T>, error: unknown): void {
+    const { runtime, failures, policy } = this.#settings;
+    failures.error('settle', error);
+    runtime.setTimer(policy.delayMs(fetched.attempts + 1), () => {
+      this.#inFlight.settle([fetched]);
+      this.#onSettled();
+    });
+  }
+
+  #announce(judged: readonly Judged<T>[], fenced: number, durationMs: number): void {
+    const { owner, failures } = this.#settings;
+    if (outboxEvents.settled.active) {
+      const count = (what: string): number => judged.filter(({ verdict }) => verdict.do === what).length;
+      const [published, failed, dead] = [count('ack'), count('retry'), count('bury')];
+      outboxEvents.settled.publish({ owner, published, failed, dead, fenced, durationMs });
+    }
+    failures.messages(
+      judged.flatMap(({ fetched, verdict }) => {
+        if (verdict.do !== 'retry' && verdict.do !== 'bury') return [];
+        const { topic, key, attempts, message } = fetched;
+        const retryAfterMs = verdict.do === 'retry' ? verdict.delayMs : undefined;
+        return [{ id: message.id, topic, key, attempts: attempts + 1, error: verdict.error, retryAfterMs }];
+      }),
+    );
+  }
+
+  #checkIdle(): void {
+    const busy = this.#active.size + this.#verdicts.length > 0 || !this.#waiting.isEmpty;
+    if (this.#closing !== undefined && !busy && !this.#writing) this.#idle.resolve();
+  }
+}

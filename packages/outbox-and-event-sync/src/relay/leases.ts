@@ -1,0 +1,303 @@
+import type { Health, Runtime } from '@quorate/runtime';
+import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
+import { type Claim, type ClaimStore, SHARED } from './claims.js';
+import { planLeases } from '../core/assignment.js';
+import { planClaims, type TopicSet } from '../core/topics.js';
+import { LeaseLostError } from '../errors.js';
+import { outboxEvents } from '../events.js';
+import type { Failures } from './failures.js';
+import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from './relay-store.js';
+
+/** The rest of the relay, as the keeper of the leases sees it. */
+export interface LeaseKeeperHooks {
+  /** Whether messages of the partition are in flight, so that it must not be given up yet. */
+  busy(partition: number): boolean;
+  /** There is something new to fetch from. */
+  acquired(): void;
+  /** These partitions are lost, or will be in a moment. */
+  lost(partitions: readonly number[]): void;
+}
+
+/** The right to publish from a partition: to all of it, or by a claim to some of its topics. */
+export type Hold = Claim | { readonly partition: number; readonly fence: string };
+
+/** The longest pause between two heartbeats while topics change hands. */
+export const HANDOVER_MS = 250;
+
+const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
+
+/**
+ * Holds this relay's fair share of the partitions or, beside relays with other topics, of the topics in them.
+ *
+ * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
+ * renews all partitions, so one `Lease` stands for them all.
+ */
+export class LeaseKeeper<T extends object> {
+  readonly #store: RelayStore<T>;
+  readonly #claims: ClaimStore;
+  readonly #topics: () => readonly string[] | null;
+  readonly #runtime: Runtime;
+  readonly #failures: Failures;
+  readonly #owner: string;
+  readonly #leaseMs: number;
+  readonly #hooks: LeaseKeeperHooks;
+  readonly #held = new Map<number, Hold>();
+  /** The claim under which each message was fetched, if any. */
+  readonly #claimOf = new WeakMap<Fetched<T>, Claim>();
+  readonly #draining = new Set<number>();
+  #lease: Lease | undefined;
+  #loop: Loop | undefined;
+  /** Settles when the releases under way have ended. */
+  #releases: Promise<void> = Promise.resolve();
+  #isStopped = false;
+  #takesAll = false;
+  #awaitsClaims = false;
+
+  constructor(
+    store: RelayStore<T>,
+    claims: ClaimStore,
+    options: {
+      readonly topics: () => readonly string[] | null;
+      readonly runtime: Runtime;
+      readonly failures: Failures;
+      readonly owner: string;
+      readonly leaseMs: number;
+    },
+    hooks: LeaseKeeperHooks,
+  ) {
+    this.#store = store;
+    this.#claims = claims;
+    this.#topics = options.topics;
+    this.#runtime = options.runtime;
+    this.#failures = options.failures;
+    this.#owner = options.owner;
+    this.#leaseMs = options.leaseMs;
+    this.#hooks = hooks;
+  }
+
+  /** The partitions held. */
+  get held(): ReadonlyMap<number, Hold> {
+    return this.#held;
+  }
+
+  /** Whether topics that are due to this relay are still in the hands of others. */
+  get awaitsClaims(): boolean {
+    return this.#awaitsClaims;
+  }
+
+  /** The partitions to fetch from: those that are held and not about to be given up. */
+  usable(): Hold[] {
+    if (this.#lease?.isHeld() !== true) return [];
+    return [...this.#held.values()].filter(({ partition }) => !this.#draining.has(partition));
+  }
+
+  /** The topics to fetch under a hold. */
+  topicsOf(hold: Hold): TopicSet {
+    return isClaim(hold) ? hold.topics : { only: this.#topics(), without: [] };
+  }
+
+  /** Throws if the renewals have failed for too long. */
+  throwIfLost(): void {
+    if (this.#lease?.isHeld() !== true) throw new LeaseLostError([...this.#held.keys()]);
+  }
+
+  /** The messages of a page that are still ours, if it was read under `holds`. */
+  adopt(page: readonly Fetched<T>[], holds: readonly Hold[]): Fetched<T>[] {
+    const kept = new Set(holds);
+    return page.filter((fetched) => {
+      const hold = this.#held.get(fetched.partition);
+      if (hold === undefined || !kept.has(hold)) return false;
+      if (isClaim(hold)) this.#claimOf.set(fetched, hold);
+      return true;
+    });
+  }
+
+  /** Writes verdicts down, those under a claim with the present fence of its partition. */
+  async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    const claims = new Set(judged.flatMap(({ fetched }) => this.#claimOf.get(fetched) ?? []));
+    if (claims.size === 0) return this.#store.settle(judged);
+    const whole = judged.filter(({ fetched }) => !this.#claimOf.has(fetched));
+    const first = await this.#store.settle(whole);
+    const fences = await this.#claims.fences([...claims]);
+    const originals = new Map<Fetched<T>, Fetched<T>>();
+    const claimed = judged.flatMap(({ fetched, verdict }) => {
+      const claim = this.#claimOf.get(fetched);
+      const fence = claim && fences.get(claim);
+      if (fence === undefined) return [];
+      const copy = { ...fetched, fence };
+      originals.set(copy, fetched);
+      return [{ fetched: copy, verdict }];
+    });
+    const second = await this.#store.settle(claimed, SHARED);
+    const refused = second.refused.map(({ fetched, error }) => ({
+      fetched: originals.get(fetched) ?? fetched,
+      error,
+    }));
+    const lost = judged.length - whole.length - claimed.length;
+    return { fenced: first.fenced + second.fenced + lost, refused: [...first.refused, ...refused] };
+  }
+
+  /** Takes the first leases, then keeps them in the background. With `takesAll`, no free partition is left to others. */
+  async start(signal: AbortSignal, takesAll = false): Promise<void> {
+    this.#isStopped = false;
+    this.#takesAll = takesAll;
+    await this.#beat({ signal, progress: () => undefined });
+    this.#keep();
+  }
+
+  #keep(): void {
+    if (this.#isStopped) return;
+    const pauseMs = (): number => Math.min(this.#leaseMs / 3, this.#awaitsClaims ? HANDOVER_MS : Infinity);
+    this.#loop = startLoop({
+      ...renewalSchedule(this.#leaseMs),
+      firstDelayMs: pauseMs(),
+      runtime: this.#runtime,
+      what: 'a heartbeat of the relay',
+      turn: (turn) => this.#beat(turn).then(pauseMs),
+      report: (error) => {
+        this.#failures.error('heartbeat', error);
+      },
+    });
+  }
+
+  health(): Health | undefined {
+    return this.#loop?.health();
+  }
+
+  /** Gives up partitions that were draining and are not busy any more. */
+  async releaseDrained(): Promise<void> {
+    const ready = [...this.#draining].filter((partition) => !this.#hooks.busy(partition));
+    if (ready.length === 0) return;
+    const holds = this.#forget(ready);
+    // Forgotten first: a page that is being read must not be admitted any more. If this fails the lease runs out.
+    const released = this.#release(holds);
+    this.#releases = Promise.allSettled([this.#releases, released]).then(() => undefined);
+    await released;
+    this.#announce('released', ready);
+  }
+
+  /** Ends the renewals and gives everything up. The caller has seen to it that nothing is in flight. It may be started again. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#loop?.stop(Infinity);
+    const partitions = [...this.#held.keys()];
+    const holds = this.#forget(partitions);
+    this.#lease?.release();
+    this.#lease = undefined;
+    await Promise.all([this.#releases, this.#release(holds.filter(isClaim))]);
+    await this.#store.leave(leasesOf(holds));
+    if (partitions.length > 0) this.#announce('released', partitions);
+  }
+
+  async #release(holds: readonly Hold[]): Promise<void> {
+    const leases = leasesOf(holds);
+    if (leases.size > 0) await this.#store.release(leases);
+    const claims = holds.filter(isClaim);
+    if (claims.length > 0) await this.#claims.release(claims);
+  }
+
+  async #beat({ signal, progress }: Pick<Turn, 'signal' | 'progress'>): Promise<void> {
+    const sentAt = this.#runtime.monotonic();
+    const beat = await this.#store.heartbeat(leasesOf([...this.#held.values()]), signal);
+    const claims = [...this.#held.values()].filter(isClaim);
+    const claimed = claims.length === 0 ? [] : await this.#claims.renew(claims, signal);
+    signal.throwIfAborted();
+    progress();
+    const renewed = new Set([...beat.held, ...claimed.map(({ partition }) => partition)]);
+    this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));
+    this.#renewed(sentAt);
+
+    const wanted = planClaims({ owner: this.#owner, topics: this.#topics() }, beat.relays, beat.partitions);
+    const acquired = await (wanted === undefined
+      ? this.#takeShare(beat, signal)
+      : this.#takeClaims(wanted, signal));
+    // Partitions that come after the lease has ended are taken again with the next heartbeat.
+    if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
+    // A claim that is replaced here has run out, with whatever is in flight under it.
+    this.#lose(acquired.map(({ partition }) => partition).filter((partition) => this.#held.has(partition)));
+    for (const hold of acquired) this.#held.set(hold.partition, hold);
+    this.#announce(
+      'acquired',
+      acquired.map(({ partition }) => partition),
+    );
+    this.#hooks.acquired();
+  }
+
+  /** Moves towards the fair share of whole partitions, and returns the new ones. */
+  async #takeShare(beat: Heartbeat, signal: AbortSignal): Promise<Hold[]> {
+    const claimed = [...this.#held.values()].filter(isClaim).map(({ partition }) => partition);
+    const plan = planLeases({
+      self: this.#owner,
+      others: beat.relays.map(({ owner }) => owner),
+      partitions: beat.partitions,
+      held: [...leasesOf([...this.#held.values()]).keys()],
+      free: beat.free + claimed.length,
+    });
+    this.#awaitsClaims = claimed.length > 0;
+    await this.#giveUp([...claimed, ...(this.#takesAll ? [] : plan.release)]);
+    const count = this.#takesAll ? beat.free + claimed.length : plan.acquire;
+    if (count === 0 || this.#isStopped) return [];
+    const held = leasesOf([...this.#held.values()]);
+    const acquired = await this.#store.acquire(count, held, signal);
+    return [...acquired].map(([partition, fence]) => ({ partition, fence }));
+  }
+
+  /** Moves towards the wanted claims, and returns the new ones. A claim that changes is given up first. */
+  async #takeClaims(wanted: ReadonlyMap<number, TopicSet>, signal: AbortSignal): Promise<Hold[]> {
+    const isWanted = (hold: Hold): boolean =>
+      isClaim(hold) && JSON.stringify(hold.topics) === JSON.stringify(wanted.get(hold.partition));
+    const holds = [...this.#held.values()];
+    const kept = holds.filter(isWanted).length;
+    this.#awaitsClaims = kept < wanted.size;
+    await this.#giveUp(holds.filter((hold) => !isWanted(hold)).map(({ partition }) => partition));
+    const missing = new Map([...wanted].filter(([partition]) => !this.#held.has(partition)));
+    const taken = missing.size === 0 || this.#isStopped ? [] : await this.#claims.take(missing, signal);
+    this.#awaitsClaims = kept + taken.length < wanted.size;
+    return taken;
+  }
+
+  async #giveUp(partitions: readonly number[]): Promise<void> {
+    this.#draining.clear();
+    for (const partition of partitions) this.#draining.add(partition);
+    await this.releaseDrained();
+  }
+
+  /** Everything is lost unless another renewal moves this on. */
+  #renewed(sentAtMs: number): void {
+    if (this.#lease?.signal.aborted === false) {
+      this.#lease.renewed(sentAtMs);
+      return;
+    }
+    const what = 'the lease of the relay';
+    this.#lease = new Lease({ runtime: this.#runtime, what, leaseMs: this.#leaseMs, sentAtMs });
+    this.#lease.signal.addEventListener('abort', () => {
+      this.#lose([...this.#held.keys()]);
+    });
+  }
+
+  #lose(partitions: readonly number[]): void {
+    if (partitions.length === 0) return;
+    this.#forget(partitions);
+    this.#announce('lost', partitions);
+    this.#hooks.lost(partitions);
+  }
+
+  #forget(partitions: readonly number[]): Hold[] {
+    const holds = partitions.flatMap((partition) => this.#held.get(partition) ?? []);
+    for (const partition of partitions) {
+      this.#held.delete(partition);
+      this.#draining.delete(partition);
+    }
+    return holds;
+  }
+
+  #announce(change: 'acquired' | 'released' | 'lost', partitions: readonly number[]): void {
+    if (outboxEvents.leases.active)
+      outboxEvents.leases.publish({ owner: this.#owner, change, partitions, held: this.#held.size });
+  }
+}
+
+/** The whole partitions among the holds, with their fences. */
+export function leasesOf(holds: readonly Hold[]): Leases {
+  return new Map(holds.flatMap((hold) => (isClaim(hold) ? [] : [[hold.partition, hold.fence] as const])));
+}

@@ -1,0 +1,114 @@
+/** The pages of a relay on MySQL, MariaDB and SQLite; see `pages.ts`. */
+import type { Dialect, SqlConnection } from '@quorate/sql';
+import { type KeyPlace, KeyWalk, type Queue, type Stretch } from './pages.js';
+import { listOf, runPlain, textOf } from '../plain-sql.js';
+import type { MessageColumns, PageRequest } from './relay-store.js';
+import { sql } from '../sql.gen.js';
+
+type Text = string | Uint8Array;
+
+interface Columns {
+  readonly partition: number;
+  readonly priority: number;
+  readonly seq: number | string;
+  readonly key_hash: number;
+  readonly id: Text;
+  readonly topic: Text;
+  readonly key: Text;
+  readonly payload: string | null;
+  readonly headers: string;
+  readonly attempts: number;
+  readonly created_at: number | string;
+}
+
+/** The parts of the statement that choose rows and their order. */
+interface Scan {
+  readonly index: string;
+  readonly rest: string;
+  readonly values: readonly string[];
+}
+
+/** Makes the function that reads a page. It asks first which queues have messages, and then reads each along an index. */
+export function plainPages(db: SqlConnection<Dialect>): (request: PageRequest) => Promise<MessageColumns[]> {
+  const walk = new KeyWalk(async (queue, after, rows, request) =>
+    stretchOf(await read(db, queue, byKeys(db.dialect, after), rows, request), rows),
+  );
+  const head: Scan = {
+    index: db.dialect === 'mysql' ? 'force index (primary)' : '',
+    rest: 'order by m.seq',
+    values: [],
+  };
+  return async (request) => {
+    const { partitions, limit, inFlight } = request;
+    const queues = await runPlain<Queue>(db, sql['places.plain'].replace('{partitions}', listOf(partitions)));
+    const turn = new Map(partitions.map((partition, index) => [partition, index]));
+    const inTurn = [...queues.rows].sort(
+      (a, b) => b.priority - a.priority || (turn.get(a.partition) ?? 0) - (turn.get(b.partition) ?? 0),
+    );
+    const page: MessageColumns[] = [];
+    for (const queue of inTurn) {
+      if (page.length === limit) break;
+      const depth = limit - page.length + (inFlight.get(queue.partition) ?? 0);
+      const { messages, last } = stretchOf(await read(db, queue, head, depth, request), depth);
+      page.push(...messages.slice(0, limit - page.length));
+      if (last !== undefined && page.length < limit) await walk.fill(page, queue, request);
+    }
+    return page;
+  };
+}
+
+function byKeys(dialect: Dialect, { topic, key }: KeyPlace): Scan {
+  const isMysql = dialect === 'mysql';
+  // Each finds its way into the index only with its own form.
+  const [behind, values] =
+    key === null
+      ? ['m.topic > ?', [topic]]
+      : isMysql
+        ? ['(m.topic > ? or m.topic = ? and m.`key` > ?)', [topic, topic, key]]
+        : ['(m.topic, m.`key`) > (?, ?)', [topic, key]];
+  return {
+    index: isMysql ? 'force index (outbox_message_key)' : 'indexed by outbox_message_key',
+    rest: `and ${behind} order by m.topic, m.\`key\`, m.seq`,
+    values,
+  };
+}
+
+async function read(
+  db: SqlConnection<Dialect>,
+  { partition, priority }: Queue,
+  { index, rest, values }: Scan,
+  depth: number,
+  { keysInFlight, topics: { only, without } }: PageRequest,
+): Promise<readonly Columns[]> {
+  const wanted = [
+    keysInFlight.length === 0 ? '' : `m.key_hash not in (${listOf(keysInFlight)}) and`,
+    only === null ? '' : `m.topic in (${only.map(() => '?').join()}) and`,
+    ' m.topic <> ? and'.repeat(without.length),
+  ];
+  const text = sql['fetch.plain']
+    .replace('{wanted}', wanted.join(' '))
+    .replace('{index}', index)
+    .replace('{rest}', `${rest} limit ${depth}`);
+  return (await runPlain<Columns>(db, text, [...(only ?? []), ...without, partition, priority, ...values]))
+    .rows;
+}
+
+function stretchOf(rows: readonly Columns[], depth: number): Stretch {
+  const last = rows[depth - 1];
+  return {
+    messages: rows.flatMap(({ key_hash, created_at, id, topic, key, payload, ...same }) =>
+      payload === null
+        ? []
+        : {
+            ...same,
+            payload,
+            keyHash: key_hash,
+            createdAt: created_at,
+            id: textOf(id),
+            topic: textOf(topic),
+            key: textOf(key),
+          },
+    ),
+    last: last && { topic: textOf(last.topic), key: textOf(last.key) },
+  };
+}

@@ -1,0 +1,317 @@
+import { describeError } from '@quorate/runtime';
+import {
+  type Dialect,
+  isUndefinedTable,
+  type SqlDatabase,
+  type SqlResult,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { OutboxNotMigratedError } from '../errors.js';
+import type { Topics } from '../message.js';
+import { plainPages } from './plain-pages.js';
+import { listOf, lockHeld, NEVER, runPlain, textOf } from '../plain-sql.js';
+import { hasEnded, processIdentity } from './process-identity.js';
+import {
+  type Failure,
+  type Fetched,
+  fetchedMessage,
+  forgetTopics,
+  type Heartbeat,
+  type Judged,
+  type Leases,
+  liveRelay,
+  MAX_REASON_CHARACTERS,
+  type MessageColumns,
+  type PageRequest,
+  type RelayStore,
+  type RelayStoreOptions,
+  type Settlement,
+  sortVerdicts,
+  writeFailures,
+} from './relay-store.js';
+import { sql } from '../sql.gen.js';
+
+type Text = string | Uint8Array;
+
+/** The statements of a relay on MySQL, MariaDB and SQLite: short transactions that lock the partitions they write to. */
+export class PlainRelayStore<T extends object = Topics> implements RelayStore<T> {
+  readonly #options: RelayStoreOptions<SqlDatabase<Dialect>>;
+  readonly #owner: string;
+  readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
+
+  constructor(options: RelayStoreOptions<SqlDatabase<Dialect>>) {
+    this.#options = options;
+    this.#owner = options.owner;
+    this.#readPage = plainPages(options.db);
+  }
+
+  async check(): Promise<void> {
+    try {
+      await this.#query('select 1 from outbox_claim limit 1');
+    } catch (error) {
+      if (!isUndefinedTable(error)) throw error;
+      throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
+        cause: error,
+      });
+    }
+  }
+
+  async buryRelays(): Promise<void> {
+    const { rows } = await this.#query<{ owner: Text; process: string }>(
+      'select owner, process from outbox_relay where process is not null',
+    );
+    const ended = rows.filter(({ process }) => hasEnded(process));
+    for (const { owner } of ended)
+      await this.#transaction(async (tx) => {
+        await runPlain(tx, 'update outbox_partition set owner = null, lease_until = 0 where owner = ?', [
+          owner,
+        ]);
+        await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
+      });
+    await forgetTopics(this.#options.db);
+  }
+
+  heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
+    return this.#transaction(async (tx) => {
+      await runPlain(tx, 'replace into outbox_relay (owner, lease_until, process) values (?, {now} + ?, ?)', [
+        this.#owner,
+        this.#options.leaseMs,
+        processIdentity() ?? null,
+      ]);
+      await runPlain(tx, 'replace into outbox_relay_topics (owner, topics) values (?, ?)', [
+        this.#owner,
+        JSON.stringify(this.#options.topics()),
+      ]);
+      const relays = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string }>(
+        tx,
+        'select owner, topics, lease_until - {now} as left_ms from outbox_relay left join outbox_relay_topics using (owner)',
+      );
+      const partitions = await runPlain<{
+        partition: number;
+        owner: Text | null;
+        fence: number | string;
+        left_ms: number | string;
+      }>(
+        tx,
+        `select \`partition\`, owner, fence, lease_until - {now} as left_ms from outbox_partition
+         order by \`partition\` {lock}`,
+      );
+      const isOurs = (owner: Text | null): boolean => owner !== null && textOf(owner) === this.#owner;
+      const held = partitions.rows.flatMap(({ partition, owner, fence }) =>
+        isOurs(owner) && leases.get(partition) === String(fence) ? [partition] : [],
+      );
+      const free = partitions.rows.filter(
+        ({ owner, left_ms }) => owner === null || isOurs(owner) || Number(left_ms) <= 0,
+      );
+      await runPlain(
+        tx,
+        `update outbox_partition set lease_until = {now} + ? where \`partition\` in (${listOf(held)})`,
+        [this.#options.leaseMs],
+      );
+      await runPlain(
+        tx,
+        `delete from outbox_key_block where \`partition\` in (${listOf(held)}) and until <= {now}`,
+      );
+      for (const { owner, left_ms } of relays.rows)
+        if (Number(left_ms) < -FORGOTTEN_MS)
+          await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
+      return {
+        held,
+        free: free.length - held.length,
+        partitions: partitions.rows.length,
+        relays: relays.rows
+          .filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner))
+          .map(liveRelay),
+      };
+    }, signal);
+  }
+
+  acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
+    return this.#transaction(async (tx) => {
+      const { rows } = await runPlain<{ partition: number; fence: number | string }>(
+        tx,
+        `select \`partition\`, fence from outbox_partition
+         where (owner is null or owner = ? or lease_until <= {now}) and \`partition\` not in (${listOf([-1, ...held.keys()])})
+         order by \`partition\` limit ${String(count)} {lock}`,
+        [this.#owner],
+      );
+      await runPlain(
+        tx,
+        `update outbox_partition set owner = ?, fence = fence + 1, lease_until = {now} + ?
+         where \`partition\` in (${listOf(rows.map(({ partition }) => partition))})`,
+        [this.#owner, this.#options.leaseMs],
+      );
+      return new Map(rows.map(({ partition, fence }) => [partition, String(BigInt(fence) + 1n)]));
+    }, signal);
+  }
+
+  async release(leases: Leases): Promise<void> {
+    await this.#transaction(async (tx) => {
+      const held = await lockHeld(tx, this.#owner, leases);
+      await runPlain(
+        tx,
+        `update outbox_partition set owner = null, lease_until = 0 where \`partition\` in (${listOf([...held])})`,
+      );
+    });
+  }
+
+  async leave(leases: Leases): Promise<void> {
+    await this.release(leases);
+    await this.#transaction(async (tx) => {
+      await runPlain(tx, 'delete from outbox_relay where owner = ?', [this.#owner]);
+      await runPlain(tx, 'delete from outbox_relay_topics where owner = ?', [this.#owner]);
+    });
+  }
+
+  async fetch(request: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
+    return (await this.#readPage(request)).map((row) => fetchedMessage<T>(row, leases));
+  }
+
+  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
+    const { acked, failed } = sortVerdicts(judged);
+    const deleted = acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, holder));
+    const { fenced, refused } = await writeFailures(failed, (some) =>
+      this.#transaction((tx) => this.#fail(tx, some, holder)),
+    );
+    return { fenced: acked.length - deleted + fenced, refused };
+  }
+
+  async deliverDue(partitions: readonly number[]): Promise<number | undefined> {
+    const places = listOf(partitions);
+    const { rows } = await this.#query<{ next_ms: number | string | null }>(
+      `select min(deliver_at) - {now} as next_ms from outbox_scheduled where \`partition\` in (${places})`,
+    );
+    const next = rows[0]?.next_ms ?? undefined;
+    if (next === undefined || Number(next) > 0) return next === undefined ? undefined : Number(next);
+    await this.#transaction(async (tx) => {
+      const found = await runPlain<{ seq: number | string }>(
+        tx,
+        `select seq from outbox_scheduled where \`partition\` in (${places}) and deliver_at <= {now}
+         order by deliver_at, seq limit 1000`,
+      );
+      const due = found.rows.map(({ seq }) => Number(seq));
+      const rows = byNumbers(tx, 'outbox_scheduled', due);
+      // This only locks them: MySQL refuses FOR UPDATE beside json_table.
+      if (tx.dialect === 'mysql') await runPlain(tx, `update ${rows} set priority = priority`);
+      await runPlain(
+        tx,
+        sql['deliver-due.plain'].replace('{due_rows}', () => rows),
+      );
+      await deleteRows(tx, 'outbox_scheduled', rows);
+    });
+    return 0;
+  }
+
+  async #ack(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[], holder: string): Promise<number> {
+    const ours = await this.#stillOurs(tx, holder, acked, (fetched) => fetched);
+    if (ours.length === 0) return 0;
+    const numbers = ours.map(({ seq }) => seq);
+    const ids = ours.map(({ message }) => message.id);
+    // With parameters, MySQL would keep a prepared statement for each of these texts.
+    const [list, values] =
+      tx.dialect === 'mysql'
+        ? [ids.map((id) => `x'${Buffer.from(id).toString('hex')}'`).join(), undefined]
+        : ['select value from json_each(?)', [JSON.stringify(ids)]];
+    const rows = `${byNumbers(tx, 'outbox_message', numbers)} and id in (${list})`;
+    if (this.#options.keepPublishedMs > 0)
+      await runPlain(
+        tx,
+        sql['keep.plain'].replace('{rows}', () => rows),
+        values,
+      );
+    return deleteRows(tx, 'outbox_message', rows, values);
+  }
+
+  /** Attempts are written as a number, not counted up, so that this may run twice. */
+  async #fail(tx: SqlTransaction<Dialect>, failures: readonly Failure<T>[], holder: string): Promise<number> {
+    const ours = await this.#stillOurs(tx, holder, failures, ({ fetched }) => fetched);
+    let settled = 0;
+    for (const { fetched, delayMs, error, block } of ours) {
+      const { partition, topic, key, seq, attempts } = fetched;
+      const reason = describeError(error, MAX_REASON_CHARACTERS);
+      const { rows } = await runPlain(tx, 'select 1 from outbox_message where seq = ? and id = ? {lock}', [
+        seq,
+        fetched.message.id,
+      ]);
+      if (rows.length === 0) continue;
+      settled++;
+      if (delayMs === null) {
+        await runPlain(tx, sql['bury.plain'], [attempts + 1, reason, seq]);
+        await runPlain(tx, 'delete from outbox_message where seq = ?', [seq]);
+      } else {
+        await runPlain(tx, 'update outbox_message set attempts = ?, last_error = ? where seq = ?', [
+          attempts + 1,
+          reason,
+          seq,
+        ]);
+      }
+      if (delayMs === null && !block) continue;
+      const until = delayMs === null ? String(NEVER) : `{now} + ${String(Math.ceil(delayMs))}`;
+      await runPlain(
+        tx,
+        `replace into outbox_key_block (\`partition\`, topic, \`key\`, until, reason) values (?, ?, ?, ${until}, ?)`,
+        [partition, topic, key, reason],
+      );
+    }
+    return settled;
+  }
+
+  /** Those whose partition has not changed hands. It cannot until the transaction ends. */
+  async #stillOurs<Item>(
+    tx: SqlTransaction<Dialect>,
+    holder: string,
+    items: readonly Item[],
+    fetchedOf: (item: Item) => Fetched<T>,
+  ): Promise<Item[]> {
+    const fences = new Map(
+      items.map((item) => {
+        const { partition, fence } = fetchedOf(item);
+        return [partition, fence];
+      }),
+    );
+    const held = await lockHeld(tx, holder, fences);
+    return items.filter((item) => {
+      const { partition, fence } = fetchedOf(item);
+      return held.has(partition) && fences.get(partition) === fence;
+    });
+  }
+
+  #query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    return runPlain<Row>(this.#options.db, text, values);
+  }
+
+  #transaction<R>(work: (tx: SqlTransaction<Dialect>) => Promise<R>, signal?: AbortSignal): Promise<R> {
+    return this.#options.db.transaction(work, signal && { signal });
+  }
+}
+
+/** The time after which a relay that is silent is not listed any more. */
+const FORGOTTEN_MS = 3_600_000;
+
+const SEQ_INDEX = { outbox_message: 'outbox_message_seq', outbox_scheduled: 'primary' };
+
+/**
+ * Names rows by their numbers, through the index. InnoDB locks every row that a statement reads, so a scan of a small table
+ * would wait for each open transaction that has published.
+ */
+function byNumbers(
+  tx: SqlTransaction<Dialect>,
+  table: keyof typeof SEQ_INDEX,
+  numbers: readonly number[],
+): string {
+  if (tx.dialect === 'sqlite') return `${table} where seq in (${listOf(numbers)})`;
+  // With a plain list, MariaDB scans even the index that it is forced to use.
+  const wanted = `json_table('[${listOf(numbers)}]', '$[*]' columns (n bigint path '$')) as wanted`;
+  return `${wanted} straight_join ${table} force index (${SEQ_INDEX[table]}) on seq = wanted.n`;
+}
+
+/** Deletes rows that {@link byNumbers} names, and returns how many there were. */
+async function deleteRows(
+  tx: SqlTransaction<Dialect>,
+  table: keyof typeof SEQ_INDEX,
+  rows: string,
+  values?: readonly unknown[],
+): Promise<number> {
+  const target = tx.dialect === 'mysql' ? table : '';
+  return (await runPlain(tx, `delete ${target} from ${rows}`, values)).rowCount;
+}

@@ -1,0 +1,182 @@
+import { describeError } from '@quorate/runtime';
+import type { SqlDatabase, SqlResult } from '@quorate/sql';
+import { OutboxNotMigratedError } from '../errors.js';
+import type { Topics } from '../message.js';
+import { arrayOf, postgresPages } from './postgres-pages.js';
+import { hasEnded, processIdentity } from './process-identity.js';
+import {
+  type Failure,
+  type Fetched,
+  fetchedMessage,
+  forgetTopics,
+  type Heartbeat,
+  type Judged,
+  type Leases,
+  liveRelay,
+  MAX_REASON_CHARACTERS,
+  type MessageColumns,
+  type PageRequest,
+  type RelayStore,
+  type RelayStoreOptions,
+  type Settlement,
+  sortVerdicts,
+  writeFailures,
+} from './relay-store.js';
+import { QueueStart } from './queue-start.js';
+import { sql } from '../sql.gen.js';
+
+/** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
+export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
+  readonly #options: RelayStoreOptions<SqlDatabase<'postgres'>>;
+  readonly #owner: string;
+  readonly #readPage: (request: PageRequest) => Promise<MessageColumns[]>;
+  #start: QueueStart;
+
+  constructor(options: RelayStoreOptions<SqlDatabase<'postgres'>>) {
+    this.#options = options;
+    this.#owner = options.owner;
+    this.#readPage = postgresPages(options.db);
+    this.#start = this.#newStart();
+  }
+
+  async check(): Promise<void> {
+    const { rows } = await this.#query<{ found: unknown }>(
+      `select (to_regclass('outbox_claim') is not null and to_regclass('outbox_message_key') is not null)::int as found`,
+    );
+    if (Number(rows[0]?.found) !== 1)
+      throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version');
+  }
+
+  async buryRelays(): Promise<void> {
+    const { rows } = await this.#query<{ owner: string; process: string }>(
+      'select owner, process from outbox_relay where process is not null',
+    );
+    const ended = rows.filter(({ process }) => hasEnded(process)).map(({ owner }) => owner);
+    if (ended.length > 0) await this.#query(sql['bury-relays'], [ended]);
+    await forgetTopics(this.#options.db);
+  }
+
+  async heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
+    const { rows } = await this.#query<{ view: string }>(
+      sql.heartbeat,
+      [
+        this.#owner,
+        this.#options.leaseMs,
+        [...leases.keys()],
+        [...leases.values()],
+        processIdentity() ?? null,
+        this.#options.listener !== undefined,
+        JSON.stringify(this.#options.topics()),
+      ],
+      signal,
+    );
+    void this.#start.checkIfDue();
+    const view = JSON.parse(rows[0]?.view ?? '') as Omit<Heartbeat, 'relays'> & {
+      readonly relays: readonly Parameters<typeof liveRelay>[0][];
+    };
+    return { ...view, relays: view.relays.map(liveRelay) };
+  }
+
+  async acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>> {
+    const { rows } = await this.#query<{ partition: unknown; fence: string }>(
+      sql.acquire,
+      [this.#owner, this.#options.leaseMs, count, [...held.keys()]],
+      signal,
+    );
+    if (rows.length > 0) this.#start = this.#newStart();
+    return new Map(rows.map(({ partition, fence }) => [Number(partition), fence]));
+  }
+
+  async release(leases: Leases): Promise<void> {
+    await this.#query(sql.release, [this.#owner, [...leases.keys()], [...leases.values()]]);
+  }
+
+  async leave(leases: Leases): Promise<void> {
+    await this.release(leases);
+    await this.#query(
+      'with gone as (delete from outbox_relay where owner = $1) delete from outbox_relay_topics where owner = $1',
+      [this.#owner],
+    );
+  }
+
+  async fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]> {
+    const rows = await this.#readPage(page);
+    this.#start.looked(page.partitions);
+    if (rows.length === 0) await this.#start.moveIfDue('idle');
+    return rows.map((row) => fetchedMessage<T>(row, leases));
+  }
+
+  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
+    const { acked, failed } = sortVerdicts(judged);
+    const deleted = acked.length === 0 ? 0 : await this.#ack(acked, holder);
+    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, holder));
+    this.#start.deleted(deleted);
+    await this.#start.moveIfDue('busy');
+    return { fenced: acked.length - deleted + fenced, refused };
+  }
+
+  async deliverDue(partitions: readonly number[]): Promise<number | undefined> {
+    const { rows } = await this.#query<{ next_ms: number | string | null }>(
+      'select outbox_deliver_due($1::integer[]) as next_ms',
+      [partitions],
+    );
+    const nextMs = rows[0]?.next_ms ?? undefined;
+    return nextMs === undefined ? undefined : Number(nextMs);
+  }
+
+  async #ack(acked: readonly Fetched<T>[], holder: string): Promise<number> {
+    const sorted = acked.toSorted(
+      (a, b) => a.partition - b.partition || a.priority - b.priority || a.seq - b.seq,
+    );
+    const runs: (Pick<Fetched, 'partition' | 'fence' | 'priority'> & { end: number })[] = [];
+    for (const [index, { partition, fence, priority }] of sorted.entries()) {
+      const run = runs.at(-1);
+      if (run?.partition === partition && run.fence === fence && run.priority === priority) run.end++;
+      else runs.push({ partition, fence, priority, end: index + 1 });
+    }
+    const columns = (['partition', 'fence', 'priority', 'end'] as const).map((name) =>
+      runs.map((run) => run[name]),
+    );
+    const { rows } = await this.#query<{ deleted: unknown }>(
+      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean) as deleted',
+      [
+        holder,
+        ...columns,
+        arrayOf(sorted.map(({ seq }) => seq)),
+        JSON.stringify(sorted.map(({ message }) => message.id)),
+        this.#options.keepPublishedMs > 0,
+      ],
+    );
+    return Number(rows[0]?.deleted ?? 0);
+  }
+
+  async #fail(failed: readonly Failure<T>[], holder: string): Promise<number> {
+    const { rows } = await this.#query<{ settled: unknown }>(sql.fail, [
+      holder,
+      ...this.#places(failed.map(({ fetched }) => fetched)),
+      failed.map(({ error }) => describeError(error, MAX_REASON_CHARACTERS)),
+      failed.map(({ delayMs }) => delayMs),
+      failed.map(({ block }) => block),
+      failed.map(({ fetched }) => fetched.attempts + 1),
+      failed.map(({ fetched }) => fetched.message.id),
+    ]);
+    return Number(rows[0]?.settled ?? 0);
+  }
+
+  #newStart(): QueueStart {
+    return new QueueStart((text, values) => this.#query(text, values), this.#options.runtime);
+  }
+
+  #query<Row>(text: string, values?: readonly unknown[], signal?: AbortSignal): Promise<SqlResult<Row>> {
+    return this.#options.db.query<Row>(text, values, { signal });
+  }
+
+  #places(messages: readonly Fetched<T>[]): unknown[] {
+    return [
+      messages.map(({ partition }) => partition),
+      messages.map(({ fence }) => fence),
+      messages.map(({ seq }) => seq),
+      messages.map(({ priority }) => priority),
+    ];
+  }
+}

@@ -1,0 +1,254 @@
+import {
+  type BackoffOptions,
+  choiceOption,
+  errorReporter,
+  type ErrorReportOptions,
+  identifierOption,
+  integerOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  randomId,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
+import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { databaseOption } from '@quorate/sql/internal';
+import type { CallShape, RetryPolicy } from '../core/delivery.js';
+import { Failures } from './failures.js';
+import type { Topics } from '../message.js';
+import { DIALECTS } from '../plain-sql.js';
+import { callBatch, callHandlers, type Handlers, type PublishBatch, type PublishCall } from './publisher.js';
+
+/** Receives notifications of PostgreSQL: the `pgListener(pool)` of `@quorate/sql/pg`. */
+export interface NotificationListener {
+  /** Resolves once it listens, with the function that ends it. `missed` is called when notifications may have been lost. */
+  listen(
+    channel: string,
+    hear: () => void,
+    options: { readonly missed: () => void },
+  ): Promise<() => Promise<void>>;
+}
+
+/** Options of a relay. */
+export interface RelayOptions<T extends object = Topics> extends ErrorReportOptions {
+  /** The database with the outbox. The relay uses up to three of its connections at a time, and two more for upkeep. */
+  readonly db: SqlDatabase<Dialect>;
+  /** The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics. */
+  readonly publish: PublishBatch<T> | Handlers<T>;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+  /**
+   * The beginning of the relay's name in the tables; a random end keeps it apart from its predecessors. At most 200
+   * bytes.
+   * @defaultValue 'relay'
+   */
+  readonly owner?: string;
+  /**
+   * The time for which a silent relay keeps its partitions, in milliseconds. Leases are renewed at a third of that;
+   * after a crash the others wait this long before they take over.
+   * @defaultValue 10_000
+   */
+  readonly leaseMs?: number;
+  /**
+   * The deadline of each statement, in milliseconds. Past it the relay reports a failure, drops the connection and tries
+   * again on another. A renewal of the leases gets no more than a third of `leaseMs`, or a second.
+   * @defaultValue `leaseMs`, and at least 1_000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * The most messages that are fetched at a time and handed over in one call.
+   * @defaultValue 500
+   */
+  readonly batchSize?: number;
+  /**
+   * The most messages that are fetched and not yet settled. At least `batchSize`.
+   * @defaultValue 2_000
+   */
+  readonly maxInFlight?: number;
+  /**
+   * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second frees its slot; up to
+   * 16 times as many may be slow, for each topic that has a handler. A free slot goes to the topic with the fewest calls,
+   * so that handlers that hang hold no other topic up.
+   * @defaultValue 16
+   */
+  readonly concurrency?: number;
+  /**
+   * Whether a batch may hold several messages of one key. `apart` is for publishers that send the messages of a
+   * batch side by side, and so cannot hold back the second when the first fails. Handlers need neither.
+   * @defaultValue 'together'
+   */
+  readonly sameKey?: 'together' | 'apart';
+  /**
+   * The longest delay between two looks at an empty outbox, in milliseconds. After a message it begins at 5 ms and doubles.
+   * @defaultValue 200; 5_000 with a `listener`
+   */
+  readonly pollMs?: number;
+  /**
+   * How long a call of the publisher may take before its signal aborts and its messages count as failed, in
+   * milliseconds.
+   * @defaultValue 30_000
+   */
+  readonly publishTimeoutMs?: number;
+  /**
+   * Attempts in all before a message becomes a dead letter; `Infinity` for never.
+   * @defaultValue 25
+   */
+  readonly maxAttempts?: number;
+  /**
+   * Whether a key goes on after one of its messages became a dead letter. `block-key` keeps the order: later
+   * messages wait until the dead one is redriven or discarded. `continue-key` goes on without it.
+   * @defaultValue 'block-key'
+   */
+  readonly afterDead?: 'block-key' | 'continue-key';
+  /**
+   * The growth of the delay between attempts.
+   * @defaultValue full jitter from 100 ms to 5 minutes
+   */
+  readonly backoff?: BackoffOptions;
+  /**
+   * How long published messages stay in `outbox_published`, in milliseconds, for `findPublished` and `replayPublished`. The
+   * relay deletes older ones every 10 seconds. Give all relays the same value; with 0 a relay does not touch that table.
+   * @defaultValue 0
+   */
+  readonly keepPublishedMs?: number;
+  /**
+   * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers notify as
+   * long as some relay listens. Without it the relay polls. PostgreSQL only.
+   */
+  readonly listener?: NotificationListener;
+  /** @deprecated Use `listener`, or call `relay.wake()`. */
+  readonly hints?: (wake: () => void) => Promise<() => Promise<void>>;
+}
+
+/** Options with every default in place. */
+export interface RelaySettings<T extends object> {
+  readonly db: SqlDatabase<Dialect>;
+  readonly publish: PublishCall<T>;
+  /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
+  readonly topics: () => readonly string[] | null;
+  readonly shape: CallShape;
+  readonly policy: RetryPolicy;
+  readonly runtime: Runtime;
+  readonly failures: Failures;
+  readonly owner: string;
+  readonly leaseMs: number;
+  readonly timeoutMs: number;
+  readonly batchSize: number;
+  readonly maxInFlight: number;
+  readonly concurrency: number;
+  readonly pollMs: number;
+  readonly publishTimeoutMs: number;
+  readonly keepPublishedMs: number;
+  readonly listener: NotificationListener | undefined;
+}
+
+const MAX_BATCH = 10_000;
+const MAX_OWNER_BYTES = 200;
+const MAX_PER_KEY = 16;
+/** The time for which a key with quick handlers keeps its slot. */
+const KEY_TURN_MS = 250;
+
+/** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
+export function relaySettings<T extends object>(options: RelayOptions<T>): RelaySettings<T> {
+  const { db, publish, runtime = systemRuntime } = options;
+  optionNames('options', options, {
+    db: true,
+    publish: true,
+    runtime: true,
+    owner: true,
+    leaseMs: true,
+    timeoutMs: true,
+    batchSize: true,
+    maxInFlight: true,
+    concurrency: true,
+    sameKey: true,
+    pollMs: true,
+    publishTimeoutMs: true,
+    maxAttempts: true,
+    afterDead: true,
+    backoff: true,
+    keepPublishedMs: true,
+    listener: true,
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- still accepted
+    hints: true,
+    onError: true,
+    logger: true,
+  });
+  databaseOption('db', db, ...DIALECTS);
+  if (options.listener !== undefined && db.dialect !== 'postgres')
+    throw new InvalidOptionError('listener', options.listener, 'left out, because only PostgreSQL notifies');
+  const owner = identifierOption('owner', options.owner ?? 'relay');
+  if (Buffer.byteLength(owner) > MAX_OWNER_BYTES)
+    throw new InvalidOptionError('owner', owner, `at most ${String(MAX_OWNER_BYTES)} bytes long`);
+  const name = `${owner}-${randomId(runtime).slice(0, 16)}`;
+  const batchSize = integerOption('batchSize', options.batchSize ?? 500, { min: 1, max: MAX_BATCH });
+  const sameKey = choiceOption('sameKey', options.sameKey ?? 'together', ['together', 'apart']);
+  const growth = backoffOptions(options.backoff, { minMs: 100, maxMs: 300_000 });
+  backoffDelayMs(runtime, 1, growth);
+  const { maxAttempts = 25 } = options;
+  const leaseMs = numberOption('leaseMs', options.leaseMs ?? 10_000, { min: 100, max: 3_600_000 });
+  const maxInFlight = integerOption('maxInFlight', options.maxInFlight ?? Math.max(2_000, batchSize), {
+    min: batchSize,
+    max: 10 * MAX_BATCH,
+  });
+  const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
+  const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
+  return {
+    db,
+    publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish), turn),
+    topics: () => (typeof publish === 'function' ? null : Object.getOwnPropertyNames(publish).sort()),
+    shape: {
+      callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
+      maxPerKey: MAX_PER_KEY,
+      longCallsUpTo: (maxInFlight - batchSize) / 2,
+    },
+    policy: {
+      maxAttempts:
+        maxAttempts === Number.POSITIVE_INFINITY
+          ? maxAttempts
+          : integerOption('maxAttempts', maxAttempts, { min: 1 }),
+      afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
+      delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
+    },
+    runtime,
+    failures: new Failures(name, errorReporter(runtime, options)),
+    owner: name,
+    leaseMs,
+    timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? Math.max(leaseMs, 1_000), {
+      min: 1,
+      max: 3_600_000,
+    }),
+    batchSize,
+    maxInFlight,
+    concurrency: integerOption('concurrency', options.concurrency ?? 16, { min: 1, max: MAX_BATCH }),
+    pollMs: numberOption('pollMs', options.pollMs ?? (options.listener === undefined ? 200 : 5_000), {
+      min: 1,
+    }),
+    publishTimeoutMs,
+    keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
+    listener: listenerOption(options),
+  };
+}
+
+function listenerOption(options: Pick<RelayOptions, 'listener' | 'hints'>): NotificationListener | undefined {
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
+  const { listener, hints } = options;
+  if (hints === undefined) return listener;
+  if (typeof hints !== 'function' || listener !== undefined)
+    throw new InvalidOptionError('hints', hints, 'a function, and left out beside `listener`');
+  return { listen: (_channel, wake) => hints(wake) };
+}
+
+function handlersOption<T extends object>(handlers: Handlers<T>): Handlers<T> {
+  if (typeof handlers !== 'object' || (handlers as unknown) === null || Object.keys(handlers).length === 0)
+    throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
+  if (Symbol.asyncDispose in handlers)
+    throw new InvalidOptionError('publish', handlers, 'a function: pass broker.publish, not the broker');
+  for (const [topic, handler] of Object.entries(handlers)) {
+    if (typeof handler !== 'function')
+      throw new InvalidOptionError(`publish[${JSON.stringify(topic)}]`, handler, 'a function');
+  }
+  return handlers;
+}

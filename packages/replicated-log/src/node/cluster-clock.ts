@@ -1,0 +1,168 @@
+import { errorCode, type Runtime } from '@quorate/runtime';
+import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
+import type { Membership } from '../contract.js';
+import { quorumIndex, voteOutcome } from '../core/quorum.js';
+import type { Troubles } from './troubles.js';
+
+/** The node as its clock sees it. */
+export interface ClusterClockHost {
+  readonly id: NodeId;
+  readonly runtime: Runtime;
+  readonly transport: Transport;
+  readonly channel: string;
+  readonly troubles: Troubles;
+  membership(): Membership;
+  /** Whether a leader is known, so that a majority should be reachable. */
+  hasLeader(): boolean;
+  /** The time is known now: calls that waited for it can go on. */
+  known(): void;
+}
+
+/** Clocks that differ by less, in milliseconds, agree. */
+export const CLOCK_TOLERANCE_MS = 10_000;
+const ANSWER_MS = 500;
+const PAUSE_MS = 1_000;
+
+/**
+ * The time that a node writes into its commands. Usually that is its own wall clock. A clock that jumped would move time
+ * for everyone, so the jump only counts if the clocks of a majority agree with it:
+ *
+ * ```
+ *   the clock goes on from replicated time, or from its last reading ──▶ is used
+ *   the clock jumped ──▶ asks the voters ──▶ a majority agrees ──▶ is used
+ *                                      └──▶ otherwise the latest time that a majority has reached is used
+ * ```
+ *
+ * A node of the first release does not tell its time, and takes that of any command. It counts as agreeing.
+ */
+export class ClusterClock {
+  readonly #host: ClusterClockHost;
+  readonly #leave: Unsubscribe;
+  /** Cluster time minus this node's monotonic clock. Undefined until it is known. */
+  #offsetMs: number | undefined;
+  #asking = false;
+  #askAgainAtMs = 0;
+  /** The voters were asked while there was a leader, and no majority answered. */
+  #isUnanswered = false;
+  /** Peers that ran the first release when they last answered. */
+  readonly #firstRelease = new Set<NodeId>();
+  #correctAgainAtMs = 0;
+
+  constructor(host: ClusterClockHost) {
+    this.#host = host;
+    this.#leave = host.transport.respond(`${host.channel}.clock`, () =>
+      new ByteWriter(8).varint(Math.max(0, Math.floor(host.runtime.now()))).finish(),
+    );
+  }
+
+  /**
+   * The current time, given what the clocks read at the latest replicated time. Undefined while the voters are being
+   * asked: `known` is called afterwards. If they do not answer, time stands still for this node's commands.
+   */
+  read(replicatedMs: number): number | undefined {
+    const { runtime } = this.#host;
+    const ownMs = Math.max(0, Math.floor(runtime.now()));
+    const monotonicMs = runtime.monotonic();
+    const expectedMs = this.#offsetMs === undefined ? replicatedMs : monotonicMs + this.#offsetMs;
+    if (Math.abs(ownMs - expectedMs) <= CLOCK_TOLERANCE_MS) {
+      this.#offsetMs = ownMs - monotonicMs;
+      return ownMs;
+    }
+    if (!this.#asking && monotonicMs >= this.#askAgainAtMs) void this.ask();
+    if (this.#offsetMs === undefined && !this.#isUnanswered) return undefined;
+    return Math.max(0, Math.floor(expectedMs));
+  }
+
+  close(): void {
+    this.#leave();
+  }
+
+  /** Compares the clocks of the voters. Resolves with whether a majority answered. */
+  async ask(): Promise<boolean> {
+    const { id: self, runtime, troubles } = this.#host;
+    const { voters, outgoing = [] } = this.#host.membership();
+    const hadLeader = this.#host.hasLeader();
+    const electorate = { incoming: voters, outgoing };
+    const ownMs = runtime.now() - runtime.monotonic();
+    const offsets = new Map([[self, ownMs]]);
+    const isAgreed = (): boolean =>
+      voters.length > 0 &&
+      voteOutcome(
+        electorate,
+        (id) => Math.abs((offsets.get(id) ?? Infinity) - ownMs) <= CLOCK_TOLERANCE_MS,
+      ) === 'won';
+    this.#asking = true;
+    // Ends with the answer that makes the majority, or after all of them.
+    const others = [...new Set([...voters, ...outgoing])].filter((id) => id !== self);
+    await Promise.any(
+      others.map(async (id) => {
+        offsets.set(id, (await this.#clockOf(id)) - runtime.monotonic());
+        if (!isAgreed()) throw new Error('no majority agrees yet');
+      }),
+    ).catch(() => undefined);
+    this.#asking = false;
+    const reachedMs = quorumIndex(electorate, (id) => offsets.get(id) ?? -Infinity);
+    if (isAgreed()) {
+      this.#offsetMs = ownMs;
+      troubles.over('clock');
+    } else if (Number.isFinite(reachedMs)) {
+      this.#offsetMs = reachedMs;
+      this.#askAgainAtMs = runtime.monotonic() + CLOCK_TOLERANCE_MS;
+      // The others may disagree among themselves, with this clock between them.
+      if (Math.abs(ownMs - reachedMs) <= CLOCK_TOLERANCE_MS) troubles.over('clock');
+      else troubles.report('clock', new Error(`the clock of ${self} is ${differenceOf(ownMs - reachedMs)}`));
+    } else {
+      this.#askAgainAtMs = runtime.monotonic() + (hadLeader ? PAUSE_MS : 0);
+    }
+    this.#isUnanswered = hadLeader && this.#offsetMs === undefined;
+    this.#host.known();
+    return Number.isFinite(reachedMs);
+  }
+
+  /**
+   * Whether the command `clock` may be proposed: a majority tells its time, and no member is known to run the first
+   * release, which stops at that command.
+   */
+  async mayCorrect(): Promise<boolean> {
+    const { id: self, runtime } = this.#host;
+    if (runtime.monotonic() < this.#correctAgainAtMs) return false;
+    const { voters, outgoing = [], learners } = this.#host.membership();
+    const others = [...new Set([...voters, ...outgoing, ...learners])].filter((id) => id !== self);
+    await Promise.allSettled(others.map((id) => this.#clockOf(id)));
+    if (!others.some((id) => this.#firstRelease.has(id))) return this.ask();
+    this.#correctAgainAtMs = runtime.monotonic() + PAUSE_MS;
+    return false;
+  }
+
+  async #clockOf(id: NodeId): Promise<number> {
+    try {
+      const timeMs = new ByteReader(await this.#request(id, 'clock')).varint();
+      this.#firstRelease.delete(id);
+      return timeMs;
+    } catch (error) {
+      if (errorCode(error) !== 'NO_HANDLER' || !(await this.#runsFirstRelease(id))) throw error;
+      this.#firstRelease.add(id);
+      return this.#host.runtime.now();
+    }
+  }
+
+  /**
+   * Tells a node without a clock handler from a transport whose node is not running: every running node refuses an empty
+   * piece of a snapshot. The clock is asked again, because the node may have started meanwhile.
+   */
+  async #runsFirstRelease(id: NodeId): Promise<boolean> {
+    const refusal = (topic: string): Promise<string | undefined> =>
+      this.#request(id, topic).then(() => undefined, errorCode);
+    return (await refusal('snapshot')) === 'HANDLER_ERROR' && (await refusal('clock')) === 'NO_HANDLER';
+  }
+
+  #request(id: NodeId, topic: string): Promise<Uint8Array> {
+    const { transport, channel } = this.#host;
+    return transport.request(id, `${channel}.${topic}`, new Uint8Array(), { timeoutMs: ANSWER_MS });
+  }
+}
+
+function differenceOf(ms: number): string {
+  return `${String(Math.round(Math.abs(ms) / 1_000))} s ${ms > 0 ? 'ahead of' : 'behind'} those of a majority`;
+}

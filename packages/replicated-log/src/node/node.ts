@@ -1,0 +1,487 @@
+import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
+import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
+import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
+import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
+import type {
+  ConsensusCore,
+  CoreStatus,
+  Effects,
+  Membership,
+  MessageCodec,
+  ReadLevel,
+  Result,
+} from '../contract.js';
+import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
+import { encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
+import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from '../errors.js';
+import { nodeEvents } from '../events.js';
+import { HandOver } from './hand-over.js';
+import { catchUpMembership, PendingChanges } from './membership-changes.js';
+import type { CheckedNodeOptions, NodeOptions } from './options.js';
+import { NodeHealth } from './node-health.js';
+import { PendingCalls } from './pending-calls.js';
+import type { CallOptions, NodeStatus, ReplicatedLog, Session, SessionOptions } from '../replicated-log.js';
+import { Replica } from './replica.js';
+import { Retention } from './retention.js';
+import { LogSession, type Untimed } from '../session.js';
+import type { Outcome, SessionMachine } from '../session-machine.js';
+import { Snapshots } from './snapshots.js';
+import { StatusStream } from './status-stream.js';
+import { Ticker } from './ticker.js';
+import { Troubles } from './troubles.js';
+import { Writer } from './writer.js';
+
+/** Room for the headers that a core and a transport add to one command. */
+const MESSAGE_OVERHEAD_BYTES = 2_048;
+
+/** Connects a core to its transport, storage and state machine. */
+export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<R, Q, A, S> {
+  readonly id: NodeId;
+  readonly #core: ConsensusCore<M, S>;
+  readonly #options: CheckedNodeOptions;
+  readonly #codec: MessageCodec<M>;
+  readonly #transport: Transport;
+  readonly #storage: LogStorage;
+  readonly #machine: SessionMachine<R, Q, A>;
+  readonly #hasSessions: boolean;
+  readonly #writer: Writer<M>;
+  readonly #snapshots: Snapshots<M>;
+  readonly #replica: Replica<M, R, Q, A>;
+  readonly #proposals: PendingCalls<Outcome<R>>;
+  readonly #barriers: PendingCalls<Index>;
+  readonly #changes: PendingChanges;
+  readonly #pending: readonly Pick<PendingCalls<unknown>, 'askAgain' | 'refuse' | 'fail'>[];
+  readonly #statuses: StatusStream<S>;
+  readonly #troubles: Troubles;
+  readonly #health: NodeHealth;
+  readonly #handOver: HandOver<M, S>;
+  readonly #clock: ClusterClock;
+  readonly #stop = new AbortController();
+  readonly #leave: Unsubscribe[] = [];
+  /** Makes the ids of this run unique across restarts. */
+  readonly #life: string;
+  readonly #maxCommandBytes: number;
+  #calls = 0;
+  #refused = 0;
+  readonly #refusedPeers = new Set<NodeId>();
+  readonly #ticker: Ticker;
+  #pumpDue = false;
+  #staged: StagedSnapshot | undefined;
+  /** The leader when refused calls were last retried. */
+  #askedOf: NodeId | undefined;
+  /** Whether a command that only carries time is under way. */
+  #ticking = false;
+  /** Set once the node accepts no more calls. */
+  #closes = false;
+  #closing: Promise<void> | undefined;
+
+  constructor(
+    core: ConsensusCore<M, S>,
+    machine: SessionMachine<R, Q, A>,
+    { codec, transport, storage, stateMachine }: NodeOptions<M, S, R, Q, A>,
+    options: CheckedNodeOptions,
+    applied: Index,
+  ) {
+    const { runtime, channel } = options;
+    this.id = core.id;
+    this.#core = core;
+    this.#options = options;
+    this.#codec = codec;
+    this.#transport = transport;
+    this.#storage = storage;
+    this.#machine = machine;
+    this.#health = new NodeHealth(runtime, storage);
+    this.#hasSessions = stateMachine.results !== undefined;
+    this.#life = `${core.id}/${randomId(runtime).slice(0, 12)}`;
+    this.#maxCommandBytes = transport.capabilities.maxPayload - MESSAGE_OVERHEAD_BYTES;
+    this.#proposals = new PendingCalls(runtime, 'the proposal', true);
+    this.#barriers = new PendingCalls(runtime, 'the read', false);
+    this.#changes = new PendingChanges(runtime);
+    this.#pending = [this.#proposals, this.#barriers, this.#changes];
+    this.#statuses = new StatusStream(() => core.status());
+    this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#wake() });
+    this.#writer = new Writer(storage, {
+      durable: (effects) => this.#durable(effects),
+      staged: () => {
+        const staged = this.#staged;
+        this.#staged = undefined;
+        return staged;
+      },
+      installed: async ({ installSnapshot }) => {
+        if (installSnapshot !== undefined) await this.#replica.installed(installSnapshot);
+        this.#wake();
+      },
+      failed: (error) => this.#fail('STORAGE_FAILED', 'the storage failed, and with it this node', error),
+    });
+    const troubles = (this.#troubles = new Troubles(core.id, options.report));
+    this.#clock = new ClusterClock({
+      id: core.id,
+      runtime,
+      transport,
+      channel,
+      troubles,
+      membership: () => core.status().membership,
+      hasLeader: () => core.status().leader !== undefined,
+      known: () => this.#askAgain(),
+    });
+    const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs);
+    this.#replica = new Replica(
+      {
+        core,
+        retention,
+        troubles,
+        machine,
+        storage,
+        options,
+        stopped: this.#stop.signal,
+        installing: () => this.#writer.installing,
+        outcome: (id, outcome) => this.#proposals.resolve(id, outcome),
+        configured: (id) => this.#changes.applied(id, core.status().membership),
+        reached: (index) => this.#barriers.reached(index),
+        failed: (code, message, cause) => this.#fail(code, message, cause),
+      },
+      applied,
+    );
+    this.#snapshots = new Snapshots({
+      core,
+      retention,
+      troubles,
+      replaceSnapshot: () => {
+        this.#replica.snapshot().catch(() => {
+          // The failure is also listed among the troubles.
+        });
+      },
+      codec,
+      transport,
+      storage,
+      channel,
+      chunkBytes: Math.min(options.snapshotChunkBytes, transport.capabilities.maxPayload / 2),
+      chunkTimeoutMs: options.snapshotChunkTimeoutMs,
+      arrived: (from, message, staged) => this.#arrived(from, message, staged),
+      wake: () => this.#wake(),
+    });
+    this.#leave.push(
+      transport.subscribe(channel, ({ from, body }) => this.#receive(from, body)),
+      transport.onPeer((event) => {
+        if (event.type !== 'down') return;
+        core.reportUnreachable(event.peer);
+        this.#wake();
+      }),
+    );
+    this.#ticker = new Ticker(runtime, options.tickMs, {
+      tick: () => this.#tick(),
+      stalled: () => core.reportStall(),
+    });
+    this.#wake();
+  }
+
+  get refusedMessages(): number {
+    return this.#refused;
+  }
+
+  get stopped(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  async propose(data: Uint8Array, options: CallOptions = {}): Promise<R> {
+    this.#machine.check(data);
+    const outcome = await this.#proposeCommand({ kind: 'plain', data }, options);
+    if (outcome.kind === 'result') return outcome.result;
+    throw new Error(`a plain command ended as ${outcome.kind}`);
+  }
+
+  async read(query: Q, level: ReadLevel, options: CallOptions = {}): Promise<A> {
+    if (level === 'stale') {
+      this.#assertRunning();
+    } else {
+      const id = this.#nextId();
+      await this.#call(this.#barriers, id, () => this.#askBarrier(id, level), options);
+    }
+    return this.#machine.query(query);
+  }
+
+  async openSession(options: SessionOptions = {}): Promise<Session<R>> {
+    if (!this.#hasSessions) {
+      throw new InvalidOptionError('stateMachine.results', undefined, 'given, for sessions to be of use');
+    }
+    const ttlMs = Math.ceil(numberOption('ttlMs', options.ttlMs ?? 60_000, { min: 1, max: 2 ** 40 }));
+    const outcome = await this.#proposeCommand({ kind: 'open', ttlMs }, options);
+    if (outcome.kind !== 'opened') {
+      throw new ReplicatedLogError('QUEUE_FULL', 'there are as many sessions as there may be', {
+        definite: true,
+      });
+    }
+    const { runtime, timeoutMs } = this.#options;
+    const host = {
+      runtime,
+      timeoutMs,
+      stopped: this.#stop.signal,
+      check: (data: Uint8Array) => this.#machine.check(data),
+      propose: (command: Untimed, within: CallOptions) => this.#proposeCommand(command, within),
+    };
+    return new LogSession(host, outcome.session, ttlMs);
+  }
+
+  async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
+    const { leader, membership } = this.#core.status();
+    const before = catchUpMembership(membership, next);
+    if (leader === this.id && before !== undefined) await this.#change(before, options);
+    return this.#change(next, options);
+  }
+
+  #change(next: Membership, options: CallOptions): Promise<Membership> {
+    const id = this.#nextId();
+    if (next.outgoing !== undefined) this.#changes.staysJoint = id;
+    return this.#call(this.#changes, id, () => this.#core.changeMembership(next, id), options);
+  }
+
+  async transferLeadership(to: NodeId, options: CallOptions = {}): Promise<void> {
+    this.#assertRunning();
+    return this.#handOver.to(to, options.timeoutMs ?? this.#options.timeoutMs, options.signal);
+  }
+
+  status(): Readonly<S> & NodeStatus {
+    return { ...this.#core.status(), troubles: this.#troubles.all };
+  }
+
+  health(): Health {
+    return this.#health.health();
+  }
+
+  watch(): AsyncIterable<Readonly<S>> {
+    return this.#statuses.watch();
+  }
+
+  async snapshot(): Promise<Index> {
+    this.#assertRunning();
+    return this.#replica.snapshot();
+  }
+
+  close({ drainMs }: { readonly drainMs?: number } = {}): Promise<void> {
+    return (this.#closing ??= this.#close(drainOption(drainMs)));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #nextId(): string {
+    return `${this.#life}/${String(++this.#calls)}`;
+  }
+
+  #proposeCommand(command: Untimed, options: CallOptions): Promise<Outcome<R>> {
+    const bytes = MAX_HEADER_BYTES + ('data' in command ? command.data.length : 0);
+    if (bytes > this.#maxCommandBytes) {
+      const detail = `${String(bytes)} bytes, and the transport carries ${String(this.#maxCommandBytes)}`;
+      return Promise.reject(refusal('too-large', undefined, detail));
+    }
+    const id = this.#nextId();
+    const ask = (): void => {
+      const timeMs = this.#clock.read(this.#machine.clockMs);
+      // Waits like a call without a leader, and is asked again once the time is known.
+      if (timeMs === undefined) this.#proposals.refuse({ id, ok: false, reason: 'not-leader' });
+      else this.#core.propose([encodeCommand({ ...command, timeMs })], [id]);
+    };
+    return this.#call(this.#proposals, id, ask, options, bytes);
+  }
+
+  #askBarrier(id: string, level: Exclude<ReadLevel, 'stale'>): void {
+    if (typeof level === 'object') {
+      this.#barriers.waitFor(id, level.atLeast);
+      this.#barriers.reached(this.#replica.applied);
+    } else {
+      // A lease depends on elapsed time, and after a suspension this call may come before the timers run.
+      if (level === 'lease') this.#ticker.catchUp();
+      this.#core.readBarrier(id, level === 'lease' ? 'lease' : 'quorum');
+    }
+  }
+
+  #call<T>(calls: PendingCalls<T>, id: string, ask: () => void, options: CallOptions, bytes = 0): Promise<T> {
+    if (this.#closes || this.#stop.signal.aborted) return Promise.reject(refusal('closed'));
+    const { maxWaiting, maxWaitingBytes } = this.#options;
+    if (calls.size >= maxWaiting || (calls.bytes > 0 && calls.bytes + bytes > maxWaitingBytes)) {
+      return Promise.reject(refusal('queue-full'));
+    }
+    const { timeoutMs = this.#options.timeoutMs, signal } = options;
+    const answer = calls.add(id, ask, { timeoutMs, signal, bytes });
+    this.#wake();
+    return answer;
+  }
+
+  #assertRunning(): void {
+    if (this.#stop.signal.aborted) throw refusal('closed');
+  }
+
+  #tick(): void {
+    this.#core.tick();
+    const status = this.#core.status();
+    this.#troubles.inspect(status);
+    this.#health.observe(status.leader, this.#troubles);
+    this.#askAgain();
+    void this.#advanceTime();
+    this.#wake();
+  }
+
+  /** The leader advances replicated time to the next deadline, and notices if it ran ahead of the clocks. */
+  async #advanceTime(): Promise<void> {
+    if (this.#ticking || this.#core.status().leader !== this.id) return;
+    const { clockMs } = this.#machine;
+    const nowMs = this.#clock.read(clockMs);
+    if (nowMs === undefined) return;
+    const isAhead = clockMs - nowMs > CLOCK_TOLERANCE_MS;
+    if (!isAhead && !this.#machine.isDue(nowMs)) return;
+    this.#ticking = true;
+    try {
+      // This node's clock may be the wrong one.
+      if (!isAhead || (await this.#clock.mayCorrect())) {
+        await this.#proposeCommand({ kind: isAhead ? 'clock' : 'tick' }, {});
+      }
+    } catch {
+      // The next tick tries again.
+    } finally {
+      this.#ticking = false;
+    }
+  }
+
+  #receive(from: NodeId, body: Uint8Array): void {
+    let message: M;
+    try {
+      message = this.#codec.decode(body);
+    } catch (error) {
+      this.#refused++;
+      if (nodeEvents.refused.active) nodeEvents.refused.publish({ node: this.id, from, error });
+      // Once for each peer: one that does not belong here sends many.
+      if (!this.#refusedPeers.has(from)) {
+        this.#refusedPeers.add(from);
+        const what = `node ${describeValue(this.id)} refuses messages of ${describeValue(from)}`;
+        this.#options.report(error, what);
+      }
+      return;
+    }
+    this.#core.step(from, message);
+    this.#wake();
+  }
+
+  /** Takes effects at the end of this turn, so that inputs that arrive together are sent together. */
+  #wake(): void {
+    if (this.#pumpDue || this.#stop.signal.aborted) return;
+    this.#pumpDue = true;
+    // Storage and network in memory answer without a turn of the event loop. Calls that follow each other would then
+    // keep all timers of the process from running.
+    if (this.#ticker.isOverdue) this.#options.runtime.setTimer(0, this.#pumpNow, { keepAlive: true });
+    else queueMicrotask(this.#pumpNow);
+  }
+
+  readonly #pumpNow = (): void => {
+    this.#pumpDue = false;
+    this.#pump();
+  };
+
+  #pump(): void {
+    while (!this.#stop.signal.aborted && this.#core.hasEffects()) this.#execute(this.#core.takeEffects());
+    if (this.#stop.signal.aborted) return;
+    this.#statuses.update();
+    // Retries at once when the leader changes. For other reasons, the next tick is soon enough.
+    if (this.#core.status().leader !== this.#askedOf) this.#askAgain();
+    if (this.#machine.isWitness && this.#askedOf === this.id) {
+      const what = 'this node was started as a witness and leads: it is none by the membership';
+      this.#fail('NO_STATE', what, undefined);
+    }
+  }
+
+  #askAgain(): void {
+    const { leader, term } = this.#core.status();
+    if (leader !== this.#askedOf) nodeEvents.leader.publish({ node: this.id, leader, term });
+    this.#askedOf = leader;
+    // A call that was refused while the node closes certainly had no effect, so it is not retried.
+    if (leader === undefined || this.#closes) return;
+    for (const calls of this.#pending) if (calls.askAgain()) this.#wake();
+  }
+
+  /** Executes effects in the order that {@link Effects} prescribes. */
+  #execute(effects: Effects<M>): void {
+    for (const { to, message } of effects.sendNow) this.#send(to, message);
+    for (const to of effects.sendSnapshots) this.#snapshots.send(to);
+    this.#writer.add(effects);
+    if (effects.committed.length > 0) this.#replica.apply(effects.committed);
+    for (const result of effects.results) this.#settle(result);
+  }
+
+  #send(to: NodeId, message: M): void {
+    const bytes = this.#codec.encode(message);
+    const { maxPayload } = this.#transport.capabilities;
+    if (bytes.length > maxPayload) {
+      // The core would make the same message again and again, and the log would stall silently.
+      const what = `the core made a message of ${String(bytes.length)} bytes, and the transport carries ${String(maxPayload)}: let it make smaller ones`;
+      this.#fail('MESSAGE_TOO_LARGE', what, undefined);
+      return;
+    }
+    // The outcome does not matter, because the protocols tolerate message loss.
+    this.#transport.send(to, this.#options.channel, bytes);
+  }
+
+  #durable(effects: Effects<M>): void {
+    if (this.#stop.signal.aborted && this.#closing === undefined) return;
+    this.#core.persisted(effects.seq);
+    for (const { to, message } of effects.sendAfterPersist) this.#send(to, message);
+    this.#wake();
+  }
+
+  #settle(result: Result): void {
+    if (result.ok) {
+      this.#barriers.waitFor(result.id, result.index);
+      this.#barriers.reached(this.#replica.applied);
+      return;
+    }
+    for (const calls of this.#pending) calls.refuse(result);
+  }
+
+  #arrived(from: NodeId, message: M, staged: StagedSnapshot): boolean {
+    // One snapshot at a time: if the core accepted a second one before the first is in force, its chunks would be lost.
+    if (this.#writer.installing || this.#stop.signal.aborted) return false;
+    this.#staged = staged;
+    this.#core.step(from, message);
+    this.#pump();
+    const taken = this.#staged !== staged;
+    this.#staged = undefined;
+    return taken;
+  }
+
+  #fail(code: ReplicatedLogErrorCode, message: string, cause: unknown): void {
+    if (this.#stop.signal.aborted) return;
+    const error = new ReplicatedLogError(code, message, { definite: false, cause });
+    nodeEvents.failed.publish({ node: this.id, error });
+    this.#options.report(error, `node ${describeValue(this.id)} has stopped; start it again`);
+    this.#halt(error);
+    for (const calls of this.#pending) calls.fail(code, message, cause);
+  }
+
+  #halt(reason: Error): void {
+    this.#stop.abort(reason);
+    this.#health.stopped(reason);
+    this.#ticker.stop();
+    for (const leave of this.#leave.splice(0)) leave();
+    this.#snapshots.close();
+    this.#clock.close();
+    this.#statuses.end();
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    const { runtime, timeoutMs } = this.#options;
+    const until = runtime.monotonic() + drainMs;
+    const leftMs = (): number => Math.max(0, until - runtime.monotonic());
+    this.#closes = true;
+    const { signal } = this.#stop;
+    const isAlone = !this.#transport.peers().some(({ up }) => up);
+    if (!signal.aborted && !isAlone) await this.#handOver.toAnybody(Math.min(timeoutMs, drainMs), signal);
+    const error = refusal('closed');
+    if (!this.#stop.signal.aborted) this.#halt(error);
+    for (const calls of this.#pending) calls.fail('CLOSED', 'the node was closed', error);
+    await settleWithin(
+      runtime,
+      leftMs(),
+      this.#writer.idle().then(() => this.#replica.idle()),
+    );
+    await this.#storage.close({ drainMs: leftMs() });
+  }
+}

@@ -1,0 +1,156 @@
+/** The options, batches and errors of `pgChanges`. */
+import type { ErrorReportOptions, HealthSource, Runtime } from '@quorate/runtime';
+import { SqlError } from '@quorate/sql';
+import type { PgChange, PgTable } from '../core/pgoutput.js';
+import type { PgReplicationClient } from './pg-replication-client.js';
+
+/** A table of a publication, with the columns that are published. */
+export interface PgPublishedTable extends PgTable {
+  /** Empty for a table without one. */
+  readonly primaryKey: readonly string[];
+  /** Whether its bare name finds it, by the connection's `search_path`. */
+  readonly visible: boolean;
+  /** For a partition, the partitioned table at the top. */
+  readonly root: Pick<PgTable, 'schema' | 'name'> | undefined;
+  /** The kinds of changes that the publication leaves out. */
+  readonly unpublished: readonly string[];
+  /** The names of its generated columns, also of those that are not published. */
+  readonly generated?: readonly string[];
+}
+
+/** Options of {@link pgChanges}. */
+export interface PgChangesOptions extends ErrorReportOptions {
+  /**
+   * Makes a client: `() => new pg.Client({ connectionString, replication: 'database' })`. It is called again after a lost
+   * connection, and for short checks beside the stream. It must reach the server itself, not a pooler such as PgBouncer.
+   */
+  readonly connect: () => PgReplicationClient;
+  /** The name of the consumer's replication slot, which remembers its position. Made at the first start. */
+  readonly slot: string;
+  /** The publication that says which tables are read: `create publication search for table product`. */
+  readonly publication: string;
+  /**
+   * Begins with a copy of the tables, so that the consumer has every row. Without it, it begins with the next transaction.
+   * @defaultValue true
+   */
+  readonly snapshot?: boolean;
+  /**
+   * Returns the `checkpoint` of the last batch that the consumer has stored, or undefined if it has none. Called for each
+   * connection, once no other process reads the slot. Store it atomically with the batch's changes, and then acknowledge.
+   *
+   * Reading then goes on exactly behind that batch, so nothing comes twice. If the consumer or the server went back in time, the
+   * slot is lost, or the tables changed in a way that the log does not show, `onError` gets `COPY_OUTDATED` and a new copy
+   * begins. While nothing changes, an empty batch comes every ten seconds. A bare `position`, in digits, trusts the slot.
+   * Without a checkpoint, a slot that exists stays until the new copy is whole; an empty text drops it at once.
+   * @defaultValue undefined: the slot alone remembers how far the consumer is
+   */
+  readonly checkpoint?: (signal: AbortSignal) => string | undefined | Promise<string | undefined>;
+  /**
+   * Whether an earlier `checkpoint` can come back, as from a backup. To tell its history then, the slot stays before the last
+   * transaction, or up to 64 KiB behind. Turn it off for a checkpoint that lives in memory.
+   * @defaultValue true
+   */
+  readonly restorable?: boolean;
+  /**
+   * Picks the tables to read among those of the publication, or refuses them by throwing. Called before anything is read, and
+   * whenever the tables are checked again.
+   * @defaultValue all of them
+   */
+  readonly tables?: (published: readonly PgPublishedTable[]) => readonly PgPublishedTable[];
+  /**
+   * The zone in which the server writes values of `timestamptz`, such as `UTC`.
+   * @defaultValue that of the connection
+   */
+  readonly timeZone?: string;
+  /**
+   * Converts values as `pg` does: `pg.types`.
+   * @defaultValue undefined: values are the server's text, which loses nothing
+   */
+  readonly types?: { getTypeParser(typeOid: number): (text: string) => unknown };
+  /**
+   * Changes in one batch. Larger transactions come in parts, so that they need not fit into memory.
+   * @defaultValue 1_000
+   */
+  readonly maxChanges?: number;
+  /**
+   * Lets whole transactions that wait for the consumer share a batch, up to `maxChanges`.
+   * @defaultValue false
+   */
+  readonly combine?: boolean;
+  /**
+   * Bytes of changes that may wait here for the consumer; then the server has to wait too. A batch has about a quarter of them
+   * at most, or one larger row.
+   * @defaultValue 16 MiB
+   */
+  readonly maxBufferedBytes?: number;
+  /**
+   * Milliseconds of silence after which either side gives a connection up: the reader connects again, and the server frees the
+   * slot. A statement may take longer as long as the server works on it.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * Bytes of the server's log that the slot may hold back while this reads, also if the consumer hangs. Above it the slot is
+   * dropped before the log fills the disk, and reading ends with `SLOT_LOST`; from half of it on, `onError` gets `SLOT_BEHIND`.
+   * Checked every ten seconds.
+   * @defaultValue undefined: only the server's own `max_slot_wal_keep_size` counts, as it does while no consumer runs
+   */
+  readonly maxRetainedBytes?: number;
+  /** Called whenever the stream hears from the server, which is at least every ten seconds. */
+  readonly onAlive?: () => void;
+  /** Ends the reading; the error is its reason. */
+  readonly signal?: AbortSignal;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/** The changes of one committed transaction, or a part of them. */
+export interface PgChangeBatch {
+  readonly changes: readonly PgChange[];
+  /**
+   * The end of the transaction or copy in the server's log, in bytes; undefined while more parts of it follow, which are not
+   * to be relied on before the last one. It grows with every transaction, until the server is replaced by a standby. Keep it
+   * beside your data, to recognise what comes again.
+   */
+  readonly position: bigint | undefined;
+  /** The place behind this batch, with the identity of the server's history. Given with the option `checkpoint`. */
+  readonly checkpoint?: string;
+  /** By the server's clock; undefined in a copy. */
+  readonly committedAtMs: number | undefined;
+  /** A copy of the tables, made of inserts. It replaces everything that the consumer had. */
+  readonly snapshot: boolean;
+  /** In a copy: the slot was there before, so some consumer had an earlier one. */
+  readonly again?: boolean;
+  /** Begins a transaction or copy. Parts of one that was interrupted come again, from this one on, unless their `checkpoint` was stored. */
+  readonly first: boolean;
+  /**
+   * Says that this batch and all before it are done: they need not come again, and the server may delete its log. Nothing
+   * else says so.
+   */
+  acknowledge(): void;
+}
+
+/**
+ * Changes cannot be read until somebody does what the message says. Codes: `WAL_LEVEL_TOO_LOW`, `PUBLICATION_MISSING`,
+ * `SLOT_LOST` (the server has deleted log that the consumer needed, or went back in time; a new copy is the way on),
+ * `SLOT_UNSUITABLE`, `SOURCE_CHANGED` (the server or database is another one), `TABLE_UNREADABLE` (a missing grant, or row-level
+ * security).
+ */
+export class PgChangesError extends SqlError {
+  static override readonly brand: string = '@quorate/sql#PgChangesError';
+}
+
+/** The batches of {@link pgChanges}. It is `stalled` before the first batch is asked for, and after its end. */
+export interface PgChangeStream extends AsyncGenerator<PgChangeBatch, void, undefined>, HealthSource {
+  /** Ends the reading and its connection within a second, also if the server is silent. Never rejects. */
+  close(): Promise<void>;
+}
+
+/** The error for a slot that cannot deliver all that the consumer lacks. */
+export function lostSlot(slot: string, why: string): PgChangesError {
+  return new PgChangesError(
+    'SLOT_LOST',
+    `changes after the last acknowledged one are gone with slot ${slot}: ${why}. Run ` +
+      `\`select pg_drop_replication_slot('${slot}')\` if it is still there, and read again: that begins with a new copy`,
+  );
+}

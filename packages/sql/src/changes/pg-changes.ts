@@ -1,0 +1,368 @@
+/**
+ * The committed changes of PostgreSQL's tables.
+ *
+ * ```text
+ * connect ─► take the slot ─► does it continue the checkpoint? ─yes─► stream
+ *    ▲                                    └─no─► copy the tables ─────► │
+ *    └────────────── lost, silent, or another history ◄─────────────────┘
+ * ```
+ *
+ * @packageDocumentation
+ */
+import {
+  abortable,
+  backoff,
+  DeadlineError,
+  errorCode,
+  linkSignals,
+  QuorateError,
+  sleep,
+} from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
+import {
+  type Checkpoint,
+  decodeCheckpoint,
+  encodeCheckpoint,
+  Replay,
+  restingPlace,
+  restsAt,
+  startingAt,
+  trustedAt,
+} from '../core/pg-checkpoint.js';
+import {
+  lostSlot,
+  type PgChangeBatch,
+  PgChangesError,
+  type PgChangesOptions,
+  type PgChangeStream,
+} from './pg-changes-contract.js';
+import { type ReaderSettings, readerSettings } from './pg-changes-settings.js';
+import { Publication } from './pg-publication.js';
+import { literal, ReplicationSession } from './pg-replication-session.js';
+import { OutdatedError, type Progress, ReplicationStream, SET_BACK } from './pg-replication-stream.js';
+import {
+  checkSource,
+  createSlot,
+  dropSlot,
+  reaches,
+  type Server,
+  surviveFailOver,
+  takeSlot,
+} from './pg-slot.js';
+import { SlotLimit } from './pg-slot-limit.js';
+import { copyTables } from './pg-snapshot.js';
+
+export {
+  type PgChangeBatch,
+  PgChangesError,
+  type PgChangesOptions,
+  type PgChangeStream,
+  type PgPublishedTable,
+} from './pg-changes-contract.js';
+export type { PgReplicationClient } from './pg-replication-client.js';
+export {
+  MalformedMessageError,
+  type PgChange,
+  type PgColumn,
+  type PgRow,
+  type PgTable,
+  UNCHANGED,
+} from '../core/pgoutput.js';
+
+const RECONNECT = { minMs: 50, maxMs: 2_000 };
+/** A version of the server, as in `server_version_num`. */
+const MESSAGES_SINCE = 140_000;
+const RESHAPED = 'tables, partitions or columns were added, changed or dropped';
+
+type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
+
+/**
+ * Reads the committed changes of tables from PostgreSQL's logical replication, in the order of their commits: first a copy of
+ * the tables, then every transaction since, without a gap.
+ *
+ * Each transaction comes at least once. It comes again after a lost connection or a crash of either side, unless it was
+ * acknowledged; a crash of the server can also forget acknowledgements of the last moments. With `checkpoint` it comes exactly
+ * once. A lost or silent connection is replaced, and reported to `onError`. Of several processes that read the same slot, one
+ * reads and the others wait for its end.
+ *
+ * A slot keeps the server's log until the consumer has acknowledged it, also while the consumer is away. Set
+ * `max_slot_wal_keep_size` on the server, or at least `maxRetainedBytes`, or the log can fill its disk; beyond that the slot
+ * is lost, which is an error here.
+ * From PostgreSQL 17 on, the slot survives a fail-over to standbys with `sync_replication_slots`.
+ *
+ * @throws PgChangesError
+ */
+export function pgChanges(options: PgChangesOptions): PgChangeStream {
+  const settings = readerSettings(options);
+  const { slot, maxRetainedBytes, health } = settings;
+  const closing = new AbortController();
+  health.stopped();
+
+  async function* read(): Batches {
+    const limit = maxRetainedBytes === undefined ? undefined : new SlotLimit(maxRetainedBytes, settings);
+    limit?.slots.add(slot);
+    using ended = linkSignals(options.signal, closing.signal, limit?.exceeded);
+    health.succeeded();
+    try {
+      yield* new SlotReader({ ...settings, limit, signal: ended.signal }).read();
+    } catch (thrown) {
+      if (closing.signal.aborted) return;
+      const error = limit?.exceeded.aborted === true ? lostSlot(slot, String(limit.exceeded.reason)) : thrown;
+      health.stopped(error);
+      throw error;
+    } finally {
+      health.stopped();
+      await limit?.stop();
+    }
+  }
+
+  const batches = read();
+  return Object.assign(batches, {
+    health: () => health.health(),
+    async close() {
+      closing.abort();
+      await batches.return().catch(() => undefined);
+    },
+  });
+}
+
+/** Reads one slot over any number of connections. */
+class SlotReader {
+  readonly #settings: ReaderSettings;
+  /** Behind the last whole transaction that was handed over. Counts where the consumer keeps no checkpoint. */
+  #reached: Checkpoint | undefined;
+  #progress: Progress = { delivered: 0n, acknowledged: 0n };
+  /** The reason why the stream cannot continue the consumer's copy, until a new one begins. */
+  #outdated: string | undefined;
+
+  constructor(settings: ReaderSettings) {
+    this.#settings = settings;
+  }
+
+  async *read(): Batches {
+    const { slot, signal, runtime, report, health, checkpoint } = this.#settings;
+    const pauses = backoff(runtime, RECONNECT);
+    let wasInUse = false;
+    for (;;) {
+      signal.throwIfAborted();
+      const session = new ReplicationSession(this.#settings);
+      try {
+        await session.open();
+        const server = await takeSlot(session, this.#settings);
+        wasInUse = false;
+        const start = yield* checkpoint === undefined
+          ? this.#resumeAtSlot(session, server)
+          : this.#resumeAtCheckpoint(
+              session,
+              server,
+              await abortable(Promise.resolve(checkpoint(signal)), signal),
+            );
+        for await (const batch of this.#follow(session, server, start)) {
+          pauses.reset();
+          yield batch;
+        }
+      } catch (error) {
+        if (signal.aborted) throw error;
+        if (error instanceof OutdatedError) {
+          if (checkpoint === undefined) throw lostSlot(slot, error.message);
+          this.#outdated = error.message;
+        } else if (errorCode(error) === 'SLOT_IN_USE') {
+          // Standing by is no failure, and is told once.
+          if (!wasInUse) report(error, `reading the changes of slot ${slot} has to wait`);
+          wasInUse = true;
+          health.succeeded();
+        } else if (isInterruption(error)) {
+          health.failed(error);
+          report(error, `reading the changes of slot ${slot} was interrupted`);
+        } else throw error;
+      } finally {
+        await session.end();
+      }
+      await sleep(runtime, pauses.nextMs(), { signal });
+    }
+  }
+
+  /** Goes on where the slot is. Refuses if that is known to lose changes. */
+  async *#resumeAtSlot(session: ReplicationSession, server: Server): Batches<Start> {
+    const { slot } = this.#settings;
+    const reached = this.#reached;
+    if (reached !== undefined) checkSource(server, reached, slot);
+    if (server.slot === 'lost') throw lostSlot(slot, 'it held back more than max_slot_wal_keep_size');
+    if (server.slot === 'missing') {
+      if (reached !== undefined) throw lostSlot(slot, 'it was dropped');
+      return yield* this.#begin(session, server);
+    }
+    if (reached !== undefined && !(await reaches(session, server, reached))) throw lostSlot(slot, SET_BACK);
+    return { checkpoint: reached ?? trustedAt(server, '', server.slot), confirmed: server.slot };
+  }
+
+  /** Goes on behind the consumer's checkpoint, or with a new copy if the slot cannot. */
+  async *#resumeAtCheckpoint(
+    session: ReplicationSession,
+    server: Server,
+    text: string | undefined,
+  ): Batches<Start> {
+    const { slot, snapshot = true, report } = this.#settings;
+    const { shape } = await Publication.read(session, this.#settings);
+    const confirmed = server.slot;
+    const hasNone = text === undefined || text === '';
+    const trustsSlot = hasNone ? !snapshot : /^\d+$/.test(text);
+    const saved = hasNone || trustsSlot ? undefined : checkpointOption(text);
+    if (saved !== undefined) checkSource(server, saved, slot);
+
+    let why = this.#outdated;
+    if (typeof confirmed !== 'bigint') why ??= `the slot is ${confirmed}`;
+    else if (why === undefined) {
+      if (trustsSlot) return { checkpoint: trustedAt(server, shape, confirmed), confirmed };
+      if (saved === undefined) why = 'the consumer has no checkpoint';
+      else if (saved.copying !== undefined) why = 'the last copy was interrupted';
+      else if (confirmed > saved.position)
+        why = 'the consumer went back in time, or somebody else moved the slot';
+      else if (this.#rests(server) && !restsAt(saved, confirmed))
+        why = 'the slot has followed another history than the consumer, or somebody else moved it';
+      else if (!(await reaches(session, server, saved))) why = SET_BACK;
+      else return { checkpoint: saved, confirmed };
+    }
+
+    if (!hasNone || confirmed !== 'missing') {
+      if (!snapshot) throw lostSlot(slot, why);
+      report(new PgChangesError('COPY_OUTDATED', why), `slot ${slot} cannot go on, and a new copy begins`);
+    }
+    // A consumer without a checkpoint may refuse the copy, and then the slot stays for the one that it belongs to.
+    if (text !== undefined) await dropSlot(session, slot);
+    this.#outdated = undefined;
+    return yield* this.#begin(session, server);
+  }
+
+  /** Makes the slot. */
+  async *#begin(session: ReplicationSession, server: Server): Batches<Start> {
+    const { slot, snapshot, checkpoint: isKept } = this.#settings;
+    if (snapshot !== false) {
+      const checkpoint = yield* copyTables(session, server, this.#settings);
+      return { checkpoint, confirmed: checkpoint.position };
+    }
+    const shape = isKept === undefined ? '' : (await Publication.read(session, this.#settings)).shape;
+    const confirmed = await createSlot(session, slot, false);
+    await surviveFailOver(session, slot, server);
+    return { checkpoint: startingAt(server, shape, confirmed), confirmed };
+  }
+
+  /** Streams the transactions behind a checkpoint. */
+  async *#follow(session: ReplicationSession, server: Server, start: Start): Batches {
+    const settings = this.#settings;
+    const { slot, signal, runtime } = settings;
+    const isKept = settings.checkpoint !== undefined;
+    const copiesAnew = isKept && settings.snapshot !== false;
+    let checkpoint = { ...start.checkpoint, timeline: server.timeline };
+    let publication: Publication | undefined;
+    let checkedAt = 0;
+    const partitions = new Set<string>();
+    const checkTables = async (on: ReplicationSession): Promise<void> => {
+      const written = [...partitions];
+      partitions.clear();
+      publication = await Publication.read(on, settings);
+      checkedAt = runtime.monotonic();
+      if (copiesAnew && !publication.continues(checkpoint.shape, written)) throw new OutdatedError(RESHAPED);
+      checkpoint = { ...checkpoint, shape: publication.shape };
+    };
+    if (isKept || settings.tables !== undefined) await checkTables(session);
+
+    const progress = this.#progressAt(checkpoint, server);
+    const names = literal(quoteIdentifier('postgres', settings.publication));
+    const messages = server.version >= MESSAGES_SINCE ? `, messages 'true'` : '';
+    const stream = new ReplicationStream(settings, {
+      // From the slot's own position, so that the stream shows whether the histories agree.
+      command: `START_REPLICATION SLOT ${slot} LOGICAL 0/0 (proto_version '1', publication_names ${names}${messages})`,
+      senderTimeoutMs: session.senderTimeoutMs,
+      replay: new Replay(checkpoint, start.confirmed),
+      progress,
+      publication,
+      partitions,
+      copiesAnew,
+    });
+    await session.stream(stream);
+    try {
+      for (;;) {
+        const next = await abortable(stream.next(), signal);
+        if (next === undefined) return;
+        const { changes, first, position, commit, count, surprises } = next;
+        if (publication !== undefined && (surprises || runtime.monotonic() - checkedAt >= stream.statusMs))
+          await ReplicationSession.once(settings, checkTables);
+        if (position === undefined)
+          checkpoint = { ...checkpoint, part: commit && { ...commit, changes: count } };
+        else {
+          this.#reached = checkpoint = {
+            ...checkpoint,
+            position,
+            last: commit ?? checkpoint.last,
+            part: undefined,
+          };
+          progress.delivered = position;
+        }
+        const reached = checkpoint;
+        yield {
+          changes,
+          first,
+          position,
+          committedAtMs: commit?.committedAtMs,
+          snapshot: false,
+          ...(isKept && { checkpoint: encodeCheckpoint(checkpoint) }),
+          acknowledge() {
+            if (position === undefined || position <= progress.acknowledged) return;
+            progress.acknowledged = position;
+            if (progress.resting !== undefined) progress.resting = restingPlace(reached);
+            stream.acknowledged();
+          },
+        };
+      }
+    } finally {
+      await stream.close();
+    }
+  }
+
+  /** Whether the slot stays behind, to prove its history. Commits that wait for the slot would then never end. */
+  #rests(server: Server): boolean {
+    return this.#settings.restorable && !server.mayWaitForUs;
+  }
+
+  #progressAt(checkpoint: Checkpoint, server: Server): Progress {
+    const { position } = checkpoint;
+    if (this.#settings.checkpoint !== undefined || this.#reached === undefined)
+      this.#progress = { delivered: position, acknowledged: position };
+    // Beyond the last transaction nothing proves that the log is still the same.
+    else if (this.#progress.acknowledged > position) this.#progress.acknowledged = position;
+    if (this.#rests(server)) this.#progress.resting = restingPlace(checkpoint);
+    this.#reached = checkpoint;
+    return this.#progress;
+  }
+}
+
+/** The start of a stream: what the consumer has, and the position from which the slot sends. */
+interface Start {
+  readonly checkpoint: Checkpoint;
+  readonly confirmed: bigint;
+}
+
+function checkpointOption(text: string): Checkpoint {
+  const checkpoint = decodeCheckpoint(text);
+  if (checkpoint !== undefined) return checkpoint;
+  throw new PgChangesError(
+    'SOURCE_CHANGED',
+    `the saved position ${describeValue(text)} is from another kind of source or a later release; use another name for this copy`,
+  );
+}
+
+/**
+ * Whether reading can be tried again as it is: the connection was lost or is silent, the server restarts, or another process
+ * still reads the slot.
+ */
+export function isInterruption(error: unknown): boolean {
+  const state = sqlStateOf(error);
+  // 25P03: the server gave a silent copy up. 40001: a standby cancelled it.
+  if (state !== undefined) return /^(?:08|53|57|55006|25P03|40001)/.test(state);
+  if (error instanceof DeadlineError) return true;
+  if (error instanceof QuorateError) return false;
+  const { code, message } = error as { readonly code?: unknown; readonly message?: unknown };
+  return (typeof code === 'string' && /^E[A-Z_]+$/.test(code)) || /connection|timeout/i.test(String(message));
+}

@@ -1,0 +1,174 @@
+import { InvalidOptionError } from '@quorate/runtime';
+import {
+  adoptTransaction,
+  createDatabase,
+  type DatabaseOptions,
+  type RunStatement,
+  type Session,
+  type SqlDatabase,
+  type SqlTransaction,
+} from '@quorate/sql';
+import {
+  beginStatements,
+  borrowConnection,
+  checkedConnection,
+  destroySocketSoon,
+  driverCallOf,
+  LentPgClient,
+  LentPool,
+  sqlConnection,
+} from '@quorate/sql/internal';
+import { cancelStatement } from './pg-cancel.js';
+import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
+
+/**
+ * A database over a `Pool` of `pg`, or over one connected `Client`.
+ *
+ * With a pool, each transaction has a connection of its own. A client runs one transaction or statement at a
+ * time, and is ended when a transaction has to give it up in the middle; make one database of a client and use
+ * the client in no other way. The caller ends the pool or client.
+ */
+export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions = {}): SqlDatabase {
+  checkClient(client);
+  const single = !isPool(client);
+  if (!single) watchPool(client);
+  return createDatabase(
+    {
+      dialect: 'postgres',
+      single,
+      run: runOn(client),
+      acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
+      idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
+    },
+    options,
+  );
+}
+
+/**
+ * The transaction that the caller has begun on `client` with `begin`, and will end. All that this toolkit writes through it
+ * is committed or rolled back with the rest.
+ *
+ * @throws InvalidOptionError for a pool, whose statements do not share a transaction, and for a client that is outside of
+ * any transaction, as far as it can tell (`pg` from 8.18 on)
+ */
+export function pgTransaction(client: PgClient | PgPoolClient): SqlTransaction {
+  checkClient(client);
+  if (isPool(client)) throw notBegun(client);
+  const { getTransactionStatus } = client as { getTransactionStatus?: () => string | null };
+  if (getTransactionStatus?.call(client) === 'I') throw notBegun(client);
+  return adoptTransaction(client, {
+    dialect: 'postgres',
+    run: (_, text, values) => runOn(client)(text, values),
+  });
+}
+
+/**
+ * A pool for an ORM whose every statement runs in `tx`, such as a branch of `atomic`. The ORM's `transaction()` becomes a
+ * savepoint. Make the ORM's instance inside the work: `drizzle(pgPoolOn<Pool>(tx))`.
+ *
+ * `Pool` is the type that the ORM asks for. The result has only what ORMs use of it: no events, cursors or streams.
+ */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- this package has none of the driver's types
+export function pgPoolOn<Pool extends object = PgPool>(tx: SqlTransaction): Pool {
+  return new LentPool(() => new LentPgClient(tx)) as Pool;
+}
+
+/** @deprecated Use `pgTransaction` for a client on which you have begun a transaction, and else `pgDatabase`. */
+export function pgConnection(client: PgQueryable): SqlTransaction {
+  checkClient(client);
+  return checkedConnection('postgres', runOn(client));
+}
+
+function notBegun(client: unknown): InvalidOptionError {
+  return new InvalidOptionError(
+    'client',
+    client,
+    'a client on which you have begun a transaction, and no pool',
+  );
+}
+
+function checkClient(client: PgQueryable): void {
+  if (typeof (client as Partial<PgQueryable> | undefined)?.query !== 'function') {
+    throw new InvalidOptionError('client', client, 'a Pool or a Client of pg');
+  }
+}
+
+/** The one property of a pool that a client has nothing like. */
+function isPool(client: PgPool | PgClient | PgPoolClient): client is PgPool {
+  return 'totalCount' in client;
+}
+
+function runOn(client: PgQueryable): RunStatement {
+  return (text, values) =>
+    driverCallOf(values)?.(client as never) ?? client.query(text, values as unknown[] | undefined);
+}
+
+async function borrow(pool: PgPool, signal: AbortSignal | undefined): Promise<Session> {
+  const client = await borrowConnection(pool.connect(), signal);
+  return session(client, (broken) => {
+    client.release(broken);
+  });
+}
+
+function endingSession(client: PgClient): Session {
+  return session(client, (broken) => {
+    if (broken !== undefined) client.end().catch(() => undefined);
+  });
+}
+
+function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undefined) => void): Session {
+  // A client that loses its connection while nothing runs on it emits an event `error`, which
+  // ends the process if nobody listens. The next statement fails on its own.
+  let lost: Error | undefined;
+  let tell: ((error: Error) => void) | undefined;
+  const hear = (error: Error): void => {
+    // A server that ends a session says why, and then the socket closes: the first counts.
+    if (lost === undefined) tell?.(error);
+    lost ??= error;
+  };
+  client.on('error', hear);
+  const send = runOn(client);
+  const run: RunStatement = (text, values) =>
+    // The driver would only say that the client is not queryable.
+    lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost);
+  const failed = (error: unknown): never => {
+    // The server's reason for ending a session goes to the statement in flight, and not to the event.
+    if ((error as { readonly severity?: unknown } | undefined)?.severity === 'FATAL') hear(error as Error);
+    throw error;
+  };
+  const connection = sqlConnection('postgres', run);
+  return {
+    query: (text, values) => connection.query(text, values),
+    async begin(options) {
+      for (const statement of beginStatements('postgres', options)) await run(statement, undefined);
+    },
+    commit: async () => (await connection.query('commit')).command,
+    async rollback() {
+      await run('rollback', undefined);
+    },
+    undoneBy: () => false,
+    cancel() {
+      cancelStatement(client);
+    },
+    onLost(listen) {
+      tell = listen;
+      if (lost !== undefined) listen(lost);
+    },
+    release(broken) {
+      giveBack(broken ?? lost);
+      // A client that was given up may still have to say so.
+      if ((broken ?? lost) === undefined) client.removeListener('error', hear);
+      else destroySocketSoon(client);
+    },
+  };
+}
+
+export {
+  type ListenOptions,
+  ListenUnavailableError,
+  type PgListener,
+  pgListener,
+  type PgListenerOptions,
+} from './pg-listener.js';
+export { type ConnectionLostEvent, type ListenerEvent, pgEvents } from '../changes/pg-events.js';
+export type { PgClient, PgPool, PgPoolClient, PgQueryable } from './pg-client.js';

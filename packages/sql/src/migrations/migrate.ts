@@ -1,0 +1,330 @@
+import { backoff, booleanOption, numberOption, type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import { boundedDatabase } from '../bounded-database.js';
+import { type ClusterLease, takeClusterLease } from '../cluster-lease.js';
+import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from '../contract.js';
+import { databaseOption } from '../drivers/connection-options.js';
+import { isUndefinedTable } from '../core/classify.js';
+import { withPlaceholders } from '../core/dialects.js';
+import { toSafeInteger } from '../core/integer.js';
+import { type AppliedMigration, pendingMigrations, type PreparedMigration } from '../core/migrations.js';
+import { checkEngine, engineNamed, engineOf } from '../engines.js';
+import { SqlError } from '../errors.js';
+import { theirs } from '../in-schema.js';
+import { checkSameWay, checkSearchPath } from './migration-place.js';
+import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
+import { type MigrationLimits, watched } from './migration-watch.js';
+import { checkOwnSession } from '../own-session.js';
+
+/** The migrations to run, and how. */
+export interface MigrateOptions extends MigrationSet {
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+  /** Ends the wait for another process that migrates, and gives up a migration under way. */
+  readonly signal?: AbortSignal;
+  /**
+   * How long the server may be silent before the call fails with a `DeadlineError`, in milliseconds. A statement of a
+   * migration may take longer, for as long as the server says over a second connection that it works on it. While no second
+   * connection can be had, that statement has no limit.
+   * @defaultValue 30_000
+   */
+  readonly timeoutMs?: number;
+  /**
+   * Makes the toolkit's tables also on an engine that is refused by name, such as Vitess. No guarantee is given there.
+   * @defaultValue false
+   */
+  readonly anyEngine?: boolean;
+}
+
+/** The result of {@link migrate}. */
+export interface MigrateResult {
+  /** The migrations that this call ran to their end, or upgraded from an earlier text. */
+  readonly applied: readonly number[];
+}
+
+/**
+ * Locks belong to the whole server: the name carries the database. It is at most 64 characters long, alike in upper
+ * and lower case, and hashed with SHA2, because MySQL has no SHA1 and MD5 from 9.6 on.
+ */
+const MYSQL_LOCK_NAME = `concat('quorate:', left(sha2(database(), 256), 40))`;
+/** How long one call of GET_LOCK waits, in seconds. It is limited, so that no proxy takes the connection for dead. */
+const GET_LOCK_SECONDS = 10;
+
+/**
+ * Brings a database to the latest version of a set of migrations. Forward only, and safe to call from any number
+ * of processes at once, on every start: they take turns, and each migration runs once. When there is nothing to
+ * do it costs one query and takes no lock.
+ *
+ * PostgreSQL: each migration runs in a transaction of its own together with the note that it ran, so that it ran
+ * or it did not; SQLite does the same. MySQL and MariaDB commit at every DDL statement: progress is noted statement by statement, and
+ * the next call goes on where a failed one stopped; only the statement during which a process died may run twice.
+ *
+ * @throws MigrationError `MIGRATION_CHANGED` when one that ran was changed since; `MIGRATION_OUT_OF_ORDER` when
+ * one was inserted before one that ran; `MIGRATION_UNSUPPORTED` when one has no SQL for this dialect. `MIGRATION_ELSEWHERE` when
+ * the toolkit's tables that it finds may be another application's. UnsupportedEngineError. Errors of statements are the driver's own.
+ */
+export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions): Promise<MigrateResult> {
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
+  const { runtime = systemRuntime, signal } = options;
+  const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 86_400_000 });
+  const set: Run = { ...prepareSet(db.dialect, options, db.quorateSchema), runtime, signal, timeoutMs };
+  signal?.throwIfAborted();
+  const limits = { runtime, signal, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
+  const bounded = db.dialect === 'sqlite' ? db : theirs(boundedDatabase(db, limits));
+  const notes = await readNotes(bounded, set).catch((error: unknown) => {
+    if (isUndefinedTable(error)) return [];
+    throw error;
+  });
+  if (set.isOurs) await checkPlace(bounded, set, notes, options);
+  if (pendingMigrations(set.name, set.migrations, notes.map(appliedOf)).length === 0) return { applied: [] };
+  const ran = db.dialect === 'mysql' ? await migrateMysql(db, set) : await migrateInTransactions(db, set);
+  return { applied: [...new Set(ran.map((id) => Math.abs(id)))] };
+}
+
+type Run = PreparedSet & MigrationLimits;
+
+interface AppliedRow {
+  readonly id: unknown;
+  readonly title: string;
+  readonly checksum: string;
+  readonly done: unknown;
+  readonly complete: unknown;
+  readonly version: string;
+  /** The schema of the notes, unless it is the first of the search path. */
+  readonly elsewhere?: string | null;
+}
+
+/** Runs a statement with the placeholders of any dialect, which is written with `?`. */
+function run<Row>(
+  db: SqlConnection<Dialect>,
+  text: string,
+  values: readonly unknown[],
+): Promise<SqlResult<Row>> {
+  return db.query(withPlaceholders(db.dialect, text), values);
+}
+
+/** What the first look at a database needs beside the notes, in the same statement. */
+const SURROUNDINGS = {
+  postgres: `version() as version, (select relnamespace::regnamespace::text from pg_class
+    where oid = note.tableoid and relnamespace <> to_regnamespace(quote_ident(current_schema()))) as elsewhere`,
+  mysql: 'version() as version',
+  sqlite: 'sqlite_version() as version',
+};
+
+async function readNotes(
+  db: SqlConnection<Dialect>,
+  { name, table }: PreparedSet,
+): Promise<readonly AppliedRow[]> {
+  const complete = 'case when applied_at is null then 0 else 1 end as complete';
+  const columns = `id, title, checksum, done, ${complete}, ${SURROUNDINGS[db.dialect]}`;
+  return (await run<AppliedRow>(db, `select ${columns} from ${table} as note where name = ?`, [name])).rows;
+}
+
+function appliedOf({ id, title, checksum, done, complete }: AppliedRow): AppliedMigration {
+  return {
+    id: toSafeInteger(id),
+    title,
+    checksum,
+    done: toSafeInteger(done),
+    complete: toSafeInteger(complete) === 1,
+  };
+}
+
+async function readApplied(db: SqlConnection<Dialect>, set: PreparedSet): Promise<AppliedMigration[]> {
+  return (await readNotes(db, set)).map(appliedOf);
+}
+
+/** Refuses a database on which the toolkit's tables would not do what they promise. */
+async function checkPlace(
+  db: SqlConnection<Dialect>,
+  set: PreparedSet,
+  [note]: readonly AppliedRow[],
+  { anyEngine = false, schema }: MigrateOptions,
+): Promise<void> {
+  if (!booleanOption('anyEngine', anyEngine))
+    checkEngine(`migrating ${set.name}`, note ? engineNamed(db.dialect, note.version) : await engineOf(db));
+  if (db.dialect !== 'postgres') return;
+  if (set.schema === undefined && note?.elsewhere !== null) await checkSearchPath(db, set);
+  if (note !== undefined) checkSameWay(set, appliedOf(note), db.quorateSchema, schema);
+}
+
+/** Pauses while another process migrates. */
+const BUSY = { minMs: 20, maxMs: 500 };
+/** The server ends the transaction of a process that has vanished, but not that of one that is merely busy. */
+const MIN_IDLE_MS = 10_000;
+
+/** Each migration has a transaction of its own, which holds the lock on migrations. */
+async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
+  const ran: number[] = [];
+  const pauses = backoff(set.runtime, BUSY);
+  for (;;) {
+    const next = await watched(db, set, ({ signal, follow }) =>
+      db.transaction(
+        async (tx) => {
+          await follow(tx);
+          return migrateNext(tx, set);
+        },
+        // Commits of another process that happened during the wait for the lock must be visible.
+        { isolation: 'read committed', signal, idleTimeoutMs: Math.max(set.timeoutMs, MIN_IDLE_MS) },
+      ),
+    );
+    if (next === undefined) return ran;
+    if (next === 'busy') {
+      await sleep(set.runtime, pauses.nextMs(), { signal: set.signal });
+      continue;
+    }
+    if (next.transaction || (await migrateInSteps(databaseOption('db', db, 'postgres'), set, next)))
+      ran.push(next.id);
+    pauses.reset();
+  }
+}
+
+const POSTGRES_LOCK = `hashtextextended('quorate_migration', 0)`;
+
+/** Runs the first migration that is pending, if any, and returns it; one that cannot run in a transaction is only returned. */
+async function migrateNext(
+  tx: SqlTransaction<Dialect>,
+  set: PreparedSet,
+): Promise<PreparedMigration | 'busy' | undefined> {
+  // A transaction of SQLite that writes is alone from its beginning.
+  if (tx.dialect === 'sqlite') await tx.query(set.createTable);
+  else if (!(await preparePostgres(tx, set))) return 'busy';
+  const [next] = pendingMigrations(set.name, set.migrations, await readApplied(tx, set));
+  if (next?.transaction !== true) return next;
+  for (const statement of next.statements) await tx.query(statement);
+  await run(tx, `insert into ${set.table} (name, id, title, checksum, done) values (?, ?, ?, ?, ?)`, [
+    set.name,
+    next.id,
+    next.title,
+    next.checksum,
+    next.statements.length,
+  ]);
+  return next;
+}
+
+/**
+ * Takes the lock, unless another process has it, and makes the schema and the table of what ran.
+ *
+ * The lock is asked for again and again instead of waited for. A statement that waits holds a snapshot, and `create index
+ * concurrently` waits for all snapshots.
+ */
+async function preparePostgres(tx: SqlConnection<Dialect>, set: PreparedSet): Promise<boolean> {
+  if (!(await holds(tx, `pg_try_advisory_xact_lock(${POSTGRES_LOCK})`))) return false;
+  const { schema, searchPath } = set;
+  if (schema !== undefined && (await holds(tx, 'to_regnamespace($1) is null', [schema])))
+    await tx.query(`create schema ${schema}`);
+  if (searchPath !== undefined) await tx.query(`set local search_path to ${searchPath}`);
+  if (await holds(tx, 'to_regclass($1) is null', [set.table])) await tx.query(set.createTable);
+  return true;
+}
+
+/** Evaluates a condition in PostgreSQL. The answer is a row or none, so the driver's parsers have no say. */
+async function holds(
+  connection: SqlConnection<Dialect>,
+  condition: string,
+  values: readonly unknown[] = [],
+): Promise<boolean> {
+  return (await connection.query(`select 1 as yes where ${condition}`, values)).rows.length > 0;
+}
+
+/** The table of the first release has no room for a migration that is unfinished. */
+async function allowUnfinished(connection: SqlConnection, { table }: PreparedSet): Promise<void> {
+  const required = `exists (select from pg_attribute where attrelid = to_regclass($1) and attname = 'applied_at' and attnotnull)`;
+  if (await holds(connection, required, [table]))
+    await connection.query(`alter table ${table} alter column applied_at drop not null`);
+}
+
+/** Runs a migration statement by statement, under a lock of the session. False if another process ran it meanwhile. */
+function migrateInSteps(
+  db: SqlDatabase<'postgres'>,
+  set: Run,
+  migration: PreparedMigration,
+): Promise<boolean> {
+  return watched(db, set, ({ signal, follow }) =>
+    db.session(
+      async (connection) => {
+        await checkOwnSession(db, connection, { runtime: set.runtime, signal });
+        await follow(connection);
+        const pauses = backoff(set.runtime, BUSY);
+        while (!(await holds(connection, `pg_try_advisory_lock(${POSTGRES_LOCK})`)))
+          await sleep(set.runtime, pauses.nextMs(), { signal });
+        await allowUnfinished(connection, set);
+        if (set.searchPath !== undefined) await connection.query(`set search_path to ${set.searchPath}`);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied).some(
+          ({ id }) => id === migration.id,
+        );
+        if (pending) await runSteps(connection, set, migration, applied);
+        if (set.searchPath !== undefined) await connection.query('reset search_path');
+        await connection.query(`select pg_advisory_unlock(${POSTGRES_LOCK})`);
+        return pending;
+      },
+      { signal },
+    ),
+  );
+}
+
+/** The lock and the progress belong to one connection; should it be lost or given up, the lock goes with it. */
+function migrateMysql(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
+  return watched(db, set, ({ signal, follow }) =>
+    databaseOption('db', db, 'mysql').session(
+      async (connection) => {
+        await follow(connection);
+        await getMysqlLock(connection);
+        await connection.query(set.createTable);
+        const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
+        const applied = await readApplied(connection, set);
+        const pending = pendingMigrations(set.name, set.migrations, applied);
+        for (const migration of pending) await runSteps(connection, set, migration, applied, lease);
+        await lease?.release();
+        await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
+        return pending.map(({ id }) => id);
+      },
+      { signal },
+    ),
+  );
+}
+
+async function getMysqlLock(connection: SqlConnection): Promise<void> {
+  for (;;) {
+    const { rows } = await connection.query<{ taken: unknown }>(
+      `select get_lock(${MYSQL_LOCK_NAME}, ?) as taken`,
+      [GET_LOCK_SECONDS],
+    );
+    const taken = rows[0]?.taken ?? undefined;
+    if (taken === undefined)
+      throw new SqlError('MIGRATION_LOCK_FAILED', 'the server could not take the lock for migrations');
+    if (Number(taken) === 1) return;
+  }
+}
+
+/** Runs a migration one statement at a time and notes the progress, so that the next call goes on from there. */
+async function runSteps(
+  connection: SqlConnection,
+  { name, table }: PreparedSet,
+  { id, title, checksum, statements }: PreparedMigration,
+  applied: readonly AppliedMigration[],
+  lease?: ClusterLease,
+): Promise<void> {
+  const postgres = connection.dialect === 'postgres';
+  const before = applied.find((one) => one.id === id);
+  if (before === undefined) {
+    await run(
+      connection,
+      `insert into ${table} (name, id, title, checksum, done, applied_at) values (?, ?, ?, ?, 0, null)`,
+      [name, id, title, checksum],
+    );
+  }
+  for (const [index, statement] of statements.entries()) {
+    if (index < (before?.done ?? 0)) continue;
+    await lease?.extend();
+    // In MySQL, changes of rows are committed together with the note; DDL commits by itself before.
+    if (!postgres) await connection.query('start transaction');
+    await connection.query(statement);
+    await run(connection, `update ${table} set done = ? where name = ? and id = ?`, [index + 1, name, id]);
+    if (!postgres) await connection.query('commit');
+  }
+  await run(connection, `update ${table} set applied_at = current_timestamp where name = ? and id = ?`, [
+    name,
+    id,
+  ]);
+}

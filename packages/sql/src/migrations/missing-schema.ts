@@ -1,0 +1,26 @@
+import { isUndefinedColumn, isUndefinedTable } from '../core/classify.js';
+import { SqlError } from '../errors.js';
+
+/**
+ * Tables of this toolkit are missing, or are those of another version. Nothing was done. The message says which migration to
+ * run. Code `SCHEMA_MISSING`.
+ */
+export class MissingSchemaError extends SqlError {
+  static override readonly brand: string = '@quorate/sql#MissingSchemaError';
+
+  constructor(schema: string, cause: unknown) {
+    const what = isUndefinedColumn(cause)
+      ? 'a table of another version lacks a column'
+      : 'a table is missing';
+    super('SCHEMA_MISSING', `${what}; run migrate(db, ${schema}) on this database`, { cause });
+  }
+}
+
+/** Runs statements on the tables of `schema`, the name of an exported one such as `inboxSchema`. */
+export async function withSchema<T>(schema: string, run: () => Promise<T>): Promise<T> {
+  try {
+    return await run();
+  } catch (error) {
+    throw isUndefinedTable(error) || isUndefinedColumn(error) ? new MissingSchemaError(schema, error) : error;
+  }
+}

@@ -1,0 +1,449 @@
+import type { Socket } from 'node:net';
+import type { SecureContextOptions } from 'node:tls';
+import {
+  backoff,
+  type Backoff,
+  InvalidOptionError,
+  numberOption,
+  onAbort,
+  type Runtime,
+  type Timer,
+} from '@quorate/runtime';
+import { TransportError } from '@quorate/transport';
+import type { Capabilities, DownReason, LinkEvents, LinkPeer, NodeId, SendOutcome } from '../contract.js';
+import { arbitrate, type EndedSession, follows, isArbiter, type RemoteEnd } from '../core/handshake.js';
+import { type Incarnation, isNewer, type Refusal } from '../core/handshake-messages.js';
+import { Acceptor } from './acceptor.js';
+import { Dial } from './dial.js';
+import { tcpEvents } from './events.js';
+import type { Established, HandshakeContext, HandshakeFailure } from './handshake.js';
+import {
+  authSettings,
+  type PeerAddress,
+  peerAddresses,
+  type TcpAuthSettings,
+  type TcpLink,
+  type TcpLinkOptions,
+  type TcpSettings,
+  tcpSettings,
+  type TcpTlsOptions,
+} from './options.js';
+import { FAREWELL_MS, remoteOf, secureContext } from './sockets.js';
+import { ChunkPool, type SessionOwner, TcpSession } from './session.js';
+
+/** A peer that is listed, connected, or both. */
+interface Peer {
+  readonly id: NodeId;
+  /** The address to dial; undefined for a peer that is not listed. */
+  address: PeerAddress | undefined;
+  readonly delays: Backoff;
+  session: TcpSession | undefined;
+  /** The last session that ended, for the arbiter. */
+  ended: EndedSession | undefined;
+  /** The present attempt to connect. */
+  dial: Dial | undefined;
+  retry: Timer | undefined;
+}
+
+/**
+ * Creates a link over TCP, or over TLS with `auth: { tls }`. Nothing happens before `start`.
+ *
+ * The link connects to every listed peer and keeps trying; two nodes that list each other share one connection. Frames
+ * of one session arrive in order, and none twice. Frames that were queued or on their way when a session ends are lost
+ * and never sent again. Throws `InvalidOptionError`.
+ *
+ * @example
+ * ```ts
+ * const link = createTcpLink({
+ *   self: 'orders',
+ *   clusterId: 'shop',
+ *   listen: { host: '0.0.0.0', port: 7000 },
+ *   peers: { payment: 'payment.internal:7000' },
+ *   auth: { secret: process.env.CLUSTER_SECRET },
+ * });
+ * ```
+ */
+export function createTcpLink(options: TcpLinkOptions): TcpLink {
+  return new SocketLink(tcpSettings(options));
+}
+
+class SocketLink implements TcpLink, SessionOwner {
+  readonly self: NodeId;
+  readonly capabilities: Capabilities;
+  readonly runtime: Runtime;
+  readonly pool = new ChunkPool();
+  readonly maxFrameBytes: number;
+  readonly maxQueueBytes: number;
+  readonly heartbeatMs: number;
+  readonly heartbeatMisses: number;
+
+  readonly #settings: TcpSettings;
+  readonly #incarnation: Incarnation;
+  readonly #peers = new Map<NodeId, Peer>();
+  /** Every open socket. */
+  readonly #sockets = new Set<Socket>();
+  readonly #acceptor: Acceptor;
+  #state: 'new' | 'starting' | 'started' | 'closed' = 'new';
+  #events: LinkEvents | undefined;
+  #listening: Promise<void> | undefined;
+  #auth: TcpAuthSettings;
+  #tls: SecureContextOptions | undefined;
+  #closed: Promise<void> | undefined;
+  /** Session numbers: those announced to the transport, and those that this end assigns as the arbiter. */
+  #sessions = 0;
+  #commits = 0;
+
+  constructor(settings: TcpSettings) {
+    this.#settings = settings;
+    this.self = settings.self;
+    this.runtime = settings.runtime;
+    this.maxFrameBytes = settings.maxFrameBytes;
+    this.maxQueueBytes = settings.maxQueueBytes;
+    this.heartbeatMs = settings.heartbeatMs;
+    this.heartbeatMisses = settings.heartbeatMisses;
+    const { auth } = settings;
+    this.#auth = auth;
+    if (auth.mode === 'mtls') this.#tls = secureContext(auth.tls);
+    this.capabilities = {
+      maxPayload: settings.maxPayload,
+      ordering: 'fifo-per-session',
+      duplicates: 'never',
+      multicast: 'fan-out',
+      peerEvents: 'heartbeat',
+      identity: auth.mode === 'secret' ? 'shared-secret' : auth.mode,
+    };
+    this.#incarnation = {
+      startedAtMs: Math.max(0, Math.floor(this.runtime.now())),
+      random: Buffer.from(this.runtime.randomBytes(8)).toString('hex'),
+    };
+    this.#acceptor = new Acceptor({
+      context: () => this.#context(),
+      track: (socket) => this.#track(socket),
+      authenticated: (peer) => this.#decide(peer),
+      established: (connection) => this.#establish(connection, true),
+      failed: (failure) => this.#refused(failure),
+    });
+    for (const [id, address] of settings.peers) this.#peers.set(id, this.#peer(id, address));
+  }
+
+  async start(events: LinkEvents): Promise<void> {
+    if (this.#state !== 'new') {
+      throw new TransportError('CLOSED', 'this link was started or closed before; make a new one', {
+        definite: true,
+      });
+    }
+    this.#state = 'starting';
+    const { listen } = this.#settings;
+    try {
+      if (listen !== undefined) await (this.#listening = this.#acceptor.listen(listen, this.#tls));
+    } catch (error) {
+      if (!this.#isClosed()) this.#state = 'new';
+      throw error;
+    }
+    if (this.#isClosed()) {
+      throw new TransportError('CLOSED', 'the link was closed while it started', { definite: true });
+    }
+    this.#events = events;
+    this.#state = 'started';
+    for (const peer of this.#peers.values()) this.#dial(peer);
+  }
+
+  send(to: NodeId, frame: Uint8Array): SendOutcome {
+    const session = this.#peers.get(to)?.session;
+    if (session === undefined) {
+      if (this.#state !== 'started') return 'dropped-closed';
+      return this.#peers.has(to) ? 'dropped-down' : 'dropped-unknown';
+    }
+    if (frame.length > this.maxFrameBytes || frame.length > session.maxFrameBytes) {
+      const most = Math.min(this.maxFrameBytes, session.maxFrameBytes);
+      throw new TransportError(
+        'TOO_LARGE',
+        `a frame of ${frame.length} bytes to ${JSON.stringify(to)} exceeds the limit of ${most} that both ends accept`,
+        { definite: true, peer: to },
+      );
+    }
+    return session.send(frame);
+  }
+
+  peers(): readonly LinkPeer[] {
+    return Array.from(this.#peers.values(), ({ id, session }) => ({
+      id,
+      session: session?.number,
+      queuedBytes: session?.queuedBytes ?? 0,
+    }));
+  }
+
+  writable(to: NodeId, signal?: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const fail = (code: 'ABORTED' | 'CLOSED' | 'PEER_DOWN' | 'UNKNOWN_PEER', text: string): void => {
+        const cause = code === 'ABORTED' ? { cause: signal?.reason as unknown } : {};
+        reject(new TransportError(code, text, { definite: true, peer: to, ...cause }));
+      };
+      const name = JSON.stringify(to);
+      const session = this.#peers.get(to)?.session;
+      if (signal?.aborted === true) fail('ABORTED', `the wait for room in the queue to ${name} was aborted`);
+      else if (this.#state !== 'started') fail('CLOSED', 'this link is closed, or was never started');
+      else if (!this.#peers.has(to)) fail('UNKNOWN_PEER', `no peer is called ${name}`);
+      else if (session === undefined) fail('PEER_DOWN', `there is no session with ${name}`);
+      else if (session.writable) resolve();
+      else {
+        const abort = (): void => {
+          forget();
+          fail('ABORTED', `the wait for room in the queue to ${name} was aborted`);
+        };
+        const forget = session.whenWritable(() => {
+          ignoreAbort();
+          if (!session.over) resolve();
+          else if (this.#isClosed()) fail('CLOSED', 'this link was closed');
+          else fail('PEER_DOWN', `the session with ${name} ended`);
+        });
+        const ignoreAbort = onAbort(signal, abort);
+      }
+    });
+  }
+
+  address(): PeerAddress | undefined {
+    return this.#acceptor.address();
+  }
+
+  setPeers(peers: Readonly<Record<NodeId, string>> | ReadonlyMap<NodeId, string>): void {
+    const addresses = peerAddresses(peers, this.self);
+    if (this.#isClosed()) return;
+    for (const [id, address] of addresses) {
+      const known = this.#peers.get(id);
+      if (known === undefined) {
+        const added = this.#peer(id, address);
+        this.#peers.set(id, added);
+        this.#dial(added);
+      } else if (known.address?.host !== address.host || known.address.port !== address.port) {
+        known.address = address;
+        cancelDial(known);
+        known.delays.reset();
+        this.#dial(known);
+      }
+    }
+    for (const peer of [...this.#peers.values()]) {
+      if (!addresses.has(peer.id) && peer.address !== undefined) this.#unlist(peer);
+    }
+  }
+
+  setTls(tls: TcpTlsOptions): void {
+    if (this.#tls === undefined) {
+      throw new InvalidOptionError('auth', 'no TLS', '{ tls } for a link whose certificate is replaced');
+    }
+    const auth = authSettings({ tls });
+    this.#tls = secureContext(tls);
+    this.#auth = auth;
+    this.#acceptor.setTls(this.#tls);
+  }
+
+  close(drainMs: number): Promise<void> {
+    numberOption('drainMs', drainMs);
+    return (this.#closed ??= this.#close(drainMs));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close(0);
+  }
+
+  received(session: TcpSession, bytes: Uint8Array): void {
+    this.#events?.frame(session.peer, session.number, bytes);
+  }
+
+  ended(session: TcpSession, reason: DownReason, detail: string | undefined): void {
+    const peer = this.#peers.get(session.peer);
+    if (peer?.session !== session) return;
+    peer.session = undefined;
+    peer.ended = session.agreed;
+    if (this.runtime.monotonic() - session.startedAtMs >= this.#settings.reconnect.maxMs) peer.delays.reset();
+    if (peer.address === undefined) this.#peers.delete(peer.id);
+    if (tcpEvents.down.active) {
+      tcpEvents.down.publish({ self: this.self, peer: peer.id, session: session.number, reason, detail });
+    }
+    this.#events?.down(peer.id, reason);
+    this.#redial(peer);
+  }
+
+  #isClosed(): boolean {
+    return this.#state === 'closed';
+  }
+
+  #peer(id: NodeId, address: PeerAddress | undefined): Peer {
+    return {
+      id,
+      address,
+      delays: backoff(this.runtime, this.#settings.reconnect),
+      session: undefined,
+      ended: undefined,
+      dial: undefined,
+      retry: undefined,
+    };
+  }
+
+  #unlist(peer: Peer): void {
+    peer.address = undefined;
+    cancelDial(peer);
+    peer.retry?.cancel();
+    if (peer.session === undefined) this.#peers.delete(peer.id);
+    else void peer.session.farewell('removed', 'left', FAREWELL_MS);
+  }
+
+  // Connections
+
+  #context(): HandshakeContext {
+    const { self, clusterId, maxFrameBytes, handshakeTimeoutMs, runtime } = this.#settings;
+    return {
+      self,
+      clusterId,
+      maxFrameBytes,
+      auth: this.#auth,
+      handshakeTimeoutMs,
+      runtime,
+      incarnation: this.#incarnation,
+    };
+  }
+
+  #track(socket: Socket): void {
+    this.#sockets.add(socket);
+    socket.once('close', () => this.#sockets.delete(socket));
+  }
+
+  /** Starts to dial a listed peer, unless an attempt or a session exists. */
+  #dial(peer: Peer): void {
+    const { address } = peer;
+    const busy = peer.session !== undefined || peer.dial !== undefined;
+    if (address === undefined || busy || this.#state !== 'started') return;
+    peer.retry?.cancel();
+    const context = this.#context();
+    const { connectTimeoutMs } = this.#settings;
+    const target = { id: peer.id, ended: peer.ended };
+    peer.dial = new Dial(
+      { context, address, tls: this.#tls, connectTimeoutMs, attempt: peer.delays.attempts, target },
+      {
+        authenticated: (remote) => this.#decide(remote),
+        established: (connection) => {
+          peer.dial = undefined;
+          this.#establish(connection, false);
+        },
+        failed: (failure) => {
+          peer.dial = undefined;
+          if (failure instanceof Error) this.#unreachable(peer, failure);
+          else this.#refused(failure);
+          this.#redial(peer);
+        },
+      },
+    );
+    this.#track(peer.dial.socket);
+  }
+
+  #redial(peer: Peer): void {
+    if (peer.address === undefined || peer.session !== undefined || this.#state !== 'started') return;
+    peer.retry?.cancel();
+    peer.retry = this.runtime.setTimer(peer.delays.nextMs(), () => {
+      this.#dial(peer);
+    });
+  }
+
+  // The choice of the connection that becomes the session
+
+  #decide(remote: RemoteEnd): number | undefined | Refusal {
+    const peer = this.#peers.get(remote.id);
+    if (this.#isClosed()) return { code: 'closing', text: 'this node is shutting down' };
+    if (peer?.address === undefined && !this.#settings.acceptUnknown) {
+      return { code: 'unknown-node', text: `${JSON.stringify(remote.id)} is not among the peers` };
+    }
+    const current = peer?.session?.agreed;
+    if (isArbiter(this.self, remote.id)) {
+      const verdict = arbitrate(current, remote);
+      if (verdict === 'accept') return ++this.#commits;
+      return { code: verdict, text: REASONS[verdict] };
+    }
+    if (current !== undefined && isNewer(current.incarnation, remote.incarnation)) {
+      return { code: 'superseded', text: REASONS.superseded };
+    }
+    return undefined;
+  }
+
+  #establish({ socket, decoder, peer: remote, session }: Established, inbound: boolean): void {
+    const agreed = { incarnation: remote.incarnation, number: session };
+    const current = this.#peers.get(remote.id)?.session;
+    if (this.#isClosed() || !follows(current?.agreed, agreed)) {
+      decoder.stop();
+      socket.on('error', () => {});
+      socket.destroy();
+      return;
+    }
+    void current?.farewell('replaced', 'closed', FAREWELL_MS);
+    let peer = this.#peers.get(remote.id);
+    if (peer === undefined) {
+      peer = this.#peer(remote.id, undefined);
+      this.#peers.set(remote.id, peer);
+    }
+    peer.retry?.cancel();
+    cancelDial(peer);
+    const number = ++this.#sessions;
+    peer.session = new TcpSession(this, socket, decoder, {
+      peer: remote,
+      localNumber: number,
+      agreed,
+    });
+    if (tcpEvents.up.active) {
+      tcpEvents.up.publish({
+        self: this.self,
+        peer: remote.id,
+        session: number,
+        direction: inbound ? 'inbound' : 'outbound',
+        remote: remoteOf(socket),
+      });
+    }
+    this.#events?.up(remote.id, number);
+  }
+
+  #refused(failure: HandshakeFailure): void {
+    if (!tcpEvents.refused.active) return;
+    const { by, code, text, claimed, remote } = failure;
+    tcpEvents.refused.publish({ self: this.self, peer: claimed, remote, by, code, text });
+  }
+
+  #unreachable(peer: Peer, error: Error): void {
+    if (!tcpEvents.unreachable.active || peer.address === undefined) return;
+    const { host, port } = peer.address;
+    tcpEvents.unreachable.publish({ self: this.self, peer: peer.id, address: `${host}:${port}`, error });
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    const starting = this.#state === 'starting';
+    this.#state = 'closed';
+    if (starting) await this.#listening?.catch(() => {});
+    const stopped = this.#acceptor.close();
+    const sessions: TcpSession[] = [];
+    for (const peer of this.#peers.values()) {
+      peer.retry?.cancel();
+      cancelDial(peer);
+      if (peer.session !== undefined) sessions.push(peer.session);
+    }
+    await Promise.all(sessions.map((session) => session.farewell('closing', 'closed', drainMs)));
+    this.#events = undefined;
+    await Promise.all(
+      Array.from(
+        this.#sockets,
+        (socket) =>
+          new Promise<void>((resolve) => {
+            socket.once('close', resolve);
+            socket.destroy();
+          }),
+      ),
+    );
+    await stopped;
+  }
+}
+
+function cancelDial(peer: Peer): void {
+  peer.dial?.cancel();
+  peer.dial = undefined;
+}
+
+const REASONS = {
+  duplicate: 'these two nodes already have a session',
+  superseded: 'a newer process of the same name has the session; is the name used twice?',
+} as const;
