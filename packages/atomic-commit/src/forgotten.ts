@@ -36,7 +36,7 @@ interface PostgresRow {
 }
 
 async function listPostgres(db: SqlDatabase): Promise<readonly PreparedTransaction[]> {
-  const { rows } = await db.query<PostgresRow>(sql['prepared-postgres']);
+  const { rows } = await db.query<PostgresRow>(sql['prepared.postgres']);
   return rows.map(({ gid, database, here, age, tables, sessions, longest }) => ({
     name: gid,
     here: Number(here) === 1,

@@ -69,7 +69,7 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
       // A standby lists none, although its primary may have some.
       await this.#refuseStandby(session);
       const values = [prefix, `/${this.name}`];
-      const { rows } = await session.query<{ readonly id: string }>(sql['in-doubt-postgres'], values);
+      const { rows } = await session.query<{ readonly id: string }>(sql['in-doubt.postgres'], values);
       return rows.map(({ id }) => id);
     });
   }
@@ -88,7 +88,7 @@ export class PostgresParticipant implements Participant<SqlTransaction> {
   async outcomeOf(receipt: string, { signal }: CallOptions = {}): Promise<Outcome | undefined> {
     try {
       const { rows } = await this.recovery.first(signal, (session) =>
-        session.query<{ readonly status: string | null }>(sql['outcome-postgres'], [receipt]),
+        session.query<{ readonly status: string | null }>(sql['outcome.postgres'], [receipt]),
       );
       const status = rows[0]?.status;
       return status === 'committed' ? 'commit' : status === 'aborted' ? 'abort' : undefined;
@@ -198,7 +198,7 @@ class PostgresBranch implements Branch<SqlTransaction> {
     // A failed transaction answers no more queries, and its vote reports that.
     if (this.#work.failure !== undefined || this.#work.changed || this.#work.isMisused) return true;
     // A SELECT may have called a function that writes.
-    const { rows } = await this.session.query<{ readonly changed: unknown }>(sql['changed-postgres']);
+    const { rows } = await this.session.query<{ readonly changed: unknown }>(sql['changed.postgres']);
     return Number(rows[0]?.changed) !== 0;
   }
 

@@ -8,7 +8,7 @@ export const decisionSchema: MigrationSet = {
     {
       id: 1,
       name: 'tx_decision',
-      sql: { postgres: sql['001-decision-postgres'], mysql: sql['001-decision-mysql'] },
+      sql: { postgres: sql['decision-1.postgres'], mysql: sql['decision-1.mysql'] },
     },
   ],
 };
@@ -20,12 +20,12 @@ export const followerSchema: MigrationSet = {
     {
       id: 1,
       name: 'tx_log_position',
-      sql: { postgres: sql['001-follower-postgres'], mysql: sql['001-follower-mysql'] },
+      sql: { postgres: sql['follower-1.postgres'], mysql: sql['follower-1.mysql'] },
     },
     {
       id: 2,
       name: 'tx_log_history',
-      sql: { postgres: sql['002-follower-postgres'], mysql: sql['002-follower-mysql'] },
+      sql: { postgres: sql['follower-2.postgres'], mysql: sql['follower-2.mysql'] },
     },
   ],
 };

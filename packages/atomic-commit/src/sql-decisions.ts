@@ -107,7 +107,7 @@ export class SqlDecisions implements DecisionLog {
    * can stall and come back: one that wakes up later could take the missing record for its own to write.
    */
   async prune(options: PruneOptions): Promise<number> {
-    const text = this.#db.dialect === 'postgres' ? sql['prune-postgres'] : sql['prune-mysql'];
+    const text = this.#db.dialect === 'postgres' ? sql['prune.postgres'] : sql['prune.mysql'];
     return pruneInBatches(options, async (olderThanMs, limit) => {
       const { rowCount } = await this.#db.query(text.replace('{limit}', String(limit)), [olderThanMs]);
       return rowCount;
@@ -124,7 +124,7 @@ async function store(
   options?: CallOptions,
 ): Promise<readonly DecisionRow[]> {
   if (connection.dialect === 'postgres')
-    return rowsOf(connection, sql['decide-postgres'], [id, outcome, receipts], options);
+    return rowsOf(connection, sql['decide.postgres'], [id, outcome, receipts], options);
   const insert =
     `insert ignore into tx_decision (id, outcome, receipts, completed_at) ` +
     `values (?, ?, ?, if(? = 'abort', utc_timestamp(3), null))`;

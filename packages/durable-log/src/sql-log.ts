@@ -66,7 +66,7 @@ export interface SqlLogOptions extends ErrorReportOptions {
 export const sqlLogSchema: MigrationSet = {
   name: 'quorate_log',
   migrations: [
-    { id: 1, name: 'quorate_log', sql: { postgres: sql['001-log-postgres'], mysql: sql['001-log-mysql'] } },
+    { id: 1, name: 'quorate_log', sql: { postgres: sql['log-1.postgres'], mysql: sql['log-1.mysql'] } },
   ],
 };
 

@@ -1,6 +1,6 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
-  '001-log-mysql': `-- Logs by name: who may write, the hard state, and where the log begins.
+  'log-1.mysql': `-- Logs by name: who may write, the hard state, and where the log begins.
 create table quorate_log (
   log_name varbinary(255) primary key,
   -- Rises with every opening; a writer of an older epoch is refused.
@@ -39,7 +39,7 @@ create table quorate_log_chunk (
   data longblob not null,
   primary key (log_name, snapshot_id, chunk)
 ) engine = InnoDB;`,
-  '001-log-postgres': `-- Logs by name: who may write, the hard state, and where the log begins.
+  'log-1.postgres': `-- Logs by name: who may write, the hard state, and where the log begins.
 create table quorate_log (
   log_name text primary key,
   -- Rises with every opening; a writer of an older epoch is refused.

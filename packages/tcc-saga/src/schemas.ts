@@ -9,14 +9,14 @@ export const tccSagaSchema: MigrationSet = {
       id: 1,
       name: 'saga_instance',
       sql: {
-        postgres: sql['001-saga-postgres'],
-        mysql: sql['001-saga-mysql'],
-        sqlite: sql['001-saga-sqlite'],
+        postgres: sql['saga-1.postgres'],
+        mysql: sql['saga-1.mysql'],
+        sqlite: sql['saga-1.sqlite'],
       },
       earlier: [
         {
-          sql: { postgres: sql['001-saga-earlier-postgres'] },
-          upgrade: { postgres: sql['001-saga-upgrade-postgres'] },
+          sql: { postgres: sql['saga-1-earlier.postgres'] },
+          upgrade: { postgres: sql['saga-1-upgrade.postgres'] },
         },
       ],
     },
@@ -31,14 +31,14 @@ export const barrierSchema: MigrationSet = {
       id: 1,
       name: 'tx_barrier',
       sql: {
-        postgres: sql['001-barrier-postgres'],
-        mysql: sql['001-barrier-mysql'],
-        sqlite: sql['001-barrier-sqlite'],
+        postgres: sql['barrier-1.postgres'],
+        mysql: sql['barrier-1.mysql'],
+        sqlite: sql['barrier-1.sqlite'],
       },
       earlier: [
         {
-          sql: { postgres: sql['001-barrier-earlier-postgres'], mysql: sql['001-barrier-earlier-mysql'] },
-          upgrade: { postgres: sql['001-barrier-upgrade-postgres'], mysql: sql['001-barrier-upgrade-mysql'] },
+          sql: { postgres: sql['barrier-1-earlier.postgres'], mysql: sql['barrier-1-earlier.mysql'] },
+          upgrade: { postgres: sql['barrier-1-upgrade.postgres'], mysql: sql['barrier-1-upgrade.mysql'] },
         },
       ],
     },

@@ -1,6 +1,6 @@
 // Written by `npm run embed` from src/sql/. Edit those files.
 export const sql = {
-  '001-barrier-earlier-mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
+  'barrier-1-earlier.mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
 -- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
 create table tx_barrier (
   gid varbinary(255) not null,
@@ -14,7 +14,7 @@ create table tx_barrier (
   primary key (gid, branch, op, seq),
   key tx_barrier_created (created_at)
 ) engine = InnoDB`,
-  '001-barrier-earlier-postgres': `-- The memory of a participant for the calls that it has seen, in its own database.
+  'barrier-1-earlier.postgres': `-- The memory of a participant for the calls that it has seen, in its own database.
 create table tx_barrier (
   gid text not null,
   branch text not null,
@@ -28,7 +28,18 @@ create table tx_barrier (
 );
 
 create index tx_barrier_created on tx_barrier (created_at);`,
-  '001-barrier-mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
+  'barrier-1-upgrade.mysql': `-- From 001-barrier-earlier to 001-barrier. Existing times are in the session's time zone.
+alter table tx_barrier modify created_at datetime(3) not null default (utc_timestamp(3));
+
+-- Times only move forward: a row that is written meanwhile is in UTC already, and must not be pruned early.
+update tx_barrier
+set created_at = convert_tz(created_at, @@session.time_zone, '+00:00')
+where convert_tz(created_at, @@session.time_zone, '+00:00') > created_at;`,
+  'barrier-1-upgrade.postgres': `-- From 001-barrier-earlier to 001-barrier. Participants of the earlier release keep working.
+alter table tx_barrier
+  drop constraint tx_barrier_op_check,
+  add constraint tx_barrier_op_check check (op in ('try', 'confirm', 'cancel', 'run', 'compensate'));`,
+  'barrier-1.mysql': `-- The memory of a participant for the calls that it has seen, in its own database.
 -- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
 create table tx_barrier (
   gid varbinary(255) not null,
@@ -43,7 +54,7 @@ create table tx_barrier (
   primary key (gid, branch, op, seq),
   key tx_barrier_created (created_at)
 ) engine = InnoDB`,
-  '001-barrier-postgres': `-- The memory of a participant for the calls that it has seen, in its own database.
+  'barrier-1.postgres': `-- The memory of a participant for the calls that it has seen, in its own database.
 create table tx_barrier (
   gid text not null,
   branch text not null,
@@ -57,7 +68,7 @@ create table tx_barrier (
 );
 
 create index tx_barrier_created on tx_barrier (created_at);`,
-  '001-barrier-sqlite': `-- The memory of a participant for the calls that it has seen, in its own database.
+  'barrier-1.sqlite': `-- The memory of a participant for the calls that it has seen, in its own database.
 create table tx_barrier (
   gid text not null,
   branch text not null,
@@ -71,168 +82,10 @@ create table tx_barrier (
 );
 
 create index tx_barrier_created on tx_barrier (created_at);`,
-  '001-barrier-upgrade-mysql': `-- From 001-barrier-earlier to 001-barrier. Existing times are in the session's time zone.
-alter table tx_barrier modify created_at datetime(3) not null default (utc_timestamp(3));
-
--- Times only move forward: a row that is written meanwhile is in UTC already, and must not be pruned early.
-update tx_barrier
-set created_at = convert_tz(created_at, @@session.time_zone, '+00:00')
-where convert_tz(created_at, @@session.time_zone, '+00:00') > created_at;`,
-  '001-barrier-upgrade-postgres': `-- From 001-barrier-earlier to 001-barrier. Participants of the earlier release keep working.
-alter table tx_barrier
-  drop constraint tx_barrier_op_check,
-  add constraint tx_barrier_op_check check (op in ('try', 'confirm', 'cancel', 'run', 'compensate'));`,
-  '001-saga-earlier-postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.
-create table saga_instance (
-  id text primary key,
-  definition text not null,
-  version integer not null,
-  status text not null check (status in ('trying', 'confirming', 'cancelling', 'confirmed', 'cancelled')),
-  -- Why it was cancelled: 'refused' or 'deadline'.
-  reason text,
-  -- json, not jsonb: kept as it was given, and \\u0000 is allowed.
-  input json not null,
-  -- {"<branch>": {"try": "pending|succeeded|refused", "second": "pending|done", "output": ...,
-  --   "tryError": "...", "secondError": "..."}}
-  branches json not null,
-  -- The last error of the instance as a whole, such as that of a hook.
-  error text,
-  dedupe_key text,
-  deadline_at timestamptz not null,
-  -- From when on any coordinator may take it: the due time of its next attempt, or while one works on it the end of
-  -- that lease.
-  next_run_at timestamptz not null,
-  lease_owner text,
-  -- Counts claims. Every write names it, so that a coordinator that lost its lease changes nothing.
-  fence bigint not null,
-  -- Rounds begun in the present phase.
-  attempts integer not null,
-  created_at timestamptz not null default clock_timestamp(),
-  decided_at timestamptz,
-  ended_at timestamptz,
-  constraint saga_instance_dedupe unique (definition, dedupe_key)
-);
-
-create index saga_instance_due on saga_instance (next_run_at) where ended_at is null;
-create index saga_instance_ended on saga_instance (ended_at) where ended_at is not null;`,
-  '001-saga-mysql': `-- As in PostgreSQL; see there. Times are milliseconds since 1970 in the database's clock.
--- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
-create table saga_instance (
-  id varbinary(255) primary key,
-  definition varbinary(255) not null,
-  version integer not null,
-  shape mediumtext character set utf8mb4 collate utf8mb4_bin not null,
-  status varchar(16) character set ascii not null,
-  reason varchar(16) character set ascii,
-  input longtext character set utf8mb4 collate utf8mb4_bin not null,
-  state longtext character set utf8mb4 collate utf8mb4_bin not null,
-  error text character set utf8mb4 collate utf8mb4_bin,
-  dedupe_key varbinary(255),
-  limit_ms bigint not null,
-  deadline_ms bigint,
-  next_run_ms bigint not null,
-  lease_owner varchar(255) character set utf8mb4 collate utf8mb4_bin,
-  fence bigint not null,
-  attempts integer not null,
-  mail longtext character set utf8mb4 collate utf8mb4_bin not null,
-  mail_count integer not null default 0,
-  created_ms bigint not null,
-  ended_ms bigint,
-  unique key saga_instance_dedupe (definition, dedupe_key),
-  -- Ended ones have no time left, so that the scan for what is due does not meet them.
-  key saga_instance_due (ended_ms, next_run_ms)
-) engine = InnoDB`,
-  '001-saga-postgres': `-- One row per TCC or saga with its whole durable state, so that every move is one fenced write of one row.
-create table saga_instance (
-  id text primary key,
-  definition text not null,
-  version integer not null,
-  -- The graph of a saga's steps when it began; empty for a TCC.
-  shape text not null,
-  status text not null check (status in (
-    'trying', 'confirming', 'cancelling', 'confirmed', 'cancelled',
-    'running', 'compensating', 'stuck', 'completed', 'compensated'
-  )),
-  -- Why it turned back, such as 'refused' or 'deadline'.
-  reason text,
-  -- json, not jsonb: kept as it was given, and \\u0000 is allowed.
-  input json not null,
-  -- What is known of the branches of a TCC, or the steps of a saga.
-  state json not null,
-  -- The last error of the instance as a whole, such as that of a hook.
-  error text,
-  dedupe_key text,
-  deadline_ms double precision not null,
-  -- Null until the first claim, where the instance began in a transaction of the caller's: only then it is committed.
-  deadline_at timestamptz,
-  -- From when on any coordinator may take it: the due time of its next attempt, or while one works on it the end of
-  -- that lease.
-  next_run_at timestamptz not null,
-  lease_owner text,
-  -- Counts claims. Every write names it, so that a coordinator that lost its lease changes nothing.
-  fence bigint not null,
-  -- Rounds begun in the present phase.
-  attempts integer not null,
-  -- Signals and orders from outside, each a line of JSON, and their number. No write of a coordinator touches them.
-  mail text not null default '',
-  mail_count integer not null default 0,
-  created_at timestamptz not null default clock_timestamp(),
-  decided_at timestamptz,
-  ended_at timestamptz,
-  constraint saga_instance_dedupe unique (definition, dedupe_key)
-);
-
-create index saga_instance_due on saga_instance (next_run_at) where ended_at is null;
-create index saga_instance_ended on saga_instance (ended_at) where ended_at is not null;`,
-  '001-saga-sqlite': `-- As in PostgreSQL; see there. Times are milliseconds since 1970 in the database's clock.
-create table saga_instance (
-  id text primary key,
-  definition text not null,
-  version integer not null,
-  shape text not null,
-  status text not null,
-  reason text,
-  input text not null,
-  state text not null,
-  error text,
-  dedupe_key text,
-  limit_ms integer not null,
-  deadline_ms integer,
-  next_run_ms integer not null,
-  lease_owner text,
-  fence integer not null,
-  attempts integer not null,
-  mail text not null default '',
-  mail_count integer not null default 0,
-  created_ms integer not null,
-  ended_ms integer,
-  unique (definition, dedupe_key)
-);
-
-create index saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
-create index saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;`,
-  '001-saga-upgrade-postgres': `-- From 001-saga-earlier to 001-saga. A coordinator of the earlier release can neither claim nor write an instance afterwards.
-alter table saga_instance rename column branches to state;
-
-alter table saga_instance
-  -- As text, because JSON functions refuse \\u0000.
-  alter column state type json using ('{"branches":' || state::text || '}')::json,
-  add column shape text not null default '',
-  add column deadline_ms double precision,
-  add column mail text not null default '',
-  add column mail_count integer not null default 0,
-  alter column deadline_at drop not null,
-  drop constraint saga_instance_status_check,
-  add constraint saga_instance_status_check check (status in (
-    'trying', 'confirming', 'cancelling', 'confirmed', 'cancelled',
-    'running', 'compensating', 'stuck', 'completed', 'compensated'
-  ));
-
-update saga_instance set deadline_ms = round(extract(epoch from deadline_at - created_at) * 1000);
-
-alter table saga_instance alter column shape drop default, alter column deadline_ms set not null;`,
-  'barrier-enter-mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
-  'barrier-enter-postgres': `-- One statement, insert only; a cancel's rows go in after one another. A conflicting call that is still under way is
+  'barrier-enter-two.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
+  'barrier-enter-two.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
+  'barrier-enter.mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
+  'barrier-enter.postgres': `-- One statement, insert only; a cancel's rows go in after one another. A conflicting call that is still under way is
 -- waited for; under REPEATABLE READ and above a conflict with a row that the snapshot does not show fails with 40001.
 insert into tx_barrier (gid, branch, op, seq, reason)
 select $1, $2, o.op, $4::integer, $5::text
@@ -240,41 +93,39 @@ from unnest($3::text[]) with ordinality as o (op, position)
 order by o.position
 on conflict do nothing
 returning op`,
-  'barrier-enter-sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
-  'barrier-enter-two-mysql': `insert ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
-  'barrier-enter-two-sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?), (?, ?, ?, ?, ?)`,
-  'barrier-keep-mysql': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
-  'barrier-keep-postgres': `update tx_barrier set result = $1::text::json where gid = $2 and branch = $3 and op = $4 and seq = $5`,
-  'barrier-keep-sqlite': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
-  'barrier-leave-mysql': `delete from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
-  'barrier-leave-postgres': `delete from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
-  'barrier-leave-sqlite': `delete from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
-  'barrier-prune-mysql': `-- The limit is written into the text, because MySQL refuses numbers as mysql2 bound them before 3.24.
+  'barrier-enter.sqlite': `insert or ignore into tx_barrier (gid, branch, op, seq, reason) values (?, ?, ?, ?, ?)`,
+  'barrier-keep.mysql': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-keep.postgres': `update tx_barrier set result = $1::text::json where gid = $2 and branch = $3 and op = $4 and seq = $5`,
+  'barrier-keep.sqlite': `update tx_barrier set result = ? where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-leave.mysql': `delete from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-leave.postgres': `delete from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
+  'barrier-leave.sqlite': `delete from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-prune.mysql': `-- The limit is written into the text, because MySQL refuses numbers as mysql2 bound them before 3.24.
 delete from tx_barrier
 where created_at < utc_timestamp(3) - interval ? * 1000 microsecond
 order by created_at
 limit {limit}`,
-  'barrier-prune-postgres': `delete from tx_barrier
+  'barrier-prune.postgres': `delete from tx_barrier
 where ctid = any (array(
   select ctid from tx_barrier
   where created_at < clock_timestamp() - $1::float8 * interval '1 millisecond'
   order by created_at
   limit {limit}
 ))`,
-  'barrier-prune-sqlite': `delete from tx_barrier
+  'barrier-prune.sqlite': `delete from tx_barrier
 where rowid in (
   select rowid from tx_barrier
   where created_at < unixepoch('subsec') * 1000 - ?
   order by created_at
   limit {limit}
 )`,
-  'barrier-read-mysql': `-- A locking read sees what is committed now; the snapshot of REPEATABLE READ may be older than the row.
+  'barrier-read.mysql': `-- A locking read sees what is committed now; the snapshot of REPEATABLE READ may be older than the row.
 select convert(reason using utf8mb4) as reason, result
 from tx_barrier
 where gid = ? and branch = ? and op = ? and seq = ?
 lock in share mode`,
-  'barrier-read-postgres': `select reason, result::text as result from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
-  'barrier-read-sqlite': `select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
+  'barrier-read.postgres': `select reason, result::text as result from tx_barrier where gid = $1 and branch = $2 and op = $3 and seq = $4`,
+  'barrier-read.sqlite': `select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
    fence, attempts)
@@ -388,6 +239,155 @@ select u.id, (renewed.id is not null)::int as renewed,
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id`,
+  'saga-1-earlier.postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.
+create table saga_instance (
+  id text primary key,
+  definition text not null,
+  version integer not null,
+  status text not null check (status in ('trying', 'confirming', 'cancelling', 'confirmed', 'cancelled')),
+  -- Why it was cancelled: 'refused' or 'deadline'.
+  reason text,
+  -- json, not jsonb: kept as it was given, and \\u0000 is allowed.
+  input json not null,
+  -- {"<branch>": {"try": "pending|succeeded|refused", "second": "pending|done", "output": ...,
+  --   "tryError": "...", "secondError": "..."}}
+  branches json not null,
+  -- The last error of the instance as a whole, such as that of a hook.
+  error text,
+  dedupe_key text,
+  deadline_at timestamptz not null,
+  -- From when on any coordinator may take it: the due time of its next attempt, or while one works on it the end of
+  -- that lease.
+  next_run_at timestamptz not null,
+  lease_owner text,
+  -- Counts claims. Every write names it, so that a coordinator that lost its lease changes nothing.
+  fence bigint not null,
+  -- Rounds begun in the present phase.
+  attempts integer not null,
+  created_at timestamptz not null default clock_timestamp(),
+  decided_at timestamptz,
+  ended_at timestamptz,
+  constraint saga_instance_dedupe unique (definition, dedupe_key)
+);
+
+create index saga_instance_due on saga_instance (next_run_at) where ended_at is null;
+create index saga_instance_ended on saga_instance (ended_at) where ended_at is not null;`,
+  'saga-1-upgrade.postgres': `-- From 001-saga-earlier to 001-saga. A coordinator of the earlier release can neither claim nor write an instance afterwards.
+alter table saga_instance rename column branches to state;
+
+alter table saga_instance
+  -- As text, because JSON functions refuse \\u0000.
+  alter column state type json using ('{"branches":' || state::text || '}')::json,
+  add column shape text not null default '',
+  add column deadline_ms double precision,
+  add column mail text not null default '',
+  add column mail_count integer not null default 0,
+  alter column deadline_at drop not null,
+  drop constraint saga_instance_status_check,
+  add constraint saga_instance_status_check check (status in (
+    'trying', 'confirming', 'cancelling', 'confirmed', 'cancelled',
+    'running', 'compensating', 'stuck', 'completed', 'compensated'
+  ));
+
+update saga_instance set deadline_ms = round(extract(epoch from deadline_at - created_at) * 1000);
+
+alter table saga_instance alter column shape drop default, alter column deadline_ms set not null;`,
+  'saga-1.mysql': `-- As in PostgreSQL; see there. Times are milliseconds since 1970 in the database's clock.
+-- varbinary compares byte by byte, where a text collation would pad with spaces or fold case.
+create table saga_instance (
+  id varbinary(255) primary key,
+  definition varbinary(255) not null,
+  version integer not null,
+  shape mediumtext character set utf8mb4 collate utf8mb4_bin not null,
+  status varchar(16) character set ascii not null,
+  reason varchar(16) character set ascii,
+  input longtext character set utf8mb4 collate utf8mb4_bin not null,
+  state longtext character set utf8mb4 collate utf8mb4_bin not null,
+  error text character set utf8mb4 collate utf8mb4_bin,
+  dedupe_key varbinary(255),
+  limit_ms bigint not null,
+  deadline_ms bigint,
+  next_run_ms bigint not null,
+  lease_owner varchar(255) character set utf8mb4 collate utf8mb4_bin,
+  fence bigint not null,
+  attempts integer not null,
+  mail longtext character set utf8mb4 collate utf8mb4_bin not null,
+  mail_count integer not null default 0,
+  created_ms bigint not null,
+  ended_ms bigint,
+  unique key saga_instance_dedupe (definition, dedupe_key),
+  -- Ended ones have no time left, so that the scan for what is due does not meet them.
+  key saga_instance_due (ended_ms, next_run_ms)
+) engine = InnoDB`,
+  'saga-1.postgres': `-- One row per TCC or saga with its whole durable state, so that every move is one fenced write of one row.
+create table saga_instance (
+  id text primary key,
+  definition text not null,
+  version integer not null,
+  -- The graph of a saga's steps when it began; empty for a TCC.
+  shape text not null,
+  status text not null check (status in (
+    'trying', 'confirming', 'cancelling', 'confirmed', 'cancelled',
+    'running', 'compensating', 'stuck', 'completed', 'compensated'
+  )),
+  -- Why it turned back, such as 'refused' or 'deadline'.
+  reason text,
+  -- json, not jsonb: kept as it was given, and \\u0000 is allowed.
+  input json not null,
+  -- What is known of the branches of a TCC, or the steps of a saga.
+  state json not null,
+  -- The last error of the instance as a whole, such as that of a hook.
+  error text,
+  dedupe_key text,
+  deadline_ms double precision not null,
+  -- Null until the first claim, where the instance began in a transaction of the caller's: only then it is committed.
+  deadline_at timestamptz,
+  -- From when on any coordinator may take it: the due time of its next attempt, or while one works on it the end of
+  -- that lease.
+  next_run_at timestamptz not null,
+  lease_owner text,
+  -- Counts claims. Every write names it, so that a coordinator that lost its lease changes nothing.
+  fence bigint not null,
+  -- Rounds begun in the present phase.
+  attempts integer not null,
+  -- Signals and orders from outside, each a line of JSON, and their number. No write of a coordinator touches them.
+  mail text not null default '',
+  mail_count integer not null default 0,
+  created_at timestamptz not null default clock_timestamp(),
+  decided_at timestamptz,
+  ended_at timestamptz,
+  constraint saga_instance_dedupe unique (definition, dedupe_key)
+);
+
+create index saga_instance_due on saga_instance (next_run_at) where ended_at is null;
+create index saga_instance_ended on saga_instance (ended_at) where ended_at is not null;`,
+  'saga-1.sqlite': `-- As in PostgreSQL; see there. Times are milliseconds since 1970 in the database's clock.
+create table saga_instance (
+  id text primary key,
+  definition text not null,
+  version integer not null,
+  shape text not null,
+  status text not null,
+  reason text,
+  input text not null,
+  state text not null,
+  error text,
+  dedupe_key text,
+  limit_ms integer not null,
+  deadline_ms integer,
+  next_run_ms integer not null,
+  lease_owner text,
+  fence integer not null,
+  attempts integer not null,
+  mail text not null default '',
+  mail_count integer not null default 0,
+  created_ms integer not null,
+  ended_ms integer,
+  unique (definition, dedupe_key)
+);
+
+create index saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
+create index saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (

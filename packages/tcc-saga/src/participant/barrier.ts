@@ -88,7 +88,7 @@ export async function barrier<T>(
 export async function pruneBarrier(db: SqlConnection<Dialect>, options: PruneOptions): Promise<number> {
   const { dialect } = connectionOption('db', db, ...DIALECTS);
   return pruneInBatches(options, async (olderThanMs, batchSize) => {
-    const text = sql[`barrier-prune-${dialect}`].replace('{limit}', String(batchSize));
+    const text = sql[`barrier-prune.${dialect}`].replace('{limit}', String(batchSize));
     return (await ours(db).query(text, [olderThanMs])).rowCount;
   });
 }
@@ -104,11 +104,11 @@ async function enter(tx: SqlConnection<Dialect>, { gid, branch, op, seq }: Key):
       : rows.flatMap((row) => [gid, branch, row, seq, op]);
   if (tx.dialect === 'postgres') {
     const entered = await withSchema('barrierSchema', () =>
-      ours(tx).query(sql['barrier-enter-postgres'], values),
+      ours(tx).query(sql['barrier-enter.postgres'], values),
     );
     return entered.rows.length;
   }
-  const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}-${tx.dialect}`];
+  const text = sql[`barrier-enter${rows.length === 1 ? '' : '-two'}.${tx.dialect}`];
   return (await withSchema('barrierSchema', () => ours(tx).query(text, values))).rowCount;
 }
 
@@ -117,7 +117,7 @@ async function readFirst(
   { gid, branch, op, seq }: Key,
 ): Promise<{ readonly reason: string; readonly result: unknown }> {
   const { rows } = await ours(tx).query<{ reason: string; result: string | null }>(
-    sql[`barrier-read-${tx.dialect}`],
+    sql[`barrier-read.${tx.dialect}`],
     [gid, branch, op, seq],
   );
   const first = rows[0];
@@ -132,13 +132,13 @@ async function execute<T>(tx: SqlConnection<Dialect>, key: Key, work: () => T | 
     const result = await work();
     if (result !== undefined) {
       const text = codec.stringify(`the result of the ${op} of branch ${branch}`, result, MAX_JSON_BYTES);
-      await ours(tx).query(sql[`barrier-keep-${tx.dialect}`], [text, gid, branch, op, seq]);
+      await ours(tx).query(sql[`barrier-keep.${tx.dialect}`], [text, gid, branch, op, seq]);
     }
     return result;
   } catch (error) {
     // A caller that catches this and commits all the same must not leave a row that says the work was done.
     await ours(tx)
-      .query(sql[`barrier-leave-${tx.dialect}`], [gid, branch, op, seq])
+      .query(sql[`barrier-leave.${tx.dialect}`], [gid, branch, op, seq])
       .catch(() => undefined);
     throw error;
   }
