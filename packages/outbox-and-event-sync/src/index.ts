@@ -20,7 +20,13 @@ export type { Subscription } from './brokers/subscription.js';
 export { type LeaseRecord, TopicLeases } from './brokers/topic-leases.js';
 export { type CloudEvent, toCloudEvent } from './cloud-event.js';
 export type { PublishOutcome } from './core/delivery.js';
-export { type DeadMessage, discardDead, listDead, type ListDeadOptions, redrive } from './admin/dead-letters.js';
+export {
+  type DeadMessage,
+  discardDead,
+  listDead,
+  type ListDeadOptions,
+  redrive,
+} from './admin/dead-letters.js';
 export {
   InvalidMessageError,
   InvalidOutcomeError,

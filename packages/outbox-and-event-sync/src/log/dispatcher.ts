@@ -16,7 +16,13 @@ import { InFlight } from '../core/delivery.js';
 import { Courier } from '../relay/courier.js';
 import type { Message } from '../message.js';
 import type { RelaySettings } from '../relay/relay-options.js';
-import { type Failure, type Fetched, type Judged, type Settlement, sortVerdicts } from '../relay/relay-store.js';
+import {
+  type Failure,
+  type Fetched,
+  type Judged,
+  type Settlement,
+  sortVerdicts,
+} from '../relay/relay-store.js';
 import { decodeRecord, type TextReader } from './record.js';
 
 /** The settings of a log relay. */
