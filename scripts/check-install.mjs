@@ -116,7 +116,8 @@ async function useBundle(project) {
   await runSnippets(project, snippets);
   await inside(project, ['node_modules/.bin/quorate', '--version']);
   const entries = readdirSync(join(project, 'node_modules/quorate/dist/subpaths'))
-    .filter((file) => file.endsWith('.js'))
+    // The API of OpenTelemetry is the one peer that a root entry needs.
+    .filter((file) => file.endsWith('.js') && file !== 'opentelemetry.js')
     .map((file) => `quorate/${file.slice(0, -'.js'.length)}`);
   const program = ['quorate', ...entries]
     .map((entry, at) => `export * as entry${at} from '${entry}';\n`)
