@@ -6,7 +6,7 @@
 // `npm run embed` writes; `npm run embed -- --check` fails when something is stale.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 
 const root = join(import.meta.dirname, '..');
 const check = process.argv.includes('--check');
@@ -44,8 +44,10 @@ for (const name of readdirSync(join(root, 'packages'))) {
 
 for (const place of ['packages', 'examples'].filter((one) => existsSync(join(root, one)))) {
   for (const name of readdirSync(join(root, place))) {
-    for (const kind of ['sql', 'lua', 'web']) {
-      const folder = join(root, place, name, 'src', kind);
+    // The brokers have a module of their own, so that their entry points do not carry the statements of the outbox.
+    for (const path of ['sql', 'lua', 'web', 'brokers/sql']) {
+      const kind = basename(path);
+      const folder = join(root, place, name, 'src', path);
       if (!existsSync(folder)) continue;
       const files = readdirSync(folder)
         .filter((file) => kind === 'web' || file.endsWith(`.${kind}`))
@@ -55,8 +57,8 @@ for (const place of ['packages', 'examples'].filter((one) => existsSync(join(roo
         const escaped = text.replaceAll('\\', '\\\\').replaceAll('`', '\\`').replaceAll('${', '\\${');
         return `  '${kind === 'web' ? file : file.slice(0, -kind.length - 1)}': \`${escaped}\`,\n`;
       });
-      const module = `// Written by \`npm run embed\` from src/${kind}/. Edit those files.\nexport const ${kind} = {\n${entries.join('')}} as const;\n`;
-      keep(`${place}/${name}/src/${kind}.gen.ts`, module, `${files.length} files`);
+      const module = `// Written by \`npm run embed\` from src/${path}/. Edit those files.\nexport const ${kind} = {\n${entries.join('')}} as const;\n`;
+      keep(`${place}/${name}/src/${path}.gen.ts`, module, `${files.length} files`);
     }
   }
 }

@@ -22,7 +22,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
-import { sql } from '../sql.gen.js';
+import { sql } from './sql.gen.js';
 import { headersOf } from './headers.js';
 import { timeoutOption } from './timeout.js';
 
