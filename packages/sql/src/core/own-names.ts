@@ -42,7 +42,7 @@ export function schemaOption(schema: unknown): string | undefined {
   throw new InvalidOptionError(
     'schema',
     schema,
-    'a name of at most 30 lower-case letters, digits and underscores, such as "billing", that begins neither with pg_ nor sqlite_',
+    'a name of at most 30 lower-case letters, digits and underscores, such as "billing", that begins with a letter, but not with pg_ or sqlite_',
   );
 }
 
