@@ -6,7 +6,7 @@ import {
   createRelay,
   type Handlers,
   type Message,
-  type Relay,
+  type TableRelay,
 } from '@quorate/outbox-and-event-sync';
 import type { SqlTransaction } from '@quorate/sql';
 import { hashKey, toRow } from '../src/message.js';
@@ -73,6 +73,6 @@ describe('known topics', () => {
         db: {} as never,
         publish: { anything: ({ payload }) => expectTypeOf(payload).toBeUnknown() },
       });
-    expectTypeOf(relay).returns.toEqualTypeOf<Relay>();
+    expectTypeOf(relay).returns.toEqualTypeOf<TableRelay>();
   });
 });

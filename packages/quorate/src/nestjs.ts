@@ -27,6 +27,7 @@ type AsyncOptions = Parameters<typeof QuorateModule.forRootAsync>[0];
 
 /** Options of {@link quorateModule} that come from other providers, such as a ConfigService. */
 export interface QuorateModuleFactory extends Pick<AsyncOptions, 'imports' | 'inject'> {
+  /** Makes the options from the providers that `inject` names. */
   readonly useFactory: (...injected: never[]) => QuorateModuleOptions | Promise<QuorateModuleOptions>;
 }
 

@@ -10,6 +10,7 @@ import { Schedule } from './jobs.js';
 
 /** A database of `better-sqlite3` or `node:sqlite`. */
 export interface TestSqlite extends SqliteClient {
+  /** Defines a function of SQL; the test clock replaces that of the database with it. */
   function(
     name: string,
     options: { readonly varargs: boolean },
