@@ -19,7 +19,8 @@ const capital = (text) => text.replace(/^(?!postgres|mysql|absurd)[a-z]/, (lette
 /** A cell such as `788k (0.97)` has its ratio in parentheses. */
 const ratioIn = (cell) => /\((.+)\)/.exec(cell)?.[1] ?? cell;
 
-const headlines = HEADLINES.map((headline, at) => {
+const measured = HEADLINES.filter(({ subject }) => subjects.some(({ name }) => name === subject));
+const headlines = measured.map((headline, at) => {
   const { commit, findings } = readJson(`benchmarks/${headline.subject}.json`);
   const { title, rows } = findings.find((finding) => headline.table.test(finding.title)) ?? {};
   const cell = rows?.[headline.row]?.[headline.column];
@@ -64,14 +65,15 @@ for (const { rows, row, column, chart } of headlines) {
   const bars = Object.entries(rows).map(([name, cells]) => [name, ratioIn(cells[column])]);
   await writeGenerated(join(root, chart), barChart(bars, row));
 }
-await writeTable(
-  join(root, 'README.md'),
-  'figures',
-  ['The rate of', 'Against', 'Ratio', 'Commit'],
-  headlines.map(({ subject, what, against, ratio, commit }) => [
-    `[${what}](BENCHMARKS.md#${subject})`,
-    against,
-    ratio,
-    commit,
-  ]),
-);
+if (headlines.length > 0)
+  await writeTable(
+    join(root, 'README.md'),
+    'figures',
+    ['The rate of', 'Against', 'Ratio', 'Commit'],
+    headlines.map(({ subject, what, against, ratio, commit }) => [
+      `[${what}](BENCHMARKS.md#${subject})`,
+      against,
+      ratio,
+      commit,
+    ]),
+  );
