@@ -37,6 +37,7 @@ if (chosen === '') {
     const without = all.filter(({ parts, backend }) => !parts.includes('Relay') && backend !== 'zeromq');
     expect(missingRows(without)).toEqual([
       'outbox-and-event-sync.api.txt: the type Relay',
+      'outbox-and-event-sync.api.txt: the type TableRelay',
       'transport.api.txt: the backend zeromq',
     ]);
   });
