@@ -4,7 +4,7 @@ import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { Coordinator } from '@quorate/tcc-saga';
 
-/** What the module uses of the result of `quorate()`. */
+/** The members of the result of `quorate()` that the module uses. */
 export interface JoinedParts {
   readonly db: SqlDatabase<Dialect>;
   readonly locks: Locks;

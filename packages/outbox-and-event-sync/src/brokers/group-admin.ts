@@ -55,7 +55,7 @@ export interface GroupAdmin<T extends object = Topics> {
   readonly remove: (topics: readonly (keyof T & string)[]) => Promise<void>;
 }
 
-/** What the operations need of their broker. */
+/** The parts of a broker that the operations need. */
 interface Owner {
   readonly checkOpen: () => void;
   /** The topics of the broker's own subscriptions of the group. */

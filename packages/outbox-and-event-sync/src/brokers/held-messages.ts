@@ -7,7 +7,7 @@ interface Lane {
   bytes: number;
 }
 
-/** What a waiting message costs besides its own bytes, roughly: its promises and the client's objects. */
+/** The rough overhead of a waiting message: its promises and the client's objects. */
 const OVERHEAD_BYTES = 2_048;
 
 /**

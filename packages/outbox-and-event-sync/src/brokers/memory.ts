@@ -128,7 +128,7 @@ class MemoryConsumer implements DriverConsumer {
     }
   }
 
-  /** What nobody holds, and is this member's to take. */
+  /** The free leases that this member should take. */
   #available(most: number): Entry[] {
     const { topics, ordered, blockedKeys } = this.request;
     const receivers = new Map(

@@ -46,7 +46,7 @@ if routed + #found > 0 then return { found, '' } end
 local last = redis.call('xrevrange', stream, '+', '-', 'COUNT', 1)[1]
 return { found, last and last[1] or '0-0' }`);
 
-/** What one reading of a member's partitions has brought. */
+/** The result of one read of a member's partitions. */
 interface ShareOfStream {
   readonly found: readonly (readonly [partition: number, entries: readonly Entry[]])[];
   /** If there is nothing more to do: the id after which a new entry may concern this member. */

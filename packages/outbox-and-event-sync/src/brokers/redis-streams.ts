@@ -1,4 +1,4 @@
-// What is done to a stream and its groups without being a member.
+// Operations on a stream and its groups that need no membership.
 import { describeError } from '@quorate/runtime';
 import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
 import type { BrokerRecord } from '@quorate/outbox-and-event-sync';
