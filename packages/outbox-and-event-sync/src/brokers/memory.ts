@@ -128,7 +128,7 @@ class MemoryConsumer implements DriverConsumer {
     }
   }
 
-  /** The free leases that this member should take. */
+  /** The messages that nobody holds and that this member may take. */
   #available(most: number): Entry[] {
     const { topics, ordered, blockedKeys } = this.request;
     const receivers = new Map(
