@@ -2,6 +2,14 @@ export { isolated, service } from './api.js';
 export { chromiumPath } from './chromium-path.js';
 export { compiled } from './compiled.js';
 export { condaPrograms } from './conda.js';
+export {
+  type Counted,
+  countedMysql,
+  countedPostgres,
+  countedRedis,
+  countedSqlite,
+  elementsVisited,
+} from './counted-reads.js';
 export { type CuttingRelay, cuttingRelay } from './cutting-relay.js';
 export type { ServiceName } from './descriptor.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
@@ -15,5 +23,6 @@ export {
   startRedisCluster,
   startRedisSentinel,
 } from './redis-topologies.js';
+export { type CountingRelay, countingRelay, delayingRelay, type TcpRelay } from './round-trips.js';
 export { ServiceUnavailableError } from './source.js';
 export { startStandby } from './standby.js';
