@@ -201,8 +201,14 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     await db.query('create table hooked (n integer)');
     const transactions = new Set<unknown>();
     let broken = false;
+    // Three steps return in one turn of the event loop, so that their sagas end at the same time.
+    const waiting: (() => void)[] = [];
+    const meet = () =>
+      new Promise<void>((resolve) => {
+        if (waiting.push(resolve) === 3) for (const release of waiting.splice(0)) release();
+      });
     const order = saga<number>(uniqueId('order'))
-      .step('a', { run: () => 1, compensate: 'none' })
+      .step('a', { run: meet, compensate: 'none', timeoutMs: 600_000 })
       .onCompleted(async (tx, { input }) => {
         transactions.add(tx);
         await tx.query(`insert into hooked values (${String(input)})`);
