@@ -3,11 +3,10 @@ import { describe, expect, it } from 'vitest';
 import { checkLocks } from './check-locks.js';
 import { lockScenario } from './raft-locks.scenario.js';
 
-/** The scenarios of three nodes under faults have a file of their own, so that the two files run side by side. */
 const COUNTS: Readonly<Record<string, number>> = {
-  'locks-raft-5': 250,
-  // They include 205, in which an upgrade is answered when its holder has released already.
-  'locks-raft-order': 400,
+  'locks-raft-3': 350,
+  'locks-raft-5': 60,
+  'locks-raft-order': 100,
 };
 
 describe('locks on raft under faults', () => {

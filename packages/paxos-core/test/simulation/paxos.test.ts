@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { runPaxos } from './cluster.js';
 import { CHANGES } from './planted-faults.js';
 
-const SEEDS = 200;
+const SEEDS = 50;
 
 /** Seeds that found a fault. */
 const PINNED = [

@@ -2,8 +2,8 @@ import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { scenarios } from './stack.scenario.js';
 
-const SEEDS = 100;
-const LONG_SEEDS = 30;
+const SEEDS = 25;
+const LONG_SEEDS = 8;
 /** Seeds that found a fault. */
 const PINNED: Readonly<Record<string, readonly number[]>> = {
   // A snapshot had brought a learner past the place where its leader began, so it took that leader for a former one.

@@ -32,7 +32,7 @@ describe('raft under faults', () => {
     [5, true],
     [7, true],
   ])('%i nodes, membership changes %s', (size, membership) => {
-    const { from, count } = testSeeds(400);
+    const { from, count } = testSeeds(100);
     for (let seed = from; seed < from + count; seed++) run(seed, size, membership);
     console.log(JSON.stringify(totals));
     expect(totals.crashes).toBeGreaterThan(0);

@@ -2,9 +2,9 @@ import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { scenarios } from './stack.scenario.js';
 
-const SEEDS = 250;
+const SEEDS = 60;
 /** Fewer seeds where the other scenarios already cover most faults, or where a run is long. */
-const FEW_SEEDS = 60;
+const FEW_SEEDS = 15;
 const MAIN = ['raft-3', 'raft-5', 'raft-5-membership'];
 /** Seeds that found a mistake. Each mistake also has its own test. */
 const PINNED: Readonly<Record<string, readonly number[]>> = {

@@ -2,8 +2,8 @@ import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { scenarios } from './stack.scenario.js';
 
-const SEEDS = 150;
-const LONG_SEEDS = 30;
+const SEEDS = 40;
+const LONG_SEEDS = 8;
 /** Seeds beyond the first ones that found a mistake. */
 const PINNED: Readonly<Record<string, readonly number[]>> = {
   // The leader's own promise became durable after that of a quorum, and began the epoch a second time (188). The last

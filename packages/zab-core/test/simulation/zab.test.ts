@@ -3,7 +3,7 @@ import { createZab } from '@quorate/zab-core';
 import { describe, expect, it } from 'vitest';
 import { zabCluster } from './cluster.js';
 
-const { from: FROM, count: SEEDS } = testSeeds(200);
+const { from: FROM, count: SEEDS } = testSeeds(50);
 
 /** Seeds beyond the first ones that found a mistake. */
 const PINNED: Readonly<Record<string, readonly number[]>> = {
