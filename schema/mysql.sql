@@ -56,6 +56,7 @@ create table outbox_key_block (
   key varbinary(255) not null,
   until bigint not null,
   reason text character set utf8mb4 not null,
+  key outbox_key_block_until (partition, until),
   primary key (partition, topic, key)
 ) engine = InnoDB;
 

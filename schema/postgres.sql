@@ -84,6 +84,7 @@ create table outbox_key_block (
   reason text not null,
   constraint outbox_key_block_pkey PRIMARY KEY (partition, topic, key)
 );
+CREATE INDEX outbox_key_block_until ON outbox_key_block USING btree (partition, until);
 
 create table outbox_message (
   partition integer not null,
@@ -153,7 +154,7 @@ create table outbox_scheduled (
   deliver_at timestamp with time zone not null,
   constraint outbox_scheduled_pkey PRIMARY KEY (seq)
 );
-CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at);
+CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at, seq);
 
 create table outbox_settings (
   singleton boolean not null default true,
@@ -431,24 +432,34 @@ $function$;
 CREATE OR REPLACE FUNCTION outbox_deliver_due(wanted integer[])
  RETURNS double precision
  LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
 AS $function$
 declare
+  present timestamptz := clock_timestamp();
   next_at timestamptz;
+  ready integer[];
 begin
-  select min(s.deliver_at) into next_at
+  select min(s.deliver_at), array_agg(p.partition order by p.partition) filter (where s.deliver_at <= present)
+  into next_at, ready
   from unnest(wanted) as p (partition)
   cross join lateral (
     select deliver_at from outbox_scheduled as s where s.partition = p.partition order by s.deliver_at limit 1
   ) as s;
-  if next_at is null or next_at > clock_timestamp() then
-    return extract(epoch from next_at - clock_timestamp())::float8 * 1000;
+  if ready is null then
+    return extract(epoch from next_at - present)::float8 * 1000;
   end if;
   with due as (
-    delete from outbox_scheduled where seq in (
-      select seq from outbox_scheduled
-      where partition = any (wanted) and deliver_at <= clock_timestamp()
-      order by deliver_at, seq limit 1000 for update
-    )
+    delete from outbox_scheduled where seq = any (array(
+      select s.seq
+      from unnest(ready) as p (partition)
+      cross join lateral (
+        select seq from outbox_scheduled as s
+        where s.partition = p.partition and s.deliver_at <= present
+        order by s.deliver_at, s.seq limit 1 + 999 / cardinality(ready) for update
+      ) as s
+    ))
     returning *
   )
   insert into outbox_message (partition, priority, key_hash, id, topic, key, payload, headers, created_at)

@@ -58,6 +58,7 @@ CREATE TABLE outbox_key_block (
   reason text not null,
   primary key (partition, topic, key)
 ) without rowid;
+CREATE INDEX outbox_key_block_until on outbox_key_block (partition, until);
 
 CREATE TABLE outbox_message (
   seq integer primary key autoincrement,

@@ -1,6 +1,11 @@
 // Counts the round trips of each main operation between the driver and the server. The test and the benchmark share it.
 import assert from 'node:assert/strict';
-import { createTransactionManager, decisionSchema, sqlDecisions, sqlParticipant } from '@quorate/atomic-commit';
+import {
+  createTransactionManager,
+  decisionSchema,
+  sqlDecisions,
+  sqlParticipant,
+} from '@quorate/atomic-commit';
 import { createLocks } from '@quorate/distributed-lock';
 import * as mysqlLocks from '@quorate/distributed-lock/mysql';
 import * as postgresLocks from '@quorate/distributed-lock/postgres';
@@ -13,7 +18,13 @@ import {
   outboxSchema,
 } from '@quorate/outbox-and-event-sync';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { type Dialect, migrate, type ServerDialect, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
+import {
+  type Dialect,
+  migrate,
+  type ServerDialect,
+  type SqlDatabase,
+  type SqlTransaction,
+} from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { barrierSchema, createCoordinator, participant, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { countingRelay, freshDatabase } from '@quorate/testing';
@@ -90,7 +101,9 @@ export async function roundTripsOn(dialect: ServerDialect): Promise<Record<strin
     db.transaction((tx) => batch.once(tx, range(0, 100).map(unused), () => insert(tx))),
   );
   const step = participant<unknown, unknown, Dialect>(db, { run: (tx, { input }) => insert(tx, input) });
-  await withAndWithout('as a participant', (gid, input) => step({ gid, branch: 'b', op: 'run', input, outputs: {} }));
+  await withAndWithout('as a participant', (gid, input) =>
+    step({ gid, branch: 'b', op: 'run', input, outputs: {} }),
+  );
 
   {
     await using locks = createLocks(leaseRowBackend(db, { runtime }), { runtime });
@@ -111,7 +124,12 @@ export async function roundTripsOn(dialect: ServerDialect): Promise<Record<strin
     const [a, b] = [sqlParticipant('a', first.db), sqlParticipant('b', second.db)];
     // Servers list the prepared transactions of all their databases.
     const name = `trips-${process.pid}`;
-    await using manager = createTransactionManager({ name, participants: [a, b], decisions: sqlDecisions(db), runtime });
+    await using manager = createTransactionManager({
+      name,
+      participants: [a, b],
+      decisions: sqlDecisions(db),
+      runtime,
+    });
     await manager.recover();
     await count(
       'two-phase commit over two databases',

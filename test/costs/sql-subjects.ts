@@ -22,7 +22,16 @@ import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { NOW_MS } from '@quorate/sql/internal';
-import { barrier, barrierSchema, createCoordinator, pruneBarrier, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import {
+  barrier,
+  barrierSchema,
+  createCoordinator,
+  pruneBarrier,
+  saga,
+  tccSagaSchema,
+} from '@quorate/tcc-saga';
+import { PlainRelayStore } from '../../packages/outbox-and-event-sync/src/relay/plain-relay-store.js';
+import { PostgresRelayStore } from '../../packages/outbox-and-event-sync/src/relay/postgres-relay-store.js';
 import { type SqlStage, type Subject, unused } from './growth.js';
 import { configOperations, replicaSubject } from './store-subjects.js';
 
@@ -34,6 +43,21 @@ const NOTHING_OLD = { olderThanMs: DAY_MS };
 /** A time in the outbox's tables, so many days from now. */
 const inDays = (dialect: Dialect, days: number) =>
   dialect === 'postgres' ? `now() + interval '${days} days'` : `${NOW_MS[dialect]} + ${days * DAY_MS}`;
+
+/** For the steps that a relay takes as time passes. */
+function relayStore(db: SqlDatabase<Dialect>) {
+  const options = {
+    runtime,
+    owner: 'o',
+    leaseMs: DAY_MS,
+    keepPublishedMs: 0,
+    listener: undefined,
+    topics: () => null,
+  };
+  return db.dialect === 'postgres'
+    ? new PostgresRelayStore({ ...options, db: db as SqlDatabase<'postgres'> })
+    : new PlainRelayStore({ ...options, db });
+}
 
 async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
   await migrate(db, outboxSchema);
@@ -47,6 +71,13 @@ async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
     const options = { runtime, keepPublishedMs: DAY_MS, maxAttempts: 1 };
     await using relay = createRelay({ db, ...options, onError() {}, publish: { t: handler } });
     await relay.drain();
+  };
+  const heartbeat = async () => {
+    const store = relayStore(db);
+    const { signal } = new AbortController();
+    const leases = await store.acquire(16, new Map(), signal);
+    assert.equal((await store.heartbeat(leases, signal)).held.length, 16);
+    await store.leave(leases);
   };
   const bury = async () => {
     const ids = await publish();
@@ -68,6 +99,7 @@ async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
       'publish, numbered': () => publish(numbered),
       'publish for later': () => publish(plain, { deliverAt: new Date('2100-01-01') }),
       'a relay starts, publishes and leaves': () => publish().then(() => drain()),
+      'a relay renews its leases': heartbeat,
       'a relay delivers a message that is due': () => publish(plain, { deliverAt: 1 }).then(() => drain()),
       'a message dies, and discardDead': async () => assert.equal(await discardDead(db, await bury()), 1),
       'a message dies, and redrive': async () => assert.equal(await redrive(db, await bury()), 1),
@@ -85,10 +117,32 @@ async function outbox({ db, inserting }: SqlStage): Promise<Subject> {
   };
 }
 
+/** All of them are due at the same moment. */
+async function dueMessages({ db, inserting }: SqlStage): Promise<Subject> {
+  await migrate(db, outboxSchema);
+  const past = inDays(db.dialect, -1);
+  const due = inserting(
+    `insert into outbox_scheduled (id, topic, \`key\`, payload, headers, \`partition\`, key_hash, created_at, deliver_at)
+     select concat('m', n), 't', 'k', '1', '{}', n % 2, n % 2, ${past}, ${past}`,
+  );
+  return {
+    // The first call, which is not counted, takes a batch too.
+    grow: (from, to) => due(from, to).then(() => (from === 0 ? due(from, to) : undefined)),
+    flat: {
+      'a relay moves 1,000 of them': async () => assert.equal(await relayStore(db).deliverDue([0, 1, 2]), 0),
+    },
+  };
+}
+
 async function inbox({ db, inserting }: SqlStage): Promise<Subject> {
   await migrate(db, inboxSchema);
   const [one, batch] = [createInbox({ consumer: 'c0' }), createBatchInbox({ consumer: 'c0' })];
-  const numbered = () => ({ id: unused(), topic: 't', key: 'k', headers: { 'key-sequence': `${unused()}:1` } });
+  const numbered = () => ({
+    id: unused(),
+    topic: 't',
+    key: 'k',
+    headers: { 'key-sequence': `${unused()}:1` },
+  });
   return {
     grow: inserting(
       `insert into inbox_seen (consumer, message_id) select concat('c', n % 2), concat('m', n)`,
@@ -110,7 +164,15 @@ async function queue({ db, inserting }: SqlStage): Promise<Subject> {
   const pass = (group: string) => async () => {
     await using broker = open();
     await broker.declare([group], group);
-    const message = { id: unused(), topic: group, key: 'k', payload: 1, headers: {}, createdAt: 0, attempts: 0 };
+    const message = {
+      id: unused(),
+      topic: group,
+      key: 'k',
+      payload: 1,
+      headers: {},
+      createdAt: 0,
+      attempts: 0,
+    };
     assert.deepEqual(await broker.publish([message], new AbortController().signal), ['published']);
     const handled = deferred();
     await broker.subscribe([group], group, () => handled.resolve());
@@ -200,10 +262,9 @@ async function decisions({ db, inserting }: SqlStage): Promise<Subject> {
   const log = sqlDecisions(db as SqlDatabase);
   const now = db.dialect === 'postgres' ? 'now()' : 'utc_timestamp()';
   return {
-    // One half is our history, and the other is open decisions of another coordinator.
     grow: inserting(
       `insert into tx_decision (id, outcome, receipts, completed_at)
-       select concat('quorate/c', n % 2, '/', n), 'commit', '{}', case when n % 2 = 0 then ${now} end`,
+       select concat('quorate/c', n % 2, '/', n), 'commit', '{}', ${now}`,
     ),
     flat: {
       'decide, find and complete': async (id = `quorate/c0/${unused()}`) => {
@@ -214,6 +275,20 @@ async function decisions({ db, inserting }: SqlStage): Promise<Subject> {
       'a round of recovery': () => log.unfinished('quorate/c0/'),
       prune: () => log.prune(NOTHING_OLD),
     },
+  };
+}
+
+async function openDecisions({ db, inserting }: SqlStage): Promise<Subject> {
+  await migrate(db, decisionSchema);
+  const log = sqlDecisions(db as SqlDatabase);
+  const round = { 'a round of recovery': () => log.unfinished('quorate/c0/') };
+  const find = () => log.find('quorate/c0/0');
+  return {
+    grow: inserting(
+      `insert into tx_decision (id, outcome, receipts) select concat('quorate/c2/', n), 'commit', '{}'`,
+    ),
+    // PostgreSQL expects open decisions among our history too, and may prefer to read all open ones.
+    ...(db.dialect === 'postgres' ? { flat: { find }, linear: round } : { flat: { find, ...round } }),
   };
 }
 
@@ -242,11 +317,19 @@ async function replica({ db, inserting }: SqlStage): Promise<Subject> {
   };
 }
 
-const everywhere = { outbox, inbox, sagas, barriers, 'replica store': replica };
+const everywhere = {
+  outbox,
+  'outbox, a backlog of due messages': dueMessages,
+  inbox,
+  sagas,
+  barriers,
+  'replica store': replica,
+};
+const onServers = { ...everywhere, decisions, 'decisions, open ones of another coordinator': openDecisions };
 
 /** The subjects of each dialect. They can share a database. */
 export const SQL_SUBJECTS: Record<Dialect, Record<string, (stage: SqlStage) => Promise<Subject>>> = {
-  postgres: { ...everywhere, decisions, queue, config },
-  mysql: { ...everywhere, decisions },
+  postgres: { ...onServers, queue, config },
+  mysql: onServers,
   sqlite: everywhere,
 };

@@ -11,7 +11,7 @@ import { type Subject, unused } from './growth.js';
 
 export const range = (from: number, to: number) => Array.from({ length: to - from }, (_, at) => from + at);
 
-export function configOperations(backend: Backend): Subject['flat'] {
+export function configOperations(backend: Backend) {
   let revision = 0;
   return {
     async publish() {
@@ -34,9 +34,14 @@ export function replicaSubject(store: ReplicaStore): Subject {
   const head = { epoch: 1, notes: '' };
   let last = 0;
   const append = async (keys: readonly string[]) => {
-    const entries = keys.map(
-      (key, at): Entry => ({ seq: last + at + 1, epoch: 1, atMs: 0, hash: 'ab', key, value: new Uint8Array(8) }),
-    );
+    const entries = keys.map((key, at): Entry => ({
+      seq: last + at + 1,
+      epoch: 1,
+      atMs: 0,
+      hash: 'ab',
+      key,
+      value: key === 'gone' ? undefined : new Uint8Array(8),
+    }));
     await store.append(head, last, entries);
     last += keys.length;
   };
@@ -52,7 +57,7 @@ export function replicaSubject(store: ReplicaStore): Subject {
         await store.truncate(head, last, --last);
       },
       'append and compact': async (before = last) => {
-        await append(['k2', 'k2', 'k3']);
+        await append(['k2', 'k2', 'gone', 'k3']);
         await store.compact(last - 1, last - 1, { to: before, reap: before });
       },
     },
@@ -63,12 +68,16 @@ export function replicaSubject(store: ReplicaStore): Subject {
 export const REDIS_SUBJECTS: Record<string, (client: Redis, prefix: string) => Subject> = {
   config(client, prefix) {
     const backend = redisBackend(client, { prefix });
+    const { get, ...flat } = configOperations(backend);
     return {
       async grow(from, to) {
         for (let at = from; at < to; at += 100)
-          await backend.publish(range(at, at + 100).map((n) => ({ key: `other/${n}`, value: 'v', ttlMs: 3_600_000 })));
+          await backend.publish(
+            range(at, at + 100).map((n) => ({ key: `other/${n}`, value: 'v', ttlMs: 3_600_000 })),
+          );
       },
-      flat: configOperations(backend),
+      flat,
+      linear: { get },
     };
   },
   'replica store': (client, prefix) => replicaSubject(redisStore(client, { prefix })),
@@ -79,7 +88,8 @@ export const REDIS_SUBJECTS: Record<string, (client: Redis, prefix: string) => S
       grow: (from, to) => client.hset(`${prefix}:c:series`, ...range(from, to).flatMap((n) => [`s${n}`, 1])),
       flat: {
         once: () => inbox.once({ id: unused(), topic: 't', key: 'k', headers: headers() }, () => 1),
-        try: () => redisBarrier(client, { gid: unused(), branch: 'b', op: 'try' }, { script: 'return 1', prefix }),
+        try: () =>
+          redisBarrier(client, { gid: unused(), branch: 'b', op: 'try' }, { script: 'return 1', prefix }),
       },
     };
   },

@@ -75,9 +75,7 @@ export class LogMachine implements StateMachine<LogCommit, LogQuery, LogAnswer> 
       case 'list':
         return {
           at,
-          items: [...items]
-            .filter(([key, { value }]) => value !== undefined && key.startsWith(query.prefix))
-            .sort(([one], [other]) => (one < other ? -1 : 1)),
+          items: this.#state.below(query.prefix).filter(([, { value }]) => value !== undefined),
           current: true,
         };
       case 'current':

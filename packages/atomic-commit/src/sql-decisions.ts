@@ -70,10 +70,16 @@ export class SqlDecisions implements DecisionLog {
   }
 
   async unfinished(prefix: string, options?: CallOptions): Promise<readonly Decision[]> {
-    const select =
-      `select id, receipts from tx_decision where completed_at is null and ` +
-      (this.#db.dialect === 'postgres' ? 'starts_with(id, $1)' : 'locate(?, id) = 1');
-    const rows = await rowsOf(this.#db, select, [prefix], options);
+    const open = 'select id, receipts from tx_decision where completed_at is null and';
+    // No byte of UTF-8 is as high as 0xff.
+    const rows = await (this.#db.dialect === 'postgres'
+      ? rowsOf(this.#db, `${open} starts_with(id, $1)`, [prefix], options)
+      : rowsOf(
+          this.#db,
+          `${open} id between ? and ?`,
+          [prefix, Buffer.from([...Buffer.from(prefix), 0xff])],
+          options,
+        ));
     return rows.map(({ id, receipts }) => ({
       id: String(id),
       receipts: (typeof receipts === 'string' ? JSON.parse(receipts) : receipts) as Decision['receipts'],

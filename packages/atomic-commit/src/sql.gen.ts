@@ -127,7 +127,7 @@ limit {limit}`,
   'prune.postgres': `delete from tx_decision
 where ctid = any (array(
   select ctid from tx_decision
-  where completed_at < clock_timestamp() - $1::float8 * interval '1 millisecond'
+  where completed_at < statement_timestamp() - $1::float8 * interval '1 millisecond'
   order by completed_at
   limit {limit}
 ))`,

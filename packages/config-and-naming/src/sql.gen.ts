@@ -5,7 +5,7 @@ select state.revision, state.history_after, change.revision as changed_at, chang
   change.expired::int as expired,
   (select mark from config_change where revision <= $1::bigint order by revision desc limit 1) as mark_after,
   (select mark from config_change order by revision desc limit 1) as mark_now,
-  (exists (select 1 from config_entry where expires_at <= clock_timestamp()))::int as has_expired
+  coalesce((select min(expires_at) from config_entry) <= statement_timestamp(), false)::int as has_expired
 from config_revision as state
 left join config_change as change
   on $1::bigint >= state.history_after and change.revision > $1::bigint and starts_with(change.key, $2::text)
@@ -48,7 +48,7 @@ left join config_entry as entry
 order by entry.key`,
   'expire.postgres': `-- Removes what has expired, under a new revision. Needs the lock on config_revision.
 with gone as (
-  delete from config_entry where expires_at <= clock_timestamp() returning key
+  delete from config_entry where expires_at <= statement_timestamp() returning key
 )
 insert into config_change (revision, key, value, expired) select $1::bigint, key, null, true from gone`,
   'write.postgres': `-- Writes the entries of a JSON array under a new revision. Needs the lock on config_revision.
@@ -62,9 +62,7 @@ with wanted as (
     set value = excluded.value, revision = excluded.revision, expires_at = excluded.expires_at
   returning key, value
 ), deleted as (
-  delete from config_entry using wanted
-  where config_entry.key = wanted.key and wanted.value is null
-  returning config_entry.key
+  delete from config_entry where key = any (array(select key from wanted where value is null)) returning key
 )
 insert into config_change (revision, key, value, expired)
 select $1::bigint, key, value, false from written

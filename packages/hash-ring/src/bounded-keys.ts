@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { KeyStack } from './core/key-stack.js';
 import { boundOf, loadFactorOption, totalWeight } from './partitioned.js';
 import type { Placement, PlacementNode } from '@quorate/hash-ring';
 
@@ -31,7 +32,9 @@ interface Bin {
   readonly node: PlacementNode;
   bound: number;
   /** Keys on this node. */
-  readonly keys: Set<string>;
+  readonly keys: KeyStack;
+  /** Those of them that prefer another node. */
+  readonly guests: KeyStack;
   /** Keys that prefer this node to their present one, in the order in which it rejected them. */
   readonly waiting: Set<string>;
 }
@@ -147,12 +150,14 @@ export class BoundedKeys {
     if (home === undefined) throw new Error('invariant: the bounds add up to at least the keys');
     for (const bin of passed) bin.waiting.add(key);
     home.keys.add(key);
+    if (passed.size > 0) home.guests.add(key);
     this.#assigned.set(key, { token, bin: home, passed });
   }
 
   /** Takes a key from its node and out of every queue. */
   #take(key: string, { bin, passed }: Assigned): void {
     bin.keys.delete(key);
+    bin.guests.delete(key);
     for (const preferred of passed) preferred.waiting.delete(key);
   }
 
@@ -183,9 +188,7 @@ export class BoundedKeys {
     const moved: KeyMove[] = [];
     for (const bin of this.#bins.values()) {
       while (bin.keys.size > bin.bound) {
-        const keys = [...bin.keys];
-        const guest = keys.findLast((one) => (this.#assigned.get(one)?.passed.size ?? 0) > 0);
-        const key = guest ?? keys.at(-1) ?? '';
+        const key = bin.guests.last ?? bin.keys.last ?? '';
         const assigned = this.#assigned.get(key);
         if (assigned === undefined) break;
         moved.push(this.#move(key, assigned));
@@ -216,7 +219,10 @@ function binsOf(placement: Placement): Map<string, Bin> {
   return new Map(
     placement.nodes
       .filter(({ weight }) => weight > 0)
-      .map((node) => [node.id, { node, bound: 0, keys: new Set(), waiting: new Set() }]),
+      .map((node) => [
+        node.id,
+        { node, bound: 0, keys: new KeyStack(), guests: new KeyStack(), waiting: new Set() },
+      ]),
   );
 }
 

@@ -97,6 +97,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-9.sqlite'],
         },
       },
+      {
+        id: 10,
+        name: 'due messages and ended blocks by index',
+        sql: {
+          postgres: sql['outbox-10.postgres'],
+          mysql: sql['outbox-10.mysql'],
+          sqlite: sql['outbox-10.sqlite'],
+        },
+      },
     ],
   };
 }

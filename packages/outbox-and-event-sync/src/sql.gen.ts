@@ -165,7 +165,7 @@ renewed as (
   returning p.partition
 ),
 unblocked as (
-  delete from outbox_key_block where partition = any ($3::integer[]) and until <= clock_timestamp()
+  delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
 )
 select json_build_object(
   'held', (select coalesce(json_agg(partition), '[]') from renewed),
@@ -244,7 +244,7 @@ limit {limit}`,
   'inbox-prune.postgres': `delete from inbox_seen
 where (consumer, message_id) in (
   select consumer, message_id from inbox_seen
-  where consumer = $1 and seen_at < clock_timestamp() - $2::float8 * interval '1 millisecond'
+  where consumer = $1 and seen_at < statement_timestamp() - $2::float8 * interval '1 millisecond'
   order by seen_at
   limit {limit}
   for update skip locked
@@ -261,10 +261,10 @@ insert into outbox_published (priority, id, topic, \`key\`, payload, headers, cr
 select priority, id, topic, \`key\`, payload, headers, created_at, {now}
 from {rows}
 order by seq`,
-  'list-dead.plain': `-- Parameters: topic twice, the place after which to begin as partition, partition, number, number, id.
+  'list-dead.plain': `-- Parameters: topic twice, then those of the place after which to begin.
 select \`partition\`, seq, id, topic, \`key\`, payload, headers, attempts, reason, created_at, died_at
 from outbox_dead
-where (? = '' or topic = ?) and (\`partition\` > ? or (\`partition\` = ? and (seq > ? or (seq = ? and id > ?))))
+where (? = '' or topic = ?) and {behind}
 order by \`partition\`, seq, id
 limit {limit}`,
   'list-dead.postgres': `-- Parameters: topic or null, the place after which to begin, the most rows.
@@ -276,6 +276,12 @@ where ($1::text is null or topic = $1) and (partition, seq, id) > ($2::integer, 
 -- A bare \`seq\` would name the text above, and put 10 before 9.
 order by partition, outbox_dead.seq, id
 limit $5`,
+  'next-due.plain': `-- For each partition, the milliseconds until its next scheduled message is due; null without any.
+select p.\`partition\`, (
+  select s.deliver_at from outbox_scheduled as s where s.\`partition\` = p.\`partition\` order by s.deliver_at limit 1
+) - {now} as next_ms
+from outbox_partition as p
+where p.\`partition\` in ({partitions})`,
   'outbox-1-earlier.postgres': `-- {partitions} is replaced by the number of partitions.
 create table outbox_settings (
   singleton boolean primary key default true check (singleton),
@@ -616,6 +622,56 @@ create table outbox_dead (
   primary key (partition, seq, id)
 );
 create index outbox_dead_id on outbox_dead (id)`,
+  'outbox-10.mysql': `-- See outbox-10.postgres.sql. Only MariaDB knows IF NOT EXISTS here.
+create index /*M! if not exists */ outbox_key_block_until on outbox_key_block (\`partition\`, until)`,
+  'outbox-10.postgres': `-- With \`seq\`, so that many messages that are due at the same time need no sorting.
+drop index outbox_scheduled_due;
+create index outbox_scheduled_due on outbox_scheduled (partition, deliver_at, seq);
+
+-- Heartbeats find the blocks that have ended without reading those of dead letters.
+create index outbox_key_block_until on outbox_key_block (partition, until);
+
+-- As in migration 3, but reads only the messages that it hands over. The partitions that have some share a batch of about 1000.
+create or replace function outbox_deliver_due(wanted integer[])
+returns float8
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set jit = off
+as $$
+declare
+  present timestamptz := clock_timestamp();
+  next_at timestamptz;
+  ready integer[];
+begin
+  select min(s.deliver_at), array_agg(p.partition order by p.partition) filter (where s.deliver_at <= present)
+  into next_at, ready
+  from unnest(wanted) as p (partition)
+  cross join lateral (
+    select deliver_at from outbox_scheduled as s where s.partition = p.partition order by s.deliver_at limit 1
+  ) as s;
+  if ready is null then
+    return extract(epoch from next_at - present)::float8 * 1000;
+  end if;
+  with due as (
+    delete from outbox_scheduled where seq = any (array(
+      select s.seq
+      from unnest(ready) as p (partition)
+      cross join lateral (
+        select seq from outbox_scheduled as s
+        where s.partition = p.partition and s.deliver_at <= present
+        order by s.deliver_at, s.seq limit 1 + 999 / cardinality(ready) for update
+      ) as s
+    ))
+    returning *
+  )
+  insert into outbox_message (partition, priority, key_hash, id, topic, key, payload, headers, created_at)
+  select partition, priority, key_hash, id, topic, key, payload, headers, created_at from due order by deliver_at, seq;
+  return 0;
+end
+$$`,
+  'outbox-10.sqlite': `-- See outbox-10.postgres.sql.
+create index outbox_key_block_until on outbox_key_block (partition, until)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

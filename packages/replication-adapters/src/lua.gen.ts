@@ -50,13 +50,18 @@ if ARGV[1] == 'at' then
   local seq = redis.call('ZREVRANGEBYSCORE', order, ARGV[2], '-inf', 'LIMIT', 0, 1)[1]
   return { seq and redis.call('HGET', bodies, seq) }
 end
-local page, bytes = {}, 0
-for _, seq in ipairs(redis.call('ZRANGEBYSCORE', order, '(' .. ARGV[2], '+inf', 'LIMIT', 0, 5000)) do
-  if #page > 0 and bytes >= tonumber(ARGV[3]) then break end
-  local body = redis.call('HGET', bodies, seq)
-  page[#page + 1] = body
-  bytes = bytes + #body
-end
+-- The places come in growing steps, so that a small page reads few.
+local page, bytes, after = {}, 0, ARGV[2]
+repeat
+  local step = math.min(16 + #page, 5000 - #page)
+  local places = redis.call('ZRANGEBYSCORE', order, '(' .. after, '+inf', 'LIMIT', 0, step)
+  for _, seq in ipairs(places) do
+    local body = redis.call('HGET', bodies, seq)
+    page[#page + 1] = body
+    bytes, after = bytes + #body, seq
+    if bytes >= tonumber(ARGV[3]) then return page end
+  end
+until #places < step or #page == 5000
 return page`,
   'store-write': `-- ARGV: epoch, notes, the last place that the writer knows, the last place to keep of what is there, \`=\` and the notes that
 -- the writer expects (empty: any), then for each new entry its place, its marked key and its body. Writes all or, where

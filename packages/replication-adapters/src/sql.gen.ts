@@ -47,22 +47,19 @@ select head.notes, coalesce(entry.seq, 0) as last_seq
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = ?`,
-  'read.plain': `-- Parameters: name, behind which entry, name, behind which entry, the most rows, how many bytes. The first in any case.
+  'read.plain': `-- Parameters: name, behind which entry, the most rows, name, how many bytes. The first in any case.
 -- The end of the page is found from the lengths alone, so values beyond it are not copied.
-select seq, epoch, at_ms, hash, entry_key, value
-from quorate_entry
-where name = ? and seq > ? and seq <= (
-  select max(seq)
+select entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.entry_key, entry.value
+from (
+  select seq, sum(bytes) over (order by seq rows between unbounded preceding and 1 preceding) as bytes_before
   from (
-    select seq, sum(bytes) over (order by seq rows between unbounded preceding and 1 preceding) as bytes_before
-    from (
-      select seq, length(entry_key) + coalesce(length(value), 0) as bytes
-      from quorate_entry where name = ? and seq > ? order by seq limit ?
-    ) as page
-  ) as counted
-  where coalesce(bytes_before, 0) < ?
-)
-order by seq`,
+    select seq, length(entry_key) + coalesce(length(value), 0) as bytes
+    from quorate_entry where name = ? and seq > ? order by seq limit ?
+  ) as page
+) as counted
+cross join quorate_entry as entry
+where entry.name = ? and entry.seq = counted.seq and coalesce(counted.bytes_before, 0) < ?
+order by counted.seq`,
   'read.postgres': `-- Parameters: name, behind which entry, how many bytes, the most rows. The first in any case.
 select seq, epoch, at_ms, hash, key, encode(value, 'hex') as value
 from (
@@ -79,18 +76,19 @@ from quorate_entry as entry
 where entry.name = ? and entry.value is null and entry.entry_key <> '' and entry.seq > ? and entry.seq <= ?
   and not exists (
     select 1 from quorate_entry as newer
-    where newer.name = entry.name and newer.entry_key = entry.entry_key and newer.seq > entry.seq and newer.seq <= ?
+    where newer.name = entry.name and newer.entry_key = entry.entry_key and newer.seq > entry.seq and +newer.seq <= ?
   )`,
   'replaced.plain': `-- Parameters: name, from where and up to where keys were written, name. Entries that a later one there has replaced.
+-- The cross join and the plus signs keep SQLite, which has no statistics, from reading the whole log.
 select entry.seq
-from quorate_entry as entry
-join (
+from (
   select entry_key, max(seq) as seq
   from quorate_entry
   where name = ? and seq > ? and seq <= ? and entry_key <> ''
-  group by entry_key
-) as newest on newest.entry_key = entry.entry_key and entry.seq < newest.seq
-where entry.name = ?`,
+  group by +entry_key
+) as newest
+cross join quorate_entry as entry
+where entry.name = ? and entry.entry_key = newest.entry_key and +entry.seq < newest.seq`,
   'store-1.mysql': `-- One row for each copy that this database keeps. Names and keys are bytes, so that none counts as equal to another.
 create table quorate_replica (
   name varbinary(255) primary key,

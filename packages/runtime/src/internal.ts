@@ -13,6 +13,7 @@ export {
 } from './held-lease.js';
 export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
+export { SortedKeys } from './sorted-keys.js';
 export {
   describeIssues,
   type StandardSchemaV1,

@@ -15,6 +15,7 @@ const THEIRS = Symbol.for('@quorate/sql#theirs');
 
 type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> & {
   ping?: () => Promise<void>;
+  undoable?: SqlTransaction<Dialect>['savepoint'];
   [USED_AS_TRANSACTION]?: () => void;
   [THEIRS]?: Handle;
 };
@@ -104,6 +105,7 @@ function viewOf(
   if (has('transaction')) view.transaction = (work, options) => given.transaction(inside(work), options);
   if (has('session')) view.session = (work, options) => given.session(inside(work), options);
   if (has('savepoint')) view.savepoint = (work) => given.savepoint(inside(work));
+  if (has('undoable')) view.undoable = (work) => given.undoable(inside(work));
   if (has('ping')) view.ping = given.ping.bind(given);
   if (has(USED_AS_TRANSACTION)) view[USED_AS_TRANSACTION] = given[USED_AS_TRANSACTION].bind(given);
   return view;

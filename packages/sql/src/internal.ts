@@ -11,4 +11,5 @@ export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';
 export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
 export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
+export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';

@@ -7,6 +7,8 @@ import { TransactionMisuseError } from './errors.js';
 export interface TransactionBody extends SqlConnection<Dialect> {
   /** Runs `work` between a savepoint and its release. When it throws, its effects are undone and the error thrown on. */
   savepoint<T>(name: string, work: () => Promise<T>): Promise<T>;
+  /** Like `savepoint`, but may undo `work` by beginning the transaction anew, if nothing else has run in it. */
+  undoable?<T>(name: string, work: () => Promise<T>): Promise<T>;
 }
 
 interface Savepoint {
@@ -51,7 +53,22 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     await this.#body.query('select 1');
   }
 
-  async savepoint<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
+  savepoint<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
+    return this.#nest(work, (name, run) => this.#body.savepoint(name, run));
+  }
+
+  /** See {@link undoable}. */
+  undoable<T>(work: (tx: SqlTransaction<Dialect>) => Promise<T>): Promise<T> {
+    return this.#nest(
+      work,
+      (name, run) => this.#body.undoable?.(name, run) ?? this.#body.savepoint(name, run),
+    );
+  }
+
+  async #nest<T>(
+    work: (tx: SqlTransaction<Dialect>) => Promise<T>,
+    enclose: (name: string, run: () => Promise<T>) => Promise<T>,
+  ): Promise<T> {
     functionOption('work', work);
     this.#checkTurn();
     const body = this.#body;
@@ -59,7 +76,7 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     const savepoint: Savepoint = { body, depth: (parent?.depth ?? 0) + 1, caller: current.getStore() };
     innermost.set(body, savepoint);
     try {
-      return await body.savepoint(`quorate_${String(savepoint.depth)}`, () =>
+      return await enclose(`quorate_${String(savepoint.depth)}`, () =>
         current.run(savepoint, () => work(new SavepointTransaction(body, savepoint))),
       );
     } finally {
@@ -86,4 +103,15 @@ export class SavepointTransaction implements SqlTransaction<Dialect> {
     while (savepoint !== undefined && savepoint.body !== this.#body) savepoint = savepoint.caller;
     return savepoint;
   }
+}
+
+/**
+ * Runs `work` as `tx.savepoint` does. As the first step of one of our own transactions it needs no savepoint, which saves two
+ * round trips: when it throws, the transaction begins anew, with a new snapshot and a new `now()`.
+ */
+export function undoable<T>(
+  tx: SqlTransaction<Dialect> & Partial<Pick<SavepointTransaction, 'undoable'>>,
+  work: () => Promise<T>,
+): Promise<T> {
+  return tx.undoable?.(work) ?? tx.savepoint(work);
 }

@@ -8,6 +8,11 @@ export interface Session {
   /** Resolves with the command that the server says it ran, where the driver tells. */
   commit(): Promise<string | undefined>;
   rollback(): Promise<void>;
+  /**
+   * Whether `rollback and chain` gives a transaction that is as good as the one that `begin` made. That can save a savepoint.
+   * Leave it out if `begin` makes settings of its own.
+   */
+  readonly canChain?: boolean;
   /** Whether the server, with this error, rolled back the whole transaction and goes on outside of it. */
   undoneBy(error: unknown): boolean | Promise<boolean>;
   /** Asks the server to end the statement under way. Best effort: nobody waits for it. */

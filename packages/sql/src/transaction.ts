@@ -78,7 +78,7 @@ async function attempt<T>(
   const { signal } = limit;
   signal?.throwIfAborted();
   const session = await limit.time(source.acquire(signal), CONNECTING);
-  const transaction = new Transaction(source.dialect, session, limit, options.readOnly === true);
+  const transaction = new Transaction(source.dialect, session, limit, options);
   try {
     await transaction.own(() => session.begin(signal === undefined ? options : { ...options, signal }));
     const result = await abortable(work(new SavepointTransaction(transaction)), signal);
@@ -109,13 +109,19 @@ class Transaction implements TransactionBody {
   #lost: Error | undefined;
   /** Why the connection must not be used again, although it works. */
   #unusable: Error | undefined;
+  /** Whether beginning anew would lose nothing. The first statement ends that. */
+  #mayRestart: boolean;
 
   constructor(
     readonly dialect: Dialect,
     readonly session: Session,
     private readonly limit: StatementLimit,
-    private readonly readOnly: boolean,
+    private readonly options: TransactionOptions,
   ) {
+    // A new transaction would lose the idle limit, or the snapshot that its caller has asked for.
+    const { idleTimeoutMs, isolation = 'read committed' } = options;
+    this.#mayRestart =
+      session.canChain === true && idleTimeoutMs === undefined && isolation === 'read committed';
     session.onLost?.((error) => {
       this.#lost = error;
     });
@@ -124,11 +130,12 @@ class Transaction implements TransactionBody {
   async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     if (this.#ended) throw endedError('transaction');
     if (this.#undone) throw new TransactionAbortedError(this.#failure);
+    this.#mayRestart = false;
     try {
       return (await this.own(() => this.session.query(text, values))) as SqlResult<Row>;
     } catch (error) {
       this.#failure ??= error;
-      if (!this.readOnly && isReadOnlyServer(error)) this.#unusable = asError(error);
+      if (this.options.readOnly !== true && isReadOnlyServer(error)) this.#unusable = asError(error);
       if (this.limit.signal?.aborted === true || (await this.own(async () => this.session.undoneBy(error))))
         this.#undone = true;
       throw error;
@@ -201,17 +208,31 @@ class Transaction implements TransactionBody {
       await this.query(`release savepoint ${name}`);
       return result;
     } catch (error) {
-      if (await this.#undo(name)) this.#failure = failureBefore;
+      if (await this.#undo(`rollback to savepoint ${name}`, `release savepoint ${name}`))
+        this.#failure = failureBefore;
       throw error;
     }
   }
 
-  /** Undoes a savepoint, where there still is a transaction to undo it in. Never throws, as `abandon`. */
-  async #undo(savepoint: string): Promise<boolean> {
+  async undoable<T>(name: string, work: () => Promise<T>): Promise<T> {
+    if (!this.#mayRestart) return this.savepoint(name, work);
+    try {
+      const result = await work();
+      // Fails where the release of a savepoint would: after an error that `work` has swallowed or not waited for.
+      if (this.#failure !== undefined || this.#inFlight > 0 || this.#ended) await this.query('select 1');
+      return result;
+    } catch (error) {
+      // One statement, so that none of `work` that is still on its way can run between two transactions.
+      if (await this.#undo('rollback and chain')) this.#failure = undefined;
+      throw error;
+    }
+  }
+
+  /** Runs statements that undo a part, where there still is a transaction to undo it in. Never throws, as `abandon`. */
+  async #undo(...statements: string[]): Promise<boolean> {
     if (this.#ended || this.#undone) return false;
     try {
-      await this.own(() => this.session.query(`rollback to savepoint ${savepoint}`));
-      await this.own(() => this.session.query(`release savepoint ${savepoint}`));
+      for (const text of statements) await this.own(() => this.session.query(text));
       return true;
     } catch {
       this.#undone = true;

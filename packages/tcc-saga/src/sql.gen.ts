@@ -108,7 +108,7 @@ limit {limit}`,
   'barrier-prune.postgres': `delete from tx_barrier
 where ctid = any (array(
   select ctid from tx_barrier
-  where created_at < clock_timestamp() - $1::float8 * interval '1 millisecond'
+  where created_at < statement_timestamp() - $1::float8 * interval '1 millisecond'
   order by created_at
   limit {limit}
 ))`,
@@ -201,7 +201,7 @@ returning id`,
   'prune': `delete from saga_instance
 where id in (
   select id from saga_instance
-  where ended_at < clock_timestamp() - $1::float8 * interval '1 millisecond'
+  where ended_at < statement_timestamp() - $1::float8 * interval '1 millisecond'
   order by ended_at
   limit $2
   for update skip locked

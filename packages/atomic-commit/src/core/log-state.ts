@@ -14,6 +14,8 @@
  * After P. Bernstein, C. Reid, S. Das, "Hyder - A Transactional Record Manager for Shared Flash" (CIDR 2011).
  */
 
+import { SortedKeys } from '@quorate/runtime/internal';
+
 /** A transaction as it enters the log. Values are JSON; a write without one deletes. */
 export interface Intention {
   /** Keys that were read, with their versions; zero for a key that did not exist. */
@@ -68,6 +70,9 @@ export class LogState {
   /** The newest mark; undefined until a client has written one. */
   mark: LogMark | undefined;
   #deleted = 0;
+  readonly #keys = new SortedKeys();
+  /** Writes in their order. Those that were replaced stay until they are half of all. */
+  #writes: (readonly [key: string, item: LogItem])[] = [];
 
   constructor(items: Iterable<readonly [string, LogItem]> = [], at = 0, forgotten = 0) {
     this.items = new Map(items);
@@ -84,9 +89,11 @@ export class LogState {
       if (this.items.get(key)?.value === undefined && this.items.delete(key)) this.#deleted--;
       // Moves the key to the end.
       this.items.delete(key);
-      this.items.set(key, { value, version: index });
-      this.#count(key, { value, version: index });
+      const item = { value, version: index };
+      this.items.set(key, item);
+      this.#count(key, item);
     }
+    if (this.#writes.length > 2 * this.items.size) this.#writes = [...this.items];
     if (this.#deleted > MAX_DELETED) this.#forget();
     return true;
   }
@@ -97,8 +104,7 @@ export class LogState {
       reads.every(([key, version]) => this.versionOf(key) === version) &&
       scans.every(
         ([prefix, at]) =>
-          at >= this.forgotten &&
-          [...this.items].every(([key, { version }]) => version <= at || !key.startsWith(prefix)),
+          at >= this.forgotten && this.below(prefix).every(([, { version }]) => version <= at),
       )
     );
   }
@@ -109,17 +115,26 @@ export class LogState {
     return item?.value === undefined ? 0 : item.version;
   }
 
+  /** The keys that begin with `prefix` in their order, with the deleted ones that are remembered. */
+  below(prefix: string): (readonly [key: string, item: LogItem])[] {
+    return this.#keys.withPrefix(prefix).map((key) => [key, this.items.get(key) as LogItem]);
+  }
+
   changesSince(position: number, prefix: string): LogChanges {
     const reset = position < this.forgotten;
-    const changes = [...this.items].filter(
-      ([key, { version, value }]) =>
-        key.startsWith(prefix) && (reset ? value !== undefined : version > position),
-    );
+    const first = reset ? 0 : this.#writes.findLastIndex(([, { version }]) => version <= position) + 1;
+    const changes = this.#writes
+      .slice(first)
+      .filter(([key, item]) => key.startsWith(prefix) && this.items.get(key) === item)
+      .filter(([, { value }]) => !reset || value !== undefined);
     return { at: this.at, reset, changes };
   }
 
   /** Notes the key that was written last. */
-  #count(key: string, { value, version }: LogItem): void {
+  #count(key: string, item: LogItem): void {
+    const { value, version } = item;
+    this.#keys.add(key);
+    this.#writes.push([key, item]);
     this.written = version;
     if (value === undefined) this.#deleted++;
     if (key.startsWith(MARK)) this.mark = { client: key.slice(MARK.length), version };
@@ -131,6 +146,7 @@ export class LogState {
       if (this.#deleted <= MAX_DELETED / 2) return;
       if (value !== undefined) continue;
       this.items.delete(key);
+      this.#keys.delete(key);
       this.forgotten = version;
       this.#deleted--;
     }

@@ -117,8 +117,10 @@ const LOCK = 'select revision, history_after from config_revision for update';
 const BEGIN_ANEW = `insert into config_revision (revision, history_after)
   select newest, newest from coalesce(greatest((select max(revision) from config_entry), (select max(revision) from config_change)), 0) as newest
   on conflict do nothing`;
+/** As a join, the planner would expect 100 keys and read the whole table. */
+const AMONG_KEYS = 'key = any (array(select json_array_elements_text($1::text::json)))';
 const RENEW = `update config_entry set expires_at = clock_timestamp() + $2::bigint * interval '1 millisecond'
-  where key in (select json_array_elements_text($1::text::json))
+  where ${AMONG_KEYS}
     and (expires_at is null or expires_at > clock_timestamp()) returning key`;
 
 /** Rolls the transaction back. */
@@ -172,7 +174,7 @@ async function checkRevisions(tx: SqlTransaction, writes: readonly EntryWrite[])
   const wanted = writes.filter(({ ifRevision }) => ifRevision !== undefined);
   if (wanted.length === 0) return;
   const { rows } = await tx.query<{ key: string; revision: unknown }>(
-    'select key, revision from config_entry where key in (select json_array_elements_text($1::text::json))',
+    `select key, revision from config_entry where ${AMONG_KEYS}`,
     [JSON.stringify(wanted.map(({ key }) => key))],
   );
   const revisions = new Map(rows.map(({ key, revision }) => [key, toSafeInteger(revision)]));

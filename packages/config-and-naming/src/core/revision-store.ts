@@ -3,6 +3,7 @@
 //
 //   write, expire ──▶ revision + 1 ──▶ entries
 //                                 └──▶ history ──▶ changesAfter(revision), or a resync if that is no longer covered
+import { SortedKeys } from '@quorate/runtime/internal';
 import type { Entry, EntryWrite, PublishResult, RemovedEntry, Snapshot, WatchEvent } from '../contract.js';
 
 /** Everything that one revision changed. */
@@ -24,6 +25,7 @@ const HISTORY = 500;
 export class RevisionStore {
   #revision = 0;
   #entries = new Map<string, StoredEntry>();
+  #keys = new SortedKeys();
   #history: Change[] = [];
   /** Keys by the time of their end, the next one first. Entries of keys that were renewed are skipped. */
   #expiring: { readonly atMs: number; readonly key: string }[] = [];
@@ -37,7 +39,7 @@ export class RevisionStore {
   }
 
   get(prefix: string): Snapshot {
-    const entries = [...this.#entries.values()].filter(({ key }) => key.startsWith(prefix));
+    const entries = this.#keys.withPrefix(prefix).flatMap((key) => this.#entries.get(key) ?? []);
     return { revision: this.#revision, entries: entries.map(withoutTime) };
   }
 
@@ -51,10 +53,12 @@ export class RevisionStore {
     const removed: RemovedEntry[] = [];
     for (const { key, value, ttlMs } of writes) {
       if (value === null) {
+        this.#keys.delete(key);
         if (this.#entries.delete(key)) removed.push({ key, expired: false });
         continue;
       }
       const entry = { key, value, revision };
+      this.#keys.add(key);
       this.#entries.set(key, ttlMs === undefined ? entry : { ...entry, expiresAtMs: nowMs + ttlMs });
       if (ttlMs !== undefined) this.#expireAt(nowMs + ttlMs, key);
       entries.push(entry);
@@ -82,6 +86,7 @@ export class RevisionStore {
       const { atMs, key } = this.#expiring[due] as { atMs: number; key: string };
       if (this.#entries.get(key)?.expiresAtMs !== atMs) continue;
       this.#entries.delete(key);
+      this.#keys.delete(key);
       removed.push({ key, expired: true });
     }
     this.#expiring.splice(0, due);
@@ -127,6 +132,7 @@ export class RevisionStore {
   load(revision: number, entries: readonly StoredEntry[]): void {
     this.#revision = revision;
     this.#entries = new Map(entries.map((entry) => [entry.key, entry]));
+    this.#keys = new SortedKeys(this.#entries.keys());
     this.#history = [];
     this.#expiring = [];
     for (const { key, expiresAtMs } of entries)

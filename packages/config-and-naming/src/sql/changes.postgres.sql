@@ -3,7 +3,7 @@ select state.revision, state.history_after, change.revision as changed_at, chang
   change.expired::int as expired,
   (select mark from config_change where revision <= $1::bigint order by revision desc limit 1) as mark_after,
   (select mark from config_change order by revision desc limit 1) as mark_now,
-  (exists (select 1 from config_entry where expires_at <= clock_timestamp()))::int as has_expired
+  coalesce((select min(expires_at) from config_entry) <= statement_timestamp(), false)::int as has_expired
 from config_revision as state
 left join config_change as change
   on $1::bigint >= state.history_after and change.revision > $1::bigint and starts_with(change.key, $2::text)

@@ -9,9 +9,7 @@ with wanted as (
     set value = excluded.value, revision = excluded.revision, expires_at = excluded.expires_at
   returning key, value
 ), deleted as (
-  delete from config_entry using wanted
-  where config_entry.key = wanted.key and wanted.value is null
-  returning config_entry.key
+  delete from config_entry where key = any (array(select key from wanted where value is null)) returning key
 )
 insert into config_change (revision, key, value, expired)
 select $1::bigint, key, value, false from written

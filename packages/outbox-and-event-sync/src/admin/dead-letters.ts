@@ -63,6 +63,14 @@ export async function listDead(
     after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
   const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
+  // MySQL and SQLite each find the place in the index only with their own form.
+  const [behind, place] =
+    dialect === 'mysql'
+      ? [
+          '(`partition` > ? or (`partition` = ? and (seq > ? or (seq = ? and id > ?))))',
+          [partition, partition, seq, seq, id],
+        ]
+      : ['(`partition`, seq, id) > (?, ?, ?)', [partition, seq, id]];
   const { rows } =
     dialect === 'postgres'
       ? await ours(connection).query<DeadColumns>(sql['list-dead.postgres'], [
@@ -74,8 +82,8 @@ export async function listDead(
         ])
       : await runPlain<DeadColumns>(
           ours(connection),
-          sql['list-dead.plain'].replace('{limit}', String(limit)),
-          [...[topic ?? '', topic ?? ''], ...[partition, partition, seq, seq, id]],
+          sql['list-dead.plain'].replace('{behind}', behind).replace('{limit}', String(limit)),
+          [topic ?? '', topic ?? '', ...place],
         );
   return rows.map((row) => ({
     id: textOf(row.id),

@@ -6,6 +6,7 @@ import {
   ours,
   schemaOption,
   transactionOption,
+  undoable,
   withSchema,
   workLimits,
   type WorkLimits,
@@ -103,7 +104,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
   return {
     async once(tx, messages, work) {
       transactionOption('tx', tx, ...DIALECTS);
-      return tx.savepoint(() => run(tx, messages, work));
+      return undoable(tx, () => run(tx, messages, work));
     },
     async transaction(db, messages, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);

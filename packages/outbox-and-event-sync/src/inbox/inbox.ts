@@ -15,6 +15,7 @@ import {
   pruneInBatches,
   schemaOption,
   transactionOption,
+  undoable,
   withSchema,
   type WorkLimits,
   workLimits,
@@ -65,6 +66,8 @@ export interface Inbox {
    * bytes; an instance of another class comes back as its data. Two calls side by side in one
    * transaction are refused with `SAVEPOINT_BUSY`: wait for the first.
    *
+   * It costs a savepoint, unless it is the first step of a `SqlDatabase.transaction`. There a failure begins the transaction anew.
+   *
    * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
    * `SqlDatabase.transaction` retries.
    */
@@ -74,8 +77,8 @@ export interface Inbox {
     work: () => R | PromiseLike<R>,
   ): Promise<OnceResult<R>>;
   /**
-   * Like {@link Inbox.once}, in a transaction of its own, which needs no savepoint and so saves two round trips. Unless `options`
-   * say otherwise, each statement has 30 seconds, and the server ends the transaction of a process that is silent for as long.
+   * Like {@link Inbox.once}, in a transaction of its own. Unless `options` say otherwise,
+   * each statement has 30 seconds, and the server ends the transaction of a process that is silent for as long.
    */
   transaction<R, D extends Dialect>(
     db: SqlDatabase<D>,
@@ -172,7 +175,7 @@ export function createInbox(options: InboxOptions): Inbox {
     ): Promise<OnceResult<R>> {
       transactionOption('tx', tx, ...DIALECTS);
       const identity = identify(message);
-      return tx.savepoint(() => take(own(tx), identity, work));
+      return undoable(tx, () => take(own(tx), identity, work));
     },
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);

@@ -78,7 +78,8 @@ export interface OutboxOptions<T extends object = Topics> {
 export interface Outbox<T extends object = Topics> {
   /**
    * Adds messages to the outbox as part of `tx`: they are published if and only if it commits, those of one topic and
-   * key in the order of the commits and, within a call, in the order given. One statement, whatever their number.
+   * key in the order of the commits and, within a call, in the order given. One statement on PostgreSQL, whatever
+   * their number; elsewhere one for up to 64, and on MySQL and MariaDB another for the locks.
    *
    * Two transactions that publish for the same two keys in separate calls and in opposite order deadlock; the
    * database ends one of them, and `SqlDatabase.transaction` runs it again. One call with both messages cannot.

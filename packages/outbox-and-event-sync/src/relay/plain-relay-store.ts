@@ -177,18 +177,25 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   async deliverDue(partitions: readonly number[]): Promise<number | undefined> {
-    const places = listOf(partitions);
-    const { rows } = await this.#query<{ next_ms: number | string | null }>(
-      `select min(deliver_at) - {now} as next_ms from outbox_scheduled where \`partition\` in (${places})`,
+    const { rows } = await this.#query<{ partition: number; next_ms: number | string | null }>(
+      sql['next-due.plain'].replace('{partitions}', listOf(partitions)),
     );
-    const next = rows[0]?.next_ms ?? undefined;
-    if (next === undefined || Number(next) > 0) return next === undefined ? undefined : Number(next);
+    const heads = rows
+      .flatMap(({ partition, next_ms }) => (next_ms === null ? [] : [{ partition, nextMs: Number(next_ms) }]))
+      .sort((a, b) => a.nextMs - b.nextMs);
+    const ready = heads.filter(({ nextMs }) => nextMs <= 0).slice(0, DUE.partitions);
+    if (ready.length === 0) return heads[0]?.nextMs;
+    // One walk along the index for each partition. A single one would read and sort all messages that are due.
+    const share = Math.ceil(DUE.messages / ready.length);
+    const walks = ready.map(
+      ({ partition }) =>
+        `select seq from (
+           select seq from outbox_scheduled where \`partition\` = ${listOf([partition])} and deliver_at <= {now}
+           order by deliver_at, seq limit ${String(share)}
+         ) as due`,
+    );
     await this.#transaction(async (tx) => {
-      const found = await runPlain<{ seq: number | string }>(
-        tx,
-        `select seq from outbox_scheduled where \`partition\` in (${places}) and deliver_at <= {now}
-         order by deliver_at, seq limit 1000`,
-      );
+      const found = await runPlain<{ seq: number | string }>(tx, walks.join(' union all '));
       const due = found.rows.map(({ seq }) => Number(seq));
       const rows = byNumbers(tx, 'outbox_scheduled', due);
       // This only locks them: MySQL refuses FOR UPDATE beside json_table.
@@ -287,6 +294,9 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
 /** The time after which a relay that is silent is not listed any more. */
 const FORGOTTEN_MS = 3_600_000;
+
+/** The bounds of one batch of scheduled messages. */
+const DUE = { messages: 1_000, partitions: 64 };
 
 const SEQ_INDEX = { outbox_message: 'outbox_message_seq', outbox_scheduled: 'primary' };
 

@@ -36,7 +36,7 @@ renewed as (
   returning p.partition
 ),
 unblocked as (
-  delete from outbox_key_block where partition = any ($3::integer[]) and until <= clock_timestamp()
+  delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
 )
 select json_build_object(
   'held', (select coalesce(json_agg(partition), '[]') from renewed),

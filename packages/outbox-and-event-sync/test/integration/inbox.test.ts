@@ -83,6 +83,39 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('an inbox on %s', (diale
     });
   });
 
+  it.each([
+    ['as the first step', {}, 0],
+    ['after a write', {}, 1],
+    ['under an idle limit', { idleTimeoutMs: 600_000 }, 0],
+  ])('goes on in a transaction after a statement of the work failed %s', async (id, options, earlier) => {
+    const before = await effects();
+    const run = (end: () => void) =>
+      db.transaction(async (tx) => {
+        if (earlier === 1) await tx.query(insert(1));
+        const work = () => tx.query(insert(2)).then(() => tx.query('insert into effect (n) values (null)'));
+        await expect(inbox.once(tx, id, work)).rejects.toThrow(/null/i);
+        if (dialect === 'postgres' && 'idleTimeoutMs' in options)
+          expect((await tx.query('show idle_in_transaction_session_timeout')).rows).toEqual([
+            { idle_in_transaction_session_timeout: '10min' },
+          ]);
+        await tx.query(insert(3));
+        end();
+      }, options);
+    await expect(run(() => expect.unreachable('changed its mind'))).rejects.toThrow('changed its mind');
+    expect(await effects()).toBe(before);
+    await run(() => {});
+    expect([await effects(), await inbox.has(db, id)]).toEqual([before + earlier + 1, false]);
+  });
+
+  it.runIf(dialect === 'postgres')('fails if the work has swallowed an error that aborts it', async () => {
+    await db.transaction(async (tx) => {
+      const swallowing = inbox.once(tx, 'swallowed', () => tx.query('select 1 / 0').then(String, () => {}));
+      await expect(swallowing).rejects.toMatchObject({ code: '25P02' });
+      await inbox.once(tx, 'after it', () => {});
+    });
+    expect([await inbox.has(db, 'swallowed'), await inbox.has(db, 'after it')]).toEqual([false, true]);
+  });
+
   it('of concurrent duplicates one runs, and the others wait for it', async () => {
     const before = await effects();
     const entered = gate();

@@ -51,7 +51,7 @@ export class SqlStoreBase<D extends Dialect> {
     const limit = this.#pageRows;
     const { rows } = await (db.dialect === 'postgres'
       ? db.query<EntryRow>(sql['read.postgres'], [name, after, maxBytes, limit])
-      : db.query<EntryRow>(sql['read.plain'], [name, after, name, after, limit, maxBytes]));
+      : db.query<EntryRow>(sql['read.plain'], [name, after, limit, name, maxBytes]));
     const entries = rows.map(entryOf);
     const bytes = entries.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
     if (bytes >= maxBytes) this.#pageRows = Math.min(MOST_ROWS, Math.max(FEWEST_ROWS, 2 * entries.length));

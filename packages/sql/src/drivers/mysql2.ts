@@ -323,6 +323,7 @@ function session(client: MysqlConnection, lender?: Lender): Session {
     async rollback() {
       await connection.query('rollback');
     },
+    canChain: true,
     async undoneBy(error) {
       const number = mysqlErrorNumber(error);
       if (number === ER_LOCK_WAIT_TIMEOUT) return rollsBackOnTimeout(connection);

@@ -146,6 +146,7 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
     async rollback() {
       await run('rollback', undefined);
     },
+    canChain: true,
     undoneBy: () => false,
     cancel() {
       cancelStatement(client);

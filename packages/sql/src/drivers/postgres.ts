@@ -109,6 +109,7 @@ function session(reserved: PostgresReserved, runtime: Runtime): Session {
     async rollback() {
       await connection.query('rollback');
     },
+    canChain: true,
     undoneBy: () => false,
     cancel() {
       sent?.cancel();

@@ -79,7 +79,11 @@ export class PortableStore implements Store {
     this.dialects = [db.dialect];
     this.#sql = DIALECTS[db.dialect === 'mysql' ? 'mysql' : 'sqlite'];
     this.begin = coalesce(
-      (rows: readonly BeginRow[]) => this.#each(rows, (tx, row) => this.#insert(tx, row)),
+      // A transaction would cost a single row five more round trips on MySQL.
+      (rows: readonly BeginRow[]) =>
+        rows.length === 1
+          ? inOrder(rows, (row) => this.#insert(db, row))
+          : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
     this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
@@ -119,7 +123,8 @@ export class PortableStore implements Store {
   ): Promise<ClaimedInstance[]> {
     if (definitions.length === 0) return Promise.resolve([]);
     const { now, lock } = this.#sql;
-    const known = definitions.map(() => '(definition = ? and version = ?)').join(' or ');
+    // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
+    const known = definitions.map(() => '(+definition = ? and version = ?)').join(' or ');
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
         tx.query<

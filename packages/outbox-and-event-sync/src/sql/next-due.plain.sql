@@ -1,0 +1,6 @@
+-- For each partition, the milliseconds until its next scheduled message is due; null without any.
+select p.`partition`, (
+  select s.deliver_at from outbox_scheduled as s where s.`partition` = p.`partition` order by s.deliver_at limit 1
+) - {now} as next_ms
+from outbox_partition as p
+where p.`partition` in ({partitions})
