@@ -1,4 +1,6 @@
 import { readFileSync } from 'node:fs';
+import { decode, encode } from '@jridgewell/sourcemap-codec';
+import type { Plugin } from 'esbuild';
 import { defineConfig } from 'tsup';
 
 // One configuration for every package: tsup runs in the package's folder, and the entries are what its
@@ -20,6 +22,29 @@ const alternatives = Object.values(imports).flatMap((targets) =>
   Object.values(targets).map((target) => target['@quorate/source']),
 );
 
+/**
+ * Keeps one mapping for each stretch of output that comes from one source line, and none for each token in it. Stack traces and
+ * breakpoints find their file and line as before, and the maps take a fifth of the space.
+ */
+const lineMaps: Plugin = {
+  name: 'line-maps',
+  setup(build) {
+    build.onEnd(({ outputFiles = [] }) => {
+      for (const file of outputFiles.filter(({ path }) => path.endsWith('.map'))) {
+        const map = JSON.parse(file.text) as { mappings: string };
+        const lines = decode(map.mappings).map((segments) =>
+          segments
+            .filter(
+              ([, source, line], at) => source !== segments[at - 1]?.[1] || line !== segments[at - 1]?.[2],
+            )
+            .map((segment) => segment.slice(0, 4) as typeof segment),
+        );
+        file.contents = Buffer.from(JSON.stringify({ ...map, names: [], mappings: encode(lines) }));
+      }
+    });
+  },
+};
+
 export default defineConfig({
   entry: [...sources.map(([, source]) => source), ...alternatives],
   format: ['esm', 'cjs'],
@@ -35,6 +60,7 @@ export default defineConfig({
     options.sourcesContent = false;
   },
   sourcemap: true,
+  esbuildPlugins: [lineMaps],
   // The declarations in `dist` are those of scripts/declarations.mjs.
   clean: ['!**/*.d.{ts,cts}'],
   removeNodeProtocol: false,

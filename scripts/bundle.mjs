@@ -54,7 +54,7 @@ export function bundleInto(folder) {
 /**
  * Writes one of the small packages into an empty folder, to be installed beside the tarballs of those that it needs.
  * - These become peers: pnpm asks the registry for a dependency, even if the project has its tarball.
- * - Our optional peers lose their ranges: npm takes one that it cannot fetch for a wrong version, and ends in ERESOLVE.
+ * - Our optional peers lose their ranges, if they have some: npm takes one that it cannot fetch for a wrong version, and ends in ERESOLVE.
  */
 export function singleInto(name, folder) {
   copy(name, folder);

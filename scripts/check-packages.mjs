@@ -9,8 +9,10 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { checkPackage, createPackageFromTarballData } from '@arethetypeswrong/core';
 import { publint } from 'publint';
 import { formatMessage } from 'publint/utils';
+import { checkSizes } from './install-sizes.mjs';
 import { packed, published } from './packed.mjs';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from './snippets.mjs';
 
@@ -40,6 +42,7 @@ const packages = published().map((folder) => {
 try {
   console.log(`Packing ${packages.length} packages`);
   const tarballs = await packed(published(), work);
+  await check('no install is too large', () => checkSizes(published(), tarballs));
   for (const [at, one] of packages.entries()) {
     const { filename, files } = tarballs[at];
     one.tarball = join(work, filename);
@@ -56,9 +59,14 @@ try {
       const errors = messages.filter(({ type }) => type === 'error');
       if (errors.length > 0) throw new Error(errors.map((error) => formatMessage(error, pkg)).join('\n'));
     });
-    await check(`${one.name}: are the types wrong`, () =>
-      run(join(root, 'node_modules/.bin/attw'), [one.tarball, '--no-emoji'], { cwd: root }),
-    );
+    // In this process, so that the compiler is loaded and warmed up once.
+    await check(`${one.name}: are the types wrong`, async () => {
+      const { types, problems } = await checkPackage(
+        createPackageFromTarballData(new Uint8Array(readFileSync(one.tarball))),
+      );
+      if (types === false) throw new Error('it has no types');
+      if (problems.length > 0) throw new Error(problems.map((problem) => JSON.stringify(problem)).join('\n'));
+    });
   }
 
   const project = join(work, 'project');
@@ -70,6 +78,13 @@ try {
   const node = (args, env = {}) =>
     run(process.execPath, args, { cwd: project, timeout: 120_000, env: { ...process.env, ...env } });
 
+  await check('tarballs install without our optional peers, which no registry may have', async () => {
+    const few = /^@quorate\/(runtime|hash-ring|distributed-lock|config-and-naming|inspector)$/;
+    await install(
+      '--dry-run',
+      ...packages.filter(({ name }) => few.test(name)).map(({ tarball }) => tarball),
+    );
+  });
   await check('all tarballs install into an empty project', () =>
     install(...packages.map(({ tarball }) => tarball)),
   );
@@ -77,6 +92,21 @@ try {
     await check(`${name}: its root entry loads with nothing else installed`, async () => {
       await node(['--input-type=module', '--eval', `await import('${name}')`]);
       await node(['--input-type=commonjs', '--eval', `require('${name}')`]);
+    });
+  }
+  for (const [ending, load] of [
+    ['js', 'await import'],
+    ['cjs', 'require'],
+  ]) {
+    await check(`a stack trace from .${ending} names the line in the published source`, async () => {
+      const program = `(${load}('@quorate/runtime')).integerOption('count', 'none')`;
+      const type = `--input-type=${ending === 'js' ? 'module' : 'commonjs'}`;
+      const { stderr } = await node(['--enable-source-maps', type, '--eval', program]).catch(
+        (error) => error,
+      );
+      const [, file, line] = /integerOption \((?:file:\/\/)?(.*\.ts):(\d+):/.exec(stderr) ?? [];
+      const text = file === undefined ? '' : readFileSync(file, 'utf8').split('\n')[line - 1];
+      if (!text.includes('new InvalidOptionError')) throw new Error(stderr);
     });
   }
 

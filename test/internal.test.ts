@@ -43,7 +43,11 @@ it("a package that imports another one's /internal depends on its exact version"
     })),
   );
   expect(uses).not.toEqual([]);
-  expect(uses.filter(({ range, version }) => range !== version)).toEqual([]);
+  // Before a package has a version there is nothing to pin; scripts/pin-peers.mjs does it with the first one.
+  const unpinned = uses.filter(
+    ({ range, version }) => range !== version && !(range === '*' && version === '0.0.0'),
+  );
+  expect(unpinned).toEqual([]);
 });
 
 it('no example imports /internal', () => {

@@ -1,0 +1,26 @@
+// Gives ranges to our own optional peers, as the first step of `npm run version-packages`. Until a package has a version their
+// range is "*": npm takes an optional peer that no registry has for a wrong version, so tarballs would end in ERESOLVE.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { manifestOf, published, root } from './packed.mjs';
+
+const versions = new Map(
+  published()
+    .map(manifestOf)
+    .map(({ name, version }) => [name, version]),
+);
+
+for (const name of published()) {
+  const manifest = manifestOf(name);
+  const folder = join(root, 'packages', name);
+  const source = readdirSync(join(folder, 'src'), { recursive: true })
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => readFileSync(join(folder, 'src', file), 'utf8'))
+    .join('\n');
+  for (const [peer, range] of Object.entries(manifest.peerDependencies ?? {})) {
+    if (range !== '*' || !versions.has(peer)) continue;
+    manifest.peerDependencies[peer] =
+      `${source.includes(`'${peer}/internal`) ? '' : '^'}${versions.get(peer)}`;
+  }
+  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
+}
