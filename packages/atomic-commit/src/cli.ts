@@ -1,5 +1,11 @@
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOption,
+  type CliOutput,
+  FIELDS_OPTION,
+  runCli,
+} from '@quorate/runtime/internal/cli';
 import type { SqlDatabase } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
@@ -16,11 +22,13 @@ const inDoubt: CliCommand = {
   summary:
     'Lists the prepared transactions of all databases, of whatever tool, and what they block.\n' +
     'One that is older than some seconds was forgotten: it holds its locks until somebody ends it.',
-  options: { databases },
-  run: ({ databases: urls = '' }) =>
+  options: { databases, ...FIELDS_OPTION },
+  run: ({ databases: urls = '', fields }) =>
     withDatabases(urls, async (all) => {
-      const found: Record<string, string> = {};
-      for (const db of all) for (const { name, state } of await listPrepared(db)) found[name] = state;
+      const found: Record<string, unknown> = {};
+      for (const db of all)
+        for (const one of await listPrepared(db))
+          found[one.name] = fields === undefined ? one.state : one.fields;
       return found;
     }),
 };

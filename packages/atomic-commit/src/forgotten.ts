@@ -15,6 +15,16 @@ export interface PreparedTransaction {
   /** Whether it can be ended through this connection: PostgreSQL needs one to its own database. */
   readonly here: boolean;
   readonly ageS: number | undefined;
+  /** The facts of `state`, for programs. */
+  readonly fields: Readonly<Record<string, unknown>>;
+}
+
+/** The detached transactions of MariaDB or MySQL together, and all sessions that wait for a lock there. */
+interface ServerTotals {
+  readonly oldestS: number;
+  readonly lockedRows: number;
+  readonly blockedSessions: number;
+  readonly longestWaitS: number;
 }
 
 /** The identifiers of this package: a transaction, and its participant. */
@@ -32,7 +42,7 @@ interface PostgresRow {
   readonly age: unknown;
   readonly tables: string;
   readonly sessions: unknown;
-  readonly longest: number;
+  readonly longest: unknown;
 }
 
 async function listPostgres(db: SqlDatabase): Promise<readonly PreparedTransaction[]> {
@@ -41,6 +51,14 @@ async function listPostgres(db: SqlDatabase): Promise<readonly PreparedTransacti
     name: gid,
     here: Number(here) === 1,
     ageS: Number(age),
+    fields: {
+      dialect: 'postgres',
+      database,
+      ageS: Number(age),
+      tables: tables === '' ? [] : tables.split(', '),
+      blockedSessions: Number(sessions),
+      longestWaitS: Number(longest),
+    },
     state:
       `PostgreSQL, database ${database}, prepared ${String(age)} s ago` +
       (tables === '' ? '' : `, locks rows of ${tables}`) +
@@ -59,16 +77,32 @@ interface XaRow {
 async function listXa(db: SqlDatabase): Promise<readonly PreparedTransaction[]> {
   const { rows } = await db.query<XaRow>('xa recover');
   if (rows.length === 0) return [];
-  const detached = await blockedByDetached(db);
+  const server = await serverTotals(db);
+  const state = `MariaDB or MySQL${server === undefined ? '' : describeTotals(server)}`;
   return rows.map(({ gtrid_length: length, data }) => {
     const text = Buffer.from(data).toString('latin1');
     const name = `${text.slice(0, length)}/${text.slice(length)}`;
-    return { name, here: true, ageS: undefined, state: `MariaDB or MySQL${detached}` };
+    return {
+      name,
+      here: true,
+      ageS: undefined,
+      state,
+      fields: { dialect: 'mysql', ...(server && { server }) },
+    };
   });
 }
 
+function describeTotals({ oldestS, lockedRows, blockedSessions, longestWaitS }: ServerTotals): string {
+  return (
+    `, begun up to ${String(oldestS)} s ago, ${String(lockedRows)} rows locked` +
+    (blockedSessions === 0
+      ? ', nobody waits for a lock'
+      : `, ${String(blockedSessions)} sessions wait for locks, for up to ${String(longestWaitS)} s`)
+  );
+}
+
 /** The server does not say which of its detached transactions is which, so this counts all of them together. */
-async function blockedByDetached(db: SqlDatabase): Promise<string> {
+async function serverTotals(db: SqlDatabase): Promise<ServerTotals | undefined> {
   const detached = 'from information_schema.innodb_trx where trx_mysql_thread_id = 0';
   // The table has the server's own time, whatever the time zone of the session is.
   const now = `convert_tz(now(), @@session.time_zone, 'SYSTEM')`;
@@ -80,18 +114,16 @@ async function blockedByDetached(db: SqlDatabase): Promise<string> {
       `select count(*) as sessions, max(timestampdiff(second, trx_wait_started, ${now})) as longest ` +
         `from information_schema.innodb_trx where trx_state = 'LOCK WAIT'`,
     );
-    const { age, held } = rows[0] ?? {};
-    const sessions = Number(waits[0]?.sessions ?? 0);
-    return (
-      `, begun up to ${String(Number(age ?? 0))} s ago, ${String(Number(held ?? 0))} rows locked` +
-      (sessions === 0
-        ? ', nobody waits for a lock'
-        : `, ${String(sessions)} sessions wait for locks, for up to ${String(Number(waits[0]?.longest ?? 0))} s`)
-    );
+    return {
+      oldestS: Number(rows[0]?.age ?? 0),
+      lockedRows: Number(rows[0]?.held ?? 0),
+      blockedSessions: Number(waits[0]?.sessions ?? 0),
+      longestWaitS: Number(waits[0]?.longest ?? 0),
+    };
   } catch (error) {
     // Without the privilege PROCESS the server tells nothing about others.
     if (mysqlErrorNumber(error) === undefined) throw error;
-    return '';
+    return undefined;
   }
 }
 

@@ -20,7 +20,7 @@ import {
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
 import { NEVER, runPlain } from './plain-sql.js';
 import { syncCommand } from './admin/sync-command.js';
@@ -42,7 +42,10 @@ const status: CliCommand = {
   run: (values) =>
     withDatabase(values, async (db) => {
       const { relays, unhandledTopics, ...counts } = await createOutbox().status(db);
-      return { ...counts, relays: relays.join(', '), unhandledTopics: unhandledTopics.join(', ') };
+      const texts = { relays: relays.join(', '), unhandledTopics: unhandledTopics.join(', ') };
+      const lists =
+        values['json'] === undefined ? {} : { relayList: relays, unhandledTopicList: unhandledTopics };
+      return { ...counts, ...texts, ...lists };
     }),
 };
 
@@ -240,14 +243,4 @@ function onDead(
       throw new InvalidOptionError('--id', wanted, `a dead message, and this one is ${state}`);
     return { [wanted]: done };
   });
-}
-
-/** Opens the database for as long as `work` takes. Loads only the driver that is needed. */
-async function withDatabase<T>(
-  { database: url = '', schema }: Values,
-  work: (db: SqlDatabase<Dialect>) => Promise<T>,
-): Promise<T> {
-  if (url === '') throw new InvalidOptionError('--database', url, 'given, or DATABASE_URL set');
-  await using opened = await openDatabase(url, { schema });
-  return await work(opened.database);
 }

@@ -18,7 +18,11 @@ export class OutboxNotMigratedError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#OutboxNotMigratedError';
 
   constructor(what: string, options?: QuorateErrorOptions) {
-    super('OUTBOX_NOT_MIGRATED', `${what}; run migrate(db, outboxSchema) on this database`, options);
+    super(
+      'OUTBOX_NOT_MIGRATED',
+      `${what}; run migrate(db, outboxSchema) on this database, or check the option schema`,
+      options,
+    );
   }
 }
 

@@ -35,11 +35,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   },
   saga: {
     summary: 'Shows, steers and checks sagas and TCCs.',
-    async run(args, output) {
-      // `quorate-saga list --json` gives sentences unless it is asked for fields, and programs rely on that.
-      const fields = args[0] === 'list' && args.includes('--json') ? ['--fields'] : [];
-      return (await import('@quorate/tcc-saga/cli')).main([...args, ...fields], as('saga', output));
-    },
+    run: async (args, output) => (await import('@quorate/tcc-saga/cli')).main(args, as('saga', output)),
   },
   sync: {
     summary: 'Makes tables of one database equal to those of another, or compares them.',
@@ -95,5 +91,5 @@ export async function main(args: readonly string[], options: ProgramOptions): Pr
 }
 
 function as(name: string, output: CliOutput): CliOutput {
-  return { ...output, program: `quorate ${name}` };
+  return { ...output, program: `quorate ${name}`, jsonHasFields: true };
 }

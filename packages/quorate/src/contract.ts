@@ -44,6 +44,7 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
   readonly migrate?: boolean;
   /**
    * Whether work in the background begins at once. Without it, call {@link Quorate.start} or {@link Quorate.drain}.
+   * Only `start` runs `jobs`: a `drain` before it, or a minute without it, reports `JOBS_NOT_STARTED`.
    * @defaultValue true
    */
   readonly start?: boolean;

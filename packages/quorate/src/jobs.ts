@@ -6,6 +6,7 @@ import {
   identifierOption,
   integerOption,
   optionNames,
+  QuorateError,
   type Runtime,
 } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
@@ -23,6 +24,7 @@ export interface Job {
 }
 
 const MAX_SKEW_MS = 600_000;
+const START_WITHIN_MS = 60_000;
 
 /** Starts jobs at their ticks. */
 export class Schedule {
@@ -88,6 +90,33 @@ export class Schedule {
   async stop(): Promise<void> {
     await this.#loop?.stop(0);
   }
+}
+
+/** Reports once that jobs wait for a start. */
+export interface StartReminder {
+  /** Reports now, unless it has reported or was cancelled. */
+  remind(): void;
+  cancel(): void;
+}
+
+/** Reports the jobs `names` after a minute, unless it is cancelled first. */
+export function startReminder(
+  names: readonly string[],
+  runtime: Runtime,
+  report: ErrorReporter,
+): StartReminder {
+  let timer = names.length === 0 ? undefined : runtime.setTimer(START_WITHIN_MS, remind);
+  function cancel(): void {
+    timer?.cancel();
+    timer = undefined;
+  }
+  function remind(): void {
+    if (timer === undefined) return;
+    cancel();
+    const advice = 'with start: false, call start(); or leave out the option jobs, and call once(name, run)';
+    report(new QuorateError('JOBS_NOT_STARTED', advice), `these jobs do not run: ${names.join(', ')}`);
+  }
+  return { remind, cancel };
 }
 
 function tickAfter(timeMs: number, { everyMs }: Job): number {

@@ -27,10 +27,12 @@ import {
 } from '@quorate/runtime';
 import { withDeadline, worstHealth } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
+import { whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
-import { Schedule } from './jobs.js';
+import { Schedule, startReminder } from './jobs.js';
+import { part } from './part-options.js';
 import { prune, retentionOf } from './retention.js';
 import { missingMigrations, tablesOf } from './tables.js';
 
@@ -86,7 +88,7 @@ async function checkTables(db: SqlDatabase<Dialect>, runtime: Runtime): Promise<
   if (behind.length > 0)
     throw new QuorateError(
       'SCHEMA_MISSING',
-      `migrations have not run: ${behind.join(', ')}; see quorate migrate --help`,
+      `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)}); see quorate migrate --help`,
     );
 }
 
@@ -103,20 +105,29 @@ function join<Events extends object>(
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), shared);
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
-  const outbox = createOutbox<Events>({ ...options.outbox, ...schema, runtime });
-  const coordinator = createCoordinator({ ...options.coordinator, ...shared, db, definitions: sagas });
+  const outbox = part('outbox', options.outbox, (own) =>
+    createOutbox<Events>({ ...own, ...schema, runtime }),
+  );
+  const coordinator = part('coordinator', options.coordinator, (own) =>
+    createCoordinator({ ...own, ...shared, db, definitions: sagas }),
+  );
   const inboxes = new Map<string, Inbox>();
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
   const jobs = { ...options.jobs, ...(retention !== false && { [RETENTION_JOB]: pruning }) };
   const schedule = new Schedule(jobs, runtime, report);
+  const reminder = startReminder(
+    options.start === false ? Object.keys(options.jobs ?? {}) : [],
+    runtime,
+    report,
+  );
 
   let handled = 0;
   const relayOf = (events: Handlers<Events> = {}): TableRelay | undefined => {
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
-    return createRelay<Events>({ ...options.relay, ...shared, db, publish });
+    return part('relay', options.relay, (own) => createRelay<Events>({ ...own, ...shared, db, publish }));
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;
@@ -126,6 +137,7 @@ function join<Events extends object>(
   };
 
   async function closeInOrder(drainMs: number): Promise<void> {
+    reminder.cancel();
     await Promise.all([schedule.stop(), ...inspectors.map((one) => one.close())]);
     // Jobs and handlers may begin sagas, and all three may take locks.
     await Promise.all([stopJobs(locks, { ...shared, drainMs }), relay?.close({ drainMs })]);
@@ -161,6 +173,7 @@ function join<Events extends object>(
       if (events !== undefined && relay !== undefined)
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       relay ??= relayOf(events);
+      reminder.cancel();
       await relay?.start();
       refuseWhenClosed();
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
@@ -171,6 +184,7 @@ function join<Events extends object>(
     },
     async drain() {
       refuseWhenClosed();
+      reminder.remind();
       // A saga may publish an event, whose handler may begin or signal a saga.
       for (let before = -1; before !== handled;) {
         before = handled;

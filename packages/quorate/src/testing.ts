@@ -46,7 +46,7 @@ export async function testQuorate<Events extends object = Topics>(
   const schedule = new Schedule(options.jobs ?? {}, runtime, errorReporter(runtime, options));
   const { db, followClock } = await withClock(options.db, runtime);
   const lockBackend = memoryBackend({ runtime });
-  const q = await quorate<Events>({ ...options, db, runtime, lockBackend, start: false });
+  const q = await quorate<Events>({ ...options, db, runtime, lockBackend, jobs: {}, start: false });
   return Object.assign(q, {
     now: () => runtime.now(),
     async advance(durationMs: number) {

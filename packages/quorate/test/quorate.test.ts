@@ -1,5 +1,5 @@
 import Database from 'better-sqlite3';
-import { quorate, type QuorateOptions, saga } from 'quorate';
+import { type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
 import { memoryBackend, memoryLockSpace } from 'quorate/distributed-lock/memory';
 import { deferred } from 'quorate/runtime';
 import { createVirtualRuntime } from 'quorate/runtime/virtual';
@@ -16,6 +16,11 @@ describe('quorate', () => {
     [{ events: { paid: 1 } }, /events\.paid/],
     [{ retention: { sagasMs: 30 } }, /retention\.sagasMs/],
     [{ jobs: { report: { everyMs: 5, run: () => 1 } } }, /jobs\.report\.everyMs/],
+    [{ events: { paid: () => 1 }, relay: { leasMs: 1 } }, /: relay\.leasMs must .*did you mean leaseMs/],
+    [{ events: { paid: () => 1 }, relay: { leaseMs: -1 } }, /: relay\.leaseMs must .*got -1$/],
+    [{ coordinator: { polMs: 1 } }, /: coordinator\.polMs must/],
+    [{ outbox: { ordr: 'commit' } }, /: outbox\.ordr must/],
+    [{ outbox: 'commit' }, /: outbox must be an object/],
     [{ migrate: false }, /not run: outbox from 1.*quorate migrate/],
   ])('refuses %o', async (options, message) => {
     await expect(open(options as never)).rejects.toThrow(message);
@@ -29,6 +34,31 @@ describe('quorate', () => {
     await Promise.all([q.close(), q.close()]);
     expect(q.health().status).toBe('stalled');
     await expect(q.drain()).rejects.toMatchObject({ code: 'QUORATE_CLOSED' });
+  });
+
+  it.each([
+    ['a drain', true, (q: Quorate) => q.drain().then(() => q.drain()), 0],
+    ['a minute', true, () => undefined, 60_000],
+    ['a start', false, (q: Quorate) => q.start().then(() => q.drain()), 60_000],
+    ['a close', false, (q: Quorate) => q.close(), 60_000],
+  ])('after %s, reports jobs that wait for a start: %s', async (_, isReported, act, passedMs) => {
+    const runtime = createVirtualRuntime();
+    const errors: Error[] = [];
+    const jobs = { report: { everyMs: 3_600_000, run: () => 1 } };
+    await using q = await open({ runtime, jobs, start: false, onError: (error) => errors.push(error) });
+    await act(q);
+    await runtime.advance(passedMs);
+    const expected = {
+      message: expect.stringMatching(/not run: report/) as string,
+      cause: { code: 'JOBS_NOT_STARTED' },
+    };
+    expect(errors).toMatchObject(isReported ? [expected] : []);
+  });
+
+  it('names the schema that has the tables', async () => {
+    const db = new Database(':memory:');
+    await (await open({ db, schema: 'billing' })).close();
+    await expect(open({ db, schema: 'biling', migrate: false })).rejects.toThrow(/"biling", but .*"billing"/);
   });
 
   it('lets a job under way finish, with its saga and its lock, and leaves new ticks to others', async () => {

@@ -29,6 +29,8 @@ export interface CliOutput {
   readonly error: (line: string) => void;
   /** The name of the program in its help, where it runs as a part of another one. */
   readonly program?: string;
+  /** Whether `--json` implies `--fields`. The older commands keep their sentences, on which programs rely. */
+  readonly jsonHasFields?: boolean;
 }
 
 /** The options of every command that works on the toolkit's tables. */
@@ -42,6 +44,11 @@ export const DATABASE_OPTIONS: Readonly<Record<'database' | 'schema', CliOption>
   schema: { value: 'NAME', env: 'QUORATE_SCHEMA', help: 'the schema of the tables, if the service sets one' },
 };
 
+/** The option of a command that otherwise answers in sentences. */
+export const FIELDS_OPTION: Readonly<Record<'fields', CliOption>> = {
+  fields: { help: 'named fields instead of sentences; programs give it with --json' },
+};
+
 const CONSOLE: CliOutput = { out: (line) => console.log(line), error: (line) => console.error(line) };
 
 /**
@@ -53,7 +60,7 @@ export async function runCli(
   ownName: string,
   commands: Readonly<Record<string, CliCommand>>,
   args: readonly string[],
-  { out, error, program = ownName }: CliOutput = CONSOLE,
+  { out, error, program = ownName, jsonHasFields = false }: CliOutput = CONSOLE,
 ): Promise<number> {
   const [name = '', ...rest] = args;
   const command = Object.hasOwn(commands, name) ? commands[name] : undefined;
@@ -74,6 +81,7 @@ export async function runCli(
     return 0;
   }
   const isJson = values['json'] !== undefined;
+  if (isJson && jsonHasFields && 'fields' in command.options) values['fields'] = 'true';
   try {
     const result = await command.run(values);
     if (isJson) out(JSON.stringify(result));

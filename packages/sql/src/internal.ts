@@ -12,3 +12,4 @@ export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
 export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
+export { whereTablesAre } from './migrations/find-tables.js';

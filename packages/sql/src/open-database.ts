@@ -1,6 +1,7 @@
 // For the toolkit's commands alone. An entry of its own, so that bundlers of services never meet its imports of drivers.
 import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type Dialect, isUndefinedTable, type SqlDatabase } from '@quorate/sql';
+import { whereTablesAre } from '@quorate/sql/internal';
 
 /** A database that was opened for one command. */
 export interface OpenedDatabase extends AsyncDisposable {
@@ -61,6 +62,28 @@ export async function openDatabase(url: string, options: OpenOptions = {}): Prom
   // Without `fileMustExist` a mistyped name would make a new file.
   const file = new Database(scheme === undefined ? url : rest.replace(/^\/\//, ''), { fileMustExist: true });
   return opened(sqliteDatabase(file, { schema }), () => Promise.resolve(void file.close()));
+}
+
+/**
+ * Opens the database of a command's `--database` and `--schema` for as long as `work` takes.
+ * @throws QuorateError with the code `SCHEMA_MISSING` if a table is not there; it names the schemas that have tables of ours
+ */
+export async function withDatabase<T>(
+  { database: url = '', schema }: Readonly<Record<string, string>>,
+  work: (db: SqlDatabase<Dialect>) => Promise<T>,
+): Promise<T> {
+  if (url === '') throw new InvalidOptionError('--database', url, 'given, or DATABASE_URL set');
+  const { database, close } = await openDatabase(url, { schema });
+  try {
+    return await work(database);
+  } catch (cause) {
+    if (!isUndefinedTable(cause)) throw cause;
+    const advice = 'check --schema and QUORATE_SCHEMA, or run the command migrate';
+    const message = `a table is missing: ${await whereTablesAre(database)}; ${advice}`;
+    throw new QuorateError('SCHEMA_MISSING', message, { cause });
+  } finally {
+    await close();
+  }
 }
 
 function opened(database: SqlDatabase<Dialect>, close: () => Promise<void>): OpenedDatabase {

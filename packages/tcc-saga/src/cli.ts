@@ -7,10 +7,11 @@ import {
   type CliOption,
   type CliOutput,
   DATABASE_OPTIONS,
+  FIELDS_OPTION,
   runCli,
 } from '@quorate/runtime/internal/cli';
 import { migrate } from '@quorate/sql';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { withDatabase } from '@quorate/sql/internal/open-database';
 import {
   type AnyDefinition,
   barrierSchema,
@@ -49,11 +50,7 @@ const UNDER_WAY = ['running', 'compensating', 'stuck', 'trying', 'confirming', '
 const list: CliCommand = {
   summary:
     'Lists sagas and TCCs, the oldest first: those that have not ended, unless --status says otherwise.',
-  options: {
-    ...DATABASE_OPTIONS,
-    ...filters,
-    fields: { help: 'named fields for each saga instead of a sentence, as for --json' },
-  },
+  options: { ...DATABASE_OPTIONS, ...filters, ...FIELDS_OPTION },
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
       const found = await coordinator.list(filterOf(values));
@@ -68,15 +65,19 @@ const show: CliCommand = {
     ...DATABASE_OPTIONS,
     id: { ...id, required: true },
     as: { value: 'FORMAT', help: 'as a sequence diagram: text, mermaid or svg' },
+    ...FIELDS_OPTION,
   },
   run: (values) =>
     withCoordinator(values, async (coordinator) => {
       const found = await coordinator.status(values['id'] ?? '');
       if (found === undefined) throw new InvalidOptionError('--id', values['id'], 'the id of a saga');
       const format = values['as'];
-      return format === undefined
+      if (format !== undefined)
+        return drawInstance(found, choiceOption('--as', format as 'text', ['text', 'mermaid', 'svg']));
+      // Encoded as by `export`, so that no value is lost in JSON.
+      return values['fields'] === undefined
         ? describeInstance(found)
-        : drawInstance(found, choiceOption('--as', format as 'text', ['text', 'mermaid', 'svg']));
+        : encodeFields(`saga ${found.id}`, found);
     }),
 };
 
@@ -160,19 +161,15 @@ const exportHistories: CliCommand = {
 const migrateTables: CliCommand = {
   summary: 'Makes or upgrades the tables saga_instance and tx_barrier.',
   options: { ...DATABASE_OPTIONS },
-  async run(values) {
-    const opened = await openDatabase(values['database'] ?? '', { schema: values['schema'] });
-    try {
+  run: (values) =>
+    withDatabase(values, async (db) => {
       const tables: Record<string, string> = {};
       for (const schema of [tccSagaSchema, barrierSchema]) {
-        const { applied } = await migrate(opened.database, schema);
+        const { applied } = await migrate(db, schema);
         tables[schema.name] = applied.length === 0 ? 'up to date' : `ran ${applied.join(', ')}`;
       }
       return tables;
-    } finally {
-      await opened.close();
-    }
-  },
+    }),
 };
 
 /** The command `quorate-saga`. Resolves with the exit code. */
@@ -193,17 +190,9 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
 
 type Values = Readonly<Record<string, string>>;
 
-async function withCoordinator<T>(
-  values: Values,
-  work: (coordinator: Coordinator) => Promise<T>,
-): Promise<T> {
-  const opened = await openDatabase(values['database'] ?? '', { schema: values['schema'] });
-  try {
-    // Never started, so it claims nothing.
-    return await work(createCoordinator({ db: opened.database }));
-  } finally {
-    await opened.close();
-  }
+function withCoordinator<T>(values: Values, work: (coordinator: Coordinator) => Promise<T>): Promise<T> {
+  // Never started, so it claims nothing.
+  return withDatabase(values, (db) => work(createCoordinator({ db })));
 }
 
 /** Sends an order to one saga, or to all that fit. Only sagas in one of `statuses` can take it. */
@@ -261,7 +250,24 @@ function filterOf(
   };
 }
 
-function fieldsOf({ definition, version, status, reason, createdAt, dedupeKey, error }: Instance): object {
+/** The steps that run or are stuck, each with its last error or else its state. */
+function currentSteps(steps: Instance['steps']): (readonly [name: string, why: string])[] {
+  return Object.entries(steps).flatMap(([name, { error, compensationError, state }]) =>
+    state === 'running' || state === 'stuck' ? [[name, compensationError ?? error ?? state] as const] : [],
+  );
+}
+
+function fieldsOf({
+  definition,
+  version,
+  status,
+  reason,
+  createdAt,
+  dedupeKey,
+  error,
+  steps,
+}: Instance): object {
+  const current = currentSteps(steps);
   const fields = {
     definition,
     version,
@@ -269,6 +275,7 @@ function fieldsOf({ definition, version, status, reason, createdAt, dedupeKey, e
     reason,
     since: createdAt.toISOString(),
     key: dedupeKey,
+    steps: current.length === 0 ? undefined : Object.fromEntries(current),
     error,
   };
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
@@ -284,15 +291,12 @@ function summaryOf({
   error,
   steps,
 }: Instance): string {
-  const failing = Object.entries(steps).flatMap(([name, { error: why, compensationError, state }]) =>
-    state === 'running' || state === 'stuck' ? [`${name}: ${compensationError ?? why ?? state}`] : [],
-  );
   return [
     `${definition} version ${String(version)}`,
     `${status}${reason === undefined ? '' : ` (${reason})`}`,
     `since ${createdAt.toISOString()}`,
     ...(dedupeKey === undefined ? [] : [`key ${dedupeKey}`]),
-    ...failing,
+    ...currentSteps(steps).map(([name, why]) => `${name}: ${why}`),
     ...(error === undefined ? [] : [error]),
   ].join(', ');
 }

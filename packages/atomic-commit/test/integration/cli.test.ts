@@ -79,6 +79,10 @@ it('lists what is in doubt, with what it blocks, and ends it as the decisions sa
     );
   const { lines } = await run('in-doubt', '--databases', databases);
   expect(lines[`${id}/stock`]).toMatch(/^MariaDB or MySQL/);
+  expect((await run('in-doubt', '--databases', databases, '--fields')).lines).toMatchObject({
+    [`${id}/orders`]: { dialect: 'postgres', tables: ['account'], blockedSessions: 1 },
+    [`${id}/stock`]: { dialect: 'mysql', server: { lockedRows: expect.any(Number) as number } },
+  });
 
   const resolve = [
     'resolve',

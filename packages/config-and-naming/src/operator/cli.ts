@@ -9,7 +9,13 @@ import {
 } from '@quorate/config-and-naming';
 import { readValues } from '@quorate/config-and-naming/file';
 import { InvalidOptionError } from '@quorate/runtime';
-import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import {
+  type CliCommand,
+  type CliOption,
+  type CliOutput,
+  FIELDS_OPTION,
+  runCli,
+} from '@quorate/runtime/internal/cli';
 import { call, type Given, lines } from './cli-client.js';
 import { spelling } from '../config/layers.js';
 import { diffValues, noteText } from '../core/releases.js';
@@ -32,9 +38,10 @@ type Output = Promise<Readonly<Record<string, string | number>>>;
 
 const audit: CliCommand = {
   summary: 'Lists releases and changes of access, the newest first.',
-  options: connection,
+  options: { ...connection, ...FIELDS_OPTION },
   async run(given) {
     const records = await call<readonly AuditRecord[]>(given, 'audit');
+    if ('fields' in given) return { records };
     return Object.fromEntries(
       records.map(({ at, author = 'somebody', action, subject, detail }, index) => [
         `#${String(records.length - index)}`,
@@ -47,9 +54,10 @@ const audit: CliCommand = {
 const trialCommands: Readonly<Record<string, CliCommand>> = {
   trials: {
     summary: 'Lists the keys that are on trial.',
-    options: { namespace, ...connection },
+    options: { namespace, ...connection, ...FIELDS_OPTION },
     async run(given) {
-      return Object.fromEntries(shownTrials(await call<readonly Trial[]>(given, path(given, '/trials'))));
+      const trials = await call<readonly Trial[]>(given, path(given, '/trials'));
+      return 'fields' in given ? { trials } : Object.fromEntries(shownTrials(trials));
     },
   },
   widen: {
@@ -79,13 +87,13 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
   return {
     get: {
       summary: 'Prints the values for everybody and those on trial, or those of one key.',
-      options: { namespace, key: { ...key, required: false }, ...connection },
+      options: { namespace, key: { ...key, required: false }, ...connection, ...FIELDS_OPTION },
       async run(given) {
         const release = await call<Release | null>(given, path(given));
         const values = shownRelease(release ?? { values: {} }, given['key']);
         if (given['key'] !== undefined && Object.keys(values).length === 0)
           throw new InvalidOptionError('--key', given['key'], 'published');
-        return values;
+        return 'fields' in given ? releaseFields(release ?? { values: {} }, given['key']) : values;
       },
     },
     set: {
@@ -146,9 +154,16 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
     },
     history: {
       summary: 'Lists the versions that are kept, the newest first.',
-      options: { namespace, ...connection },
+      options: { namespace, ...connection, ...FIELDS_OPTION },
       async run(given) {
         const releases = await call<readonly Release[]>(given, path(given, '/history'));
+        if ('fields' in given)
+          return {
+            releases: releases.map((one) => {
+              const { version, author, at, note } = one;
+              return { version, author, at, note, ...releaseFields(one) };
+            }),
+          };
         return Object.fromEntries(releases.map((one) => [`version ${String(one.version)}`, describe(one)]));
       },
     },
@@ -159,6 +174,7 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         from: { value: 'N', help: 'the one before the newest by default' },
         to: { value: 'N', help: 'the newest by default' },
         ...connection,
+        ...FIELDS_OPTION,
       },
       async run(given) {
         const releases = await call<readonly Release[]>(given, path(given, '/history'));
@@ -172,7 +188,9 @@ function configCommands(print: (line: string) => void): Readonly<Record<string, 
         };
         const to = numberOf(given, 'to') ?? releases[0]?.version ?? 0;
         const current = valuesOf(to);
-        return shownChanges(diffValues(valuesOf(numberOf(given, 'from') ?? Math.max(0, to - 1)), current));
+        const changes = diffValues(valuesOf(numberOf(given, 'from') ?? Math.max(0, to - 1)), current);
+        if (!('fields' in given)) return shownChanges(changes);
+        return { changes: JSON.parse(JSON.stringify(changes, hideSecret)) as unknown };
       },
     },
     audit,
@@ -197,8 +215,11 @@ function namingCommands(print: (line: string) => void): Readonly<Record<string, 
   return {
     list: {
       summary: 'Lists all services with the addresses of their instances.',
-      options: connection,
-      run: async (given) => list(await call<Services>(given, 'naming')),
+      options: { ...connection, ...FIELDS_OPTION },
+      async run(given) {
+        const services = await call<Services>(given, 'naming');
+        return 'fields' in given ? services : list(services);
+      },
     },
     instances: {
       summary: 'Lists the instances of one service with their ids.',
@@ -367,6 +388,19 @@ function shownRelease(release: Parameters<typeof rolloutOf>[0], only?: string): 
       .filter(isAsked)
       .map(([name, text]) => [`${name} (trial)`, text] as const),
   ]);
+}
+
+/** The same as {@link shownRelease}, for programs. */
+function releaseFields(release: Parameters<typeof rolloutOf>[0], only?: string): Record<string, unknown> {
+  const { stable, trials } = rolloutOf(release);
+  const asked = (values: Release['values']): Release['values'] =>
+    Object.fromEntries(Object.entries(values).filter(([name]) => only === undefined || name === only));
+  return {
+    values: asked(stable),
+    trials: trials
+      .map(({ values, to }) => ({ values: asked(values), to }))
+      .filter(({ values }) => Object.keys(values).length > 0),
+  };
 }
 
 function describe(release: Release): string {

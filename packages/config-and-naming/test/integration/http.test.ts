@@ -59,6 +59,12 @@ describe('the command line, over HTTP', () => {
     await expect.poll(() => [service.get('limit'), service.get('banner')]).toEqual([20, 'Sale!']);
     expect(await config('get', '--key', 'limit')).toEqual({ limit: '20' });
     expect(await config('diff')).toEqual({ banner: '(none) → "Sale!"' });
+    expect(await config('get', '--key', 'limit', '--fields')).toEqual({ values: { limit: 20 }, trials: [] });
+    expect(await config('diff', '--fields')).toEqual({ changes: [{ key: 'banner', to: 'Sale!' }] });
+    expect(await config('trials', '--fields')).toEqual({ trials: [] });
+    expect(await config('history', '--fields')).toMatchObject({
+      releases: [{ version: 2 }, { version: 1, author: 'ada', note: 'sale', values: { limit: 20 } }],
+    });
     expect(await config('rollback', '--version', '1')).toEqual({ version: 3, limit: '20' });
     expect(await config('history')).toMatchObject({
       'version 3': expect.stringMatching(/by ada .*\(back to version 1\)/) as string,
@@ -111,6 +117,7 @@ describe('the command line, over HTTP', () => {
       'kim: publish bank: version 1 has banner',
       'root: grant kim: publisher of *',
     ]);
+    expect(await run(configMain, token, 'audit', '--fields')).toHaveProperty('records.0.action', 'revoke');
     expect(await run(configMain, '', 'audit')).toMatchObject({ code: 'UNAUTHORIZED' });
   });
 
@@ -119,6 +126,9 @@ describe('the command line, over HTTP', () => {
     await using naming = await openNaming({ backend });
     await naming.register('stock', { address: 'http://10.0.0.7' });
     expect(await run(namingMain, token, 'list')).toEqual({ stock: 'http://10.0.0.7' });
+    expect(await run(namingMain, token, 'list', '--fields')).toMatchObject({
+      stock: [{ address: 'http://10.0.0.7' }],
+    });
 
     const lines: string[] = [];
     const print = (line: string): unknown => lines.push(line);

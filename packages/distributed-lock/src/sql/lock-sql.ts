@@ -46,7 +46,7 @@ export function asSqlLockError(key: string, error: unknown): unknown {
   if (isUndefinedTable(error)) {
     return new LockBackendError(
       key,
-      `the tables of ${describeValue('quorate_lock')} are missing: run migrate(db, lockSchema)`,
+      `the tables of ${describeValue('quorate_lock')} are missing: run migrate(db, lockSchema), or check the option schema`,
       { cause: error },
     );
   }

@@ -1,6 +1,6 @@
 import { identifierOption, integerOption, InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { connectionOption, ours } from '@quorate/sql/internal';
+import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
 
@@ -63,20 +63,20 @@ export async function listDead(
     after === undefined ? 0 : integerOption('after.seq', after.seq) + (after.id === undefined ? 1 : 0);
   const id = after?.id === undefined ? '' : identifierOption('after.id', after.id);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
-  const { rows } =
+  const { rows } = await withSchema('outboxSchema', () =>
     dialect === 'postgres'
-      ? await ours(connection).query<DeadColumns>(sql['list-dead.postgres'], [
+      ? ours(connection).query<DeadColumns>(sql['list-dead.postgres'], [
           topic ?? null,
           partition,
           seq,
           id,
           limit,
         ])
-      : await runPlain<DeadColumns>(
-          ours(connection),
-          sql['list-dead.plain'].replace('{limit}', String(limit)),
-          [...[topic ?? '', topic ?? ''], ...[partition, partition, seq, seq, id]],
-        );
+      : runPlain<DeadColumns>(ours(connection), sql['list-dead.plain'].replace('{limit}', String(limit)), [
+          ...[topic ?? '', topic ?? ''],
+          ...[partition, partition, seq, seq, id],
+        ]),
+  );
   return rows.map((row) => ({
     id: textOf(row.id),
     topic: textOf(row.topic),
@@ -101,7 +101,8 @@ export async function redrive(connection: SqlConnection<Dialect>, ids: readonly 
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect === 'postgres')
-    return (await ours(connection).query(sql['redrive.postgres'], [wanted])).rows.length;
+    return (await withSchema('outboxSchema', () => ours(connection).query(sql['redrive.postgres'], [wanted])))
+      .rows.length;
   return takeDead(connection, wanted, async (tx, place) => {
     await runPlain(tx, sql['redrive.plain'], place);
   });
@@ -115,7 +116,9 @@ export async function discardDead(
   const { dialect } = connectionOption('connection', connection, ...DIALECTS);
   const wanted = idsOption(ids);
   if (dialect !== 'postgres') return takeDead(connection, wanted, () => Promise.resolve());
-  const { rows } = await ours(connection).query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]);
+  const { rows } = await withSchema('outboxSchema', () =>
+    ours(connection).query<{ discarded: unknown }>(sql['discard.postgres'], [wanted]),
+  );
   return Number(rows[0]?.discarded ?? 0);
 }
 
@@ -130,10 +133,12 @@ async function takeDead(
   let taken = 0;
   for (const id of new Set(ids))
     await atomically(ours(connection), async (tx) => {
-      const { rows } = await runPlain<DeadColumns>(
-        tx,
-        'select `partition`, seq, topic, `key` from outbox_dead where id = ? order by `partition`, seq {lock}',
-        [id],
+      const { rows } = await withSchema('outboxSchema', () =>
+        runPlain<DeadColumns>(
+          tx,
+          'select `partition`, seq, topic, `key` from outbox_dead where id = ? order by `partition`, seq {lock}',
+          [id],
+        ),
       );
       for (const { partition, seq, topic, key } of rows) {
         const place: Place = [Number(partition), Number(seq), id];

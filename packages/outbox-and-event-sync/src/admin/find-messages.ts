@@ -1,6 +1,6 @@
 import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
-import { connectionOption, ours } from '@quorate/sql/internal';
+import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
 import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
 
@@ -64,17 +64,18 @@ export async function findMessages(
   if (state !== undefined) choiceOption('state', state, STATES);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
   const wanted = [id, state, topic, key, content];
-  const { rows } =
+  const { rows } = await withSchema('outboxSchema', () =>
     dialect === 'postgres'
-      ? await ours(connection).query<Columns>(sql['find.postgres'], [
+      ? ours(connection).query<Columns>(sql['find.postgres'], [
           ...wanted.map((value) => value ?? null),
           limit,
         ])
-      : await runPlain<Columns>(
+      : runPlain<Columns>(
           ours(connection),
           sql['find.plain'].replace('{limit}', String(limit)),
           wanted.flatMap((value = '') => [value, value]),
-        );
+        ),
+  );
   return rows.map((row) => ({
     id: textOf(row.id),
     state: row.state,

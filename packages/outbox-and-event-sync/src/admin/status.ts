@@ -1,4 +1,5 @@
 import type { Dialect, SqlConnection } from '@quorate/sql';
+import { withSchema } from '@quorate/sql/internal';
 import { runPlain, textOf } from '../plain-sql.js';
 import { liveRelay } from '../relay/relay-store.js';
 import { sql } from '../sql.gen.js';
@@ -26,7 +27,10 @@ export interface OutboxStatus {
 
 /** Counts messages, keys and relays. */
 export async function readStatus(connection: SqlConnection<Dialect>): Promise<OutboxStatus> {
-  return { ...(await readCounts(connection)), unhandledTopics: await unhandledTopics(connection) };
+  return withSchema('outboxSchema', async () => ({
+    ...(await readCounts(connection)),
+    unhandledTopics: await unhandledTopics(connection),
+  }));
 }
 
 async function unhandledTopics(connection: SqlConnection<Dialect>): Promise<string[]> {

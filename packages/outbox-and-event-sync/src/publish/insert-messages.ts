@@ -22,14 +22,15 @@ export async function insertMessages(
     if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, slots);
     if (scheduled.length > 0) await (isPostgres ? schedulePostgres : schedulePlain)(tx, scheduled);
   } catch (error) {
-    if (!isUndefinedTable(error) && sqlStateOf(error) !== UNDEFINED_FUNCTION) throw error;
+    if (!isUndefinedTable(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
     throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
       cause: error,
     });
   }
 }
 
-const UNDEFINED_FUNCTION = '42883';
+/** An undefined function, and an undefined schema. */
+const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
 const PUBLISH_ONE = 'call outbox_publish_hashed($1, $2, $3, $4, $5, $6::integer, $7::integer, $8::integer)';
 const PUBLISH_MANY = sql['publish.postgres'].replace('{lock_class}', String(LOCK_CLASS));
 

@@ -4,9 +4,10 @@ import {
   isUndefinedTable,
   mysqlErrorNumber,
   printGrants,
+  sqlStateOf,
   type SqlDatabase,
 } from '@quorate/sql';
-import { checkOwnSession, engineOf } from '@quorate/sql/internal';
+import { checkOwnSession, engineOf, whereTablesAre } from '@quorate/sql/internal';
 import { missingMigrations, type Parts } from '../tables.js';
 
 /** The result of a check. */
@@ -25,6 +26,7 @@ type Ask = (text: string, values?: readonly unknown[]) => Promise<readonly Recor
 /** The first versions with `SKIP LOCKED`, and for SQLite with `unixepoch('subsec')`. */
 const OLDEST: Readonly<Record<string, string>> = { MySQL: '8.0', MariaDB: '10.6', SQLite: '3.42' };
 const ER_TABLEACCESS_DENIED = 1142;
+const INSUFFICIENT_PRIVILEGE = '42501';
 
 /** A finding, with its advice unless all is well. */
 export function finding(found: string, status: Finding['status'], mend: string): Finding {
@@ -41,7 +43,7 @@ export function databaseChecks(db: SqlDatabase<Dialect>, parts: Parts): Record<s
     version: () => version(db),
     tables: (signal) => tables(db, parts, signal),
     ...(db.dialect !== 'sqlite' && {
-      grants: asking((ask) => grants(db, ask, parts)),
+      grants: (signal) => asking((ask) => grants(db, ask, parts, signal))(signal),
       writable: asking((ask) => writable(db.dialect, ask)),
       pooler: (signal) => pooler(db as SqlDatabase, signal),
     }),
@@ -69,17 +71,32 @@ async function version(db: SqlDatabase<Dialect>): Promise<Finding> {
 }
 
 async function tables(db: SqlDatabase<Dialect>, parts: Parts, signal: AbortSignal): Promise<Finding> {
-  const behind = await missingMigrations(db, parts, signal);
+  let behind: string[];
+  try {
+    behind = await missingMigrations(db, parts, signal);
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    return finding(
+      'this role cannot read which migrations have run',
+      'fail',
+      await grantAdvice(db, parts, signal),
+    );
+  }
   return behind.length === 0
     ? { status: 'ok', found: `up to date: ${parts.map(([part]) => part).join(', ')}` }
     : finding(
-        `migrations have not run: ${behind.join(', ')}`,
+        `migrations have not run: ${behind.join(', ')} (${await whereTablesAre(db)})`,
         'fail',
         'run quorate migrate, or check --schema',
       );
 }
 
-async function grants(db: SqlDatabase<Dialect>, ask: Ask, parts: Parts): Promise<Finding> {
+async function grants(
+  db: SqlDatabase<Dialect>,
+  ask: Ask,
+  parts: Parts,
+  signal: AbortSignal,
+): Promise<Finding> {
   const sets = parts.map(([, set]) => set);
   const needed = printGrants(db.dialect, sets, { role: 'service', schema: db.quorateSchema });
   const denied: string[] = [];
@@ -95,24 +112,34 @@ async function grants(db: SqlDatabase<Dialect>, ask: Ask, parts: Parts): Promise
   }
   return denied.length === 0
     ? { status: 'ok', found: `this role can use the ${String(present)} tables that are there` }
-    : finding(
-        `this role cannot use ${denied.join(', ')}`,
-        'fail',
-        'let their owner run the output of quorate migrate --print-grants ROLE',
-      );
+    : finding(`this role cannot use ${denied.join(', ')}`, 'fail', await grantAdvice(db, parts, signal));
+}
+
+/** The command that prints the grants for the role of this connection. */
+async function grantAdvice(db: SqlDatabase<Dialect>, parts: Parts, signal: AbortSignal): Promise<string> {
+  const text = `select ${db.dialect === 'postgres' ? 'current_user::text' : 'current_user()'} as name`;
+  const { rows } = await db.query<{ readonly name: unknown }>(text, undefined, { signal });
+  const role = String(rows[0]?.name);
+  const word = /^[\w@%.-]+$/.test(role) ? role : `'${role.replaceAll("'", `'\\''`)}'`;
+  const schema = db.quorateSchema === undefined ? '' : ` --schema ${db.quorateSchema}`;
+  const names = parts.map(([part]) => part).join(',');
+  return `let the owner of the tables run the output of: quorate migrate --print-grants ${word}${schema} --part ${names}`;
+}
+
+function isDenied(error: unknown): boolean {
+  return sqlStateOf(error) === INSUFFICIENT_PRIVILEGE || mysqlErrorNumber(error) === ER_TABLEACCESS_DENIED;
 }
 
 async function mayUse(dialect: Dialect, ask: Ask, table: string): Promise<boolean> {
-  if (dialect === 'postgres') {
-    const lacking = `select 1 from unnest(array['select', 'insert', 'update', 'delete']) as kind where not has_table_privilege($1::text, kind)`;
-    return (await ask(lacking, [table])).length === 0;
-  }
+  const lacking = `select 1 from unnest(array['select', 'insert', 'update', 'delete']) as kind where not has_table_privilege($1::text, kind)`;
   try {
+    if (dialect === 'postgres') return (await ask(lacking, [table])).length === 0;
     // MySQL has no such function, but explains a statement only to a role that may run it.
     for (const verb of ['select *', 'delete']) await ask(`explain ${verb} from ${table}`);
     return true;
   } catch (error) {
-    if (mysqlErrorNumber(error) === ER_TABLEACCESS_DENIED) return false;
+    // PostgreSQL refuses the question itself to a role that cannot use the schema.
+    if (isDenied(error)) return false;
     throw error;
   }
 }

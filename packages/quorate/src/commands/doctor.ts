@@ -3,6 +3,7 @@ import { withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { type Check, databaseChecks, type Finding, finding } from './checks.js';
+import { clientTimeouts, UNCHECKED_CLIENTS } from './client-timeouts.js';
 import { partOption, partsOf } from './parts.js';
 
 const CHECK_TIMEOUT_MS = 10_000;
@@ -18,8 +19,12 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       ...DATABASE_OPTIONS,
       part: partOption,
       redis: { value: 'URL', help: 'also checks this Redis; needs the package ioredis' },
+      clients: {
+        value: 'FILE',
+        help: 'checks the time-outs of the pools and ioredis clients that this module exports',
+      },
     },
-    async run({ database = '', schema, part, redis, json }) {
+    async run({ database = '', schema, part, redis, clients, json }) {
       await using opened = await openDatabase(database, { schema });
       const db = opened.database;
       const checks = databaseChecks(db, partsOf(db.dialect, part));
@@ -28,6 +33,8 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
         db.query('select 1', undefined, { signal }),
       );
       if (redis !== undefined) checks['eviction'] = () => eviction(redis);
+      checks['client time-outs'] = async () =>
+        clients === undefined ? UNCHECKED_CLIENTS : clientTimeouts(clients);
       for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);
       return json === undefined ? Object.entries(findings).map(lineOf).join('\n') : findings;
     },

@@ -9,7 +9,9 @@ import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { quorate, saga } from 'quorate';
 import { main } from 'quorate/cli';
+import { createOutbox, discardDead, findMessages, listDead, redrive } from 'quorate/outbox-and-event-sync';
 import { deferred } from 'quorate/runtime';
+import { inSchema } from 'quorate/sql';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 // The command loads these late. Loaded here, they do not count against the time of a test.
 import '../../src/commands/doctor.js';
@@ -76,30 +78,81 @@ describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
     expect(await json('saga', 'list', '--status', 'completed')).toMatchObject({
       [id]: { status: 'completed' },
     });
+    expect(await json('saga', 'show', '--id', id)).toMatchObject({
+      id,
+      steps: { announce: { state: 'done' } },
+    });
+    expect(await json('outbox', 'status')).toMatchObject({
+      relays: expect.any(String) as string,
+      relayList: [expect.any(String)],
+      unhandledTopicList: [],
+    });
     expect(await json('outbox', 'list', '--status', 'dead', '--text', '7')).toEqual({});
     for (const part of ['saga', 'outbox'])
       expect(await cli(part, 'list', '--status', 'stuk')).toMatchObject({
         code: 1,
         text: expect.stringMatching(/stuk/) as string,
       });
+
+    for (const command of [
+      ['outbox', 'status'],
+      ['outbox', 'list'],
+      ['saga', 'list'],
+    ])
+      expect(await json(...command, '--schema', 'biling')).toMatchObject({
+        code: 'SCHEMA_MISSING',
+        message: expect.stringMatching(/"biling", but .*"billing".*--schema/) as string,
+      });
+    const [wrong, outbox] = [inSchema(q.db, 'biling'), createOutbox()];
+    for (const call of [
+      () => wrong.transaction((tx) => outbox.publish(tx, { topic: 'ordered', payload: 8 })),
+      () => outbox.status(wrong),
+      () => findMessages(wrong),
+      () => listDead(wrong),
+      () => redrive(wrong, ['a']),
+      () => discardDead(wrong, ['a']),
+    ])
+      await expect(call()).rejects.toThrow(/outboxSchema.*check the option schema/);
   });
 });
 
-it('finds the grants that a role lacks, and prints them', async () => {
+it('finds the grants that a role lacks, and names the command that prints them', async () => {
   const { url, name, run } = await database('postgres');
-  await cli('migrate');
-  await run(`create role ${name} login password 'test'; grant select on quorate_migration to ${name}`);
+  await cli('migrate', '--schema', 'billing');
+  await run(`create role ${name} login password 'test'`);
   const asService = Object.assign(new URL(url), { username: name, password: 'test' }).href;
+  const doctor = () => cli('doctor', '--database', asService, '--schema', 'billing');
   try {
-    const lacking = await cli('doctor', '--database', asService);
-    expect(lacking.text).toMatch(/fail +grants.*outbox_message.*\n.*--print-grants/);
-    await run((await cli('migrate', '--print-grants', name)).text);
-    expect((await cli('doctor', '--database', asService)).code).toBe(0);
+    expect((await doctor()).text).toMatch(
+      /fail +tables.*\n.*--print-grants.*\nfail +grants.*\n.*--print-grants/,
+    );
+    await run(
+      `grant usage on schema billing to ${name}; grant select on billing.quorate_migration to ${name}`,
+    );
+    const [, command = ''] =
+      /fail +grants.*outbox_message.*\n.*: quorate (.*)/.exec((await doctor()).text) ?? [];
+    await run((await cli(...command.split(' '))).text);
+    expect((await doctor()).code).toBe(0);
   } finally {
     await run(`drop owned by ${name}; drop role ${name}`);
   }
   expect(await json('doctor', '--redis', await service('redis'))).toMatchObject({
     eviction: { status: 'ok' },
+  });
+});
+
+it('checks the time-outs of the clients that a module exports', async () => {
+  await database('postgres');
+  const check = async (...args: string[]) =>
+    ((await json('doctor', ...args)) as Record<string, unknown>)['client time-outs'];
+  expect(await check()).toMatchObject({
+    status: 'note',
+    mend: expect.stringContaining('--clients') as string,
+  });
+  expect(await check('--clients', join(import.meta.dirname, 'clients.fixture.ts'))).toEqual({
+    status: 'fail',
+    found: 'bare has none, cache has none, locks has 5000 ms, mysql has 10000 ms, pool has 20000 ms',
+    mend: expect.stringMatching(/connectionTimeoutMillis.*socketTimeout/) as string,
   });
 });
 

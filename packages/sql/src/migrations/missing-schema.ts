@@ -12,7 +12,11 @@ export class MissingSchemaError extends SqlError {
     const what = isUndefinedColumn(cause)
       ? 'a table of another version lacks a column'
       : 'a table is missing';
-    super('SCHEMA_MISSING', `${what}; run migrate(db, ${schema}) on this database`, { cause });
+    super(
+      'SCHEMA_MISSING',
+      `${what}; run migrate(db, ${schema}) on this database, or check the option schema`,
+      { cause },
+    );
   }
 }
 
