@@ -13,3 +13,4 @@ export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
+export { whereTablesAre } from './migrations/find-tables.js';
