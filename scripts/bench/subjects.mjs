@@ -9,14 +9,16 @@ export function readJson(path) {
   return existsSync(join(root, path)) ? JSON.parse(readFileSync(join(root, path), 'utf8')) : undefined;
 }
 
-/** Each package or example with a script `bench`, and the copies of tables. */
+/** Each package or example with a script `bench`, the copies of tables, and the costs of all packages. */
 export const subjects = ['packages', 'examples']
   .flatMap((parent) =>
     readdirSync(join(root, parent)).map((name) => ({ name, folder: `${parent}/${name}`, script: 'bench' })),
   )
   .filter(({ folder }) => readJson(`${folder}/package.json`)?.scripts?.bench !== undefined)
   .flatMap((one) =>
-    one.name === 'outbox-and-event-sync' ? [one, { ...one, name: 'sync', script: 'bench:sync' }] : [one],
+    one.name === 'outbox-and-event-sync'
+      ? [one, ...['sync', 'costs'].map((name) => ({ ...one, name, script: `bench:${name}` }))]
+      : [one],
   );
 
 /** Tables that help to tune the code but decide nothing for a user. They stay in the data, and off the page. */

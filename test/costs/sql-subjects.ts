@@ -172,6 +172,8 @@ async function queue({ db, inserting }: SqlStage): Promise<Subject> {
       headers: {},
       createdAt: 0,
       attempts: 0,
+      partition: 0,
+      seq: 0,
     };
     assert.deepEqual(await broker.publish([message], new AbortController().signal), ['published']);
     const handled = deferred();

@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type * as Bullmq from 'bullmq';
-import { BATCH, type Contender, PAYLOAD, server } from './stage.js';
+import { BATCH, type Contender, PAYLOAD, url } from './stage.js';
 
 const VERSIONS = { 'pg-boss': '12.40.0', 'graphile-worker': '0.18.0', bullmq: '6.9.0', pg: '8.23.1' };
 
@@ -20,7 +20,7 @@ interface Graphile {
 /** The peers by name. */
 export async function openPeers(): Promise<AsyncDisposable & { readonly all: Record<string, Contender> }> {
   const load = install();
-  const connectionString = server.url;
+  const connectionString = url;
 
   const { PgBoss } = load('pg-boss') as { PgBoss: new (options: object) => Boss };
   const boss = new PgBoss({ connectionString, useListenNotify: true });

@@ -11,7 +11,7 @@ import {
 import { deferred, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { isolated } from '@quorate/testing';
+import { delayingRelay, isolated } from '@quorate/testing';
 import { median, readable, reportTable } from '@quorate/testing/bench';
 import pg from 'pg';
 
@@ -30,7 +30,10 @@ export const keyOf = (n: number): string => `k${n % 2_000}`;
 export const server = await isolated('postgres', {
   settings: { fsync: 'on', full_page_writes: 'on', shared_buffers: '512MB', max_wal_size: '4GB' },
 });
-export const pool = new pg.Pool({ connectionString: server.url, max: 16, idleTimeoutMillis: 0 });
+/** `DELAY_MS=1` adds a millisecond to each round trip. */
+export const DELAY_MS = Number(process.env['DELAY_MS'] ?? 0);
+export const { url } = DELAY_MS > 0 ? await delayingRelay(server.url, DELAY_MS) : server;
+export const pool = new pg.Pool({ connectionString: url, max: 16, idleTimeoutMillis: 0 });
 // The server stops before the last of the pool's connections is closed.
 pool.on('error', () => {});
 export const db = pgDatabase(pool);
@@ -43,7 +46,7 @@ await pool.query(
 export const LOG = {
   db,
   slot: 'bench',
-  connect: () => new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig),
+  connect: () => new pg.Client({ connectionString: url, replication: 'database' } as pg.ClientConfig),
   deadLetter: console.error,
 };
 

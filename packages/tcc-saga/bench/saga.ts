@@ -10,7 +10,7 @@ import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime'
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
-import { isolated } from '@quorate/testing';
+import { delayingRelay, isolated } from '@quorate/testing';
 import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
 import { OpenWorkflow } from 'openworkflow';
@@ -22,7 +22,10 @@ const WIDTH = 32;
 const STEPS = ['a', 'b', 'c'];
 const work = (): Promise<number> => Promise.resolve(1);
 const server = await isolated('postgres', { settings: { fsync: 'on' } });
-const pool = new Pool({ connectionString: server.url, max: 10 });
+/** `DELAY_MS=1` adds a millisecond to each round trip. */
+const delayMs = Number(process.env['DELAY_MS'] ?? 0);
+const { url } = delayMs > 0 ? await delayingRelay(server.url, delayMs) : server;
+const pool = new Pool({ connectionString: url, max: 10 });
 const closers: (() => Promise<unknown>)[] = [];
 
 async function ours(): Promise<Contender> {
@@ -45,7 +48,7 @@ async function dbos(): Promise<Contender> {
   );
   DBOS.setConfig({
     name: 'bench',
-    systemDatabaseUrl: server.url,
+    systemDatabaseUrl: url,
     systemDatabasePoolSize: 10,
     logLevel: 'error',
   });
@@ -65,7 +68,7 @@ function queued(spawn: (run: number) => Promise<unknown>): Contender {
 }
 
 async function openWorkflow(): Promise<Contender> {
-  const backend = await BackendPostgres.connect(server.url);
+  const backend = await BackendPostgres.connect(url);
   const client = new OpenWorkflow({ backend });
   const order = client.defineWorkflow<number, undefined>({ name: 'order' }, async ({ input, step }) => {
     for (const name of STEPS) await step.run({ name }, work);
@@ -104,7 +107,8 @@ async function absurd(schema: string): Promise<Contender> {
 
 const schema = process.env['ABSURD_SQL'];
 if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL is not set');
-await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
+const far = delayMs > 0 ? `, ${String(delayMs)} ms added to each round trip` : '';
+await contest(`Sagas of three steps, ${String(WIDTH)} at a time${far}`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
   '@quorate/tcc-saga': await ours(),
   '@dbos-inc/dbos-sdk': await dbos(),
