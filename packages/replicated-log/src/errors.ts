@@ -1,4 +1,3 @@
-import type { Index } from '@quorate/durable-log';
 import { QuorateError } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 import type { RefusalReason } from './contract.js';
@@ -22,7 +21,10 @@ export type ReplicatedLogErrorCode =
   | 'MESSAGE_TOO_LARGE'
   | 'INVALID_SNAPSHOT'
   | 'NO_STATE'
+  /** The storage was emptied or set back. Hand leadership to another member, which refills it, or replace the node. */
   | 'LOST_LOG'
+  /** The storage belongs to another cluster than those of its peers. Start the node on its own storage, or replace it. */
+  | 'FOREIGN_LOG'
   | 'SESSION_EXPIRED';
 
 /** The members of a {@link ReplicatedLogError} besides its code and message. */
@@ -62,13 +64,29 @@ const MESSAGES: Readonly<Record<RefusalReason, string>> = {
   closed: 'the node is stopped',
 };
 
-/** The error of a node that has lost entries it had acknowledged. */
-export function lostLog(id: NodeId, index: Index): ReplicatedLogError {
+/** The error of a node that has lost votes or entries that it had acknowledged. */
+export function lostLog(id: NodeId): ReplicatedLogError {
   const message =
-    `${JSON.stringify(id)} had acknowledged entries up to ${String(index)} and does not have them: its storage is new, or an ` +
-    'old copy. It gets no entries, and its votes are not safe. Close it, remove it with changeMembership() at the leader, and ' +
-    'add a node with a new id and an empty storage';
+    `${JSON.stringify(id)} has less than it had acknowledged: its storage is new, or an old copy. It does not vote until a ` +
+    'new leader has refilled it. If this lasts, call transferLeadership() at the leader, or replace the node by one with a ' +
+    'new id. If most members say this, see recoverLog()';
   return new ReplicatedLogError('LOST_LOG', message, { definite: true });
+}
+
+/** The trouble of a node that has met a member of another cluster. */
+export function foreignPeer(id: NodeId, peer: NodeId): ReplicatedLogError {
+  const message =
+    `${JSON.stringify(id)} and ${JSON.stringify(peer)} have the logs of different clusters, and ignore each other. ` +
+    'Check their storages and addresses; the one that refuses calls is in the minority';
+  return new ReplicatedLogError('FOREIGN_LOG', message, { definite: true });
+}
+
+/** The error of calls to a node whose log may be another cluster's. */
+export function foreignLog(id: NodeId, peers: readonly NodeId[]): ReplicatedLogError {
+  const message =
+    `the log of ${JSON.stringify(id)} is of another cluster than that of ${peers.map((peer) => JSON.stringify(peer)).join(', ')}, ` +
+    'and no majority is known to share it. Nothing was erased. Start the wrong node on its own storage, or on an empty one';
+  return new ReplicatedLogError('FOREIGN_LOG', message, { definite: true });
 }
 
 /** The error of two nodes that were started with different quorums. */

@@ -47,6 +47,13 @@ export interface SessionOptions extends CallOptions {
 
 /** The status fields that the node adds to those of its core. */
 export interface NodeStatus {
+  /** The random name of the cluster, which its storages keep. Undefined until every member has been seen with it. */
+  readonly cluster?: string | undefined;
+  /**
+   * Names the latest `recoverLog` in the past of this log, if there was one. Indexes from before it may have been used
+   * again for other entries.
+   */
+  readonly recovery?: string | undefined;
   /** Failures that the node retries, until it succeeds. Each failure is also an event, `quorate:replicated-log:trouble`. */
   readonly troubles: readonly Trouble[];
 }
@@ -113,7 +120,7 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
   close(options?: { readonly drainMs?: number }): Promise<void>;
   /**
    * `degraded` while it knows no leader, has troubles, or its storage does not answer. `stalled` after 30 seconds without
-   * leader or storage, and once it has stopped.
+   * leader or storage, while it refuses calls with `FOREIGN_LOG`, and once it has stopped.
    */
   health(): Health;
 }

@@ -9,6 +9,7 @@ import type { Troubles } from './troubles.js';
 export class NodeHealth {
   readonly #leader: HealthTracker;
   readonly #troubles: HealthTracker;
+  readonly #cluster: HealthTracker;
   readonly #storage: LogStorage;
   #hasLeader = true;
 
@@ -16,6 +17,7 @@ export class NodeHealth {
     this.#leader = new HealthTracker(runtime);
     // A node goes on serving with any of its troubles.
     this.#troubles = new HealthTracker(runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
+    this.#cluster = new HealthTracker(runtime);
     this.#storage = storage;
   }
 
@@ -33,7 +35,15 @@ export class NodeHealth {
     this.#leader.stopped(reason);
   }
 
-  health(): Health {
-    return worstHealth(this.#leader.health(), this.#troubles.health(), this.#storage.health?.());
+  /** `foreign` is the error of all calls while the log may be another cluster's. */
+  health(foreign: Error | undefined): Health {
+    if (foreign === undefined) this.#cluster.succeeded();
+    else this.#cluster.stopped(foreign);
+    return worstHealth(
+      this.#leader.health(),
+      this.#cluster.health(),
+      this.#troubles.health(),
+      this.#storage.health?.(),
+    );
   }
 }

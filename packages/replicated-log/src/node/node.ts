@@ -2,20 +2,15 @@ import type { Index, LogStorage, StagedSnapshot } from '@quorate/durable-log';
 import { type Health, InvalidOptionError, numberOption, randomId } from '@quorate/runtime';
 import { describeValue, drainOption, settleWithin } from '@quorate/runtime/internal';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
-import type {
-  ConsensusCore,
-  CoreStatus,
-  Effects,
-  Membership,
-  MessageCodec,
-  ReadLevel,
-  Result,
-} from '../contract.js';
+import type { ConsensusCore, CoreStatus, Effects, Membership, ReadLevel, Result } from '../contract.js';
 import { CLOCK_TOLERANCE_MS, ClusterClock } from './cluster-clock.js';
+import { ClusterGuard } from './cluster-guard.js';
 import { encodeCommand, MAX_HEADER_BYTES } from '../core/commands.js';
 import { refusal, ReplicatedLogError, type ReplicatedLogErrorCode } from '../errors.js';
 import { nodeEvents } from '../events.js';
 import { HandOver } from './hand-over.js';
+import type { HardState } from './hard-state.js';
+import { Messenger } from './messenger.js';
 import { catchUpMembership, PendingChanges } from './membership-changes.js';
 import type { CheckedNodeOptions, NodeOptions } from './options.js';
 import { NodeHealth } from './node-health.js';
@@ -39,7 +34,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly id: NodeId;
   readonly #core: ConsensusCore<M, S>;
   readonly #options: CheckedNodeOptions;
-  readonly #codec: MessageCodec<M>;
+  readonly #guard: ClusterGuard;
+  readonly #messenger: Messenger<M>;
   readonly #transport: Transport;
   readonly #storage: LogStorage;
   readonly #machine: SessionMachine<R, Q, A>;
@@ -62,10 +58,10 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly #life: string;
   readonly #maxCommandBytes: number;
   #calls = 0;
-  #refused = 0;
-  readonly #refusedPeers = new Set<NodeId>();
   readonly #ticker: Ticker;
   #pumpDue = false;
+  /** Whether the guard is yet to learn what the storage has reached in this tick. */
+  #markDue = true;
   #staged: StagedSnapshot | undefined;
   /** The leader when refused calls were last retried. */
   #askedOf: NodeId | undefined;
@@ -80,13 +76,13 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     machine: SessionMachine<R, Q, A>,
     { codec, transport, storage, stateMachine }: NodeOptions<M, S, R, Q, A>,
     options: CheckedNodeOptions,
+    hardState: HardState,
     applied: Index,
   ) {
     const { runtime, channel } = options;
     this.id = core.id;
     this.#core = core;
     this.#options = options;
-    this.#codec = codec;
     this.#transport = transport;
     this.#storage = storage;
     this.#machine = machine;
@@ -100,7 +96,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#pending = [this.#proposals, this.#barriers, this.#changes];
     this.#statuses = new StatusStream(() => core.status());
     this.#handOver = new HandOver({ core, runtime, statuses: this.#statuses, wake: () => this.#wake() });
-    this.#writer = new Writer(storage, {
+    this.#writer = new Writer(hardState, {
       durable: (effects) => this.#durable(effects),
       staged: () => {
         const staged = this.#staged;
@@ -111,9 +107,30 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
         if (installSnapshot !== undefined) await this.#replica.installed(installSnapshot);
         this.#wake();
       },
-      failed: (error) => this.#fail('STORAGE_FAILED', 'the storage failed, and with it this node', error),
+      failed: this.#storageFailed,
     });
     const troubles = (this.#troubles = new Troubles(core.id, options.report));
+    const guard = (this.#guard = new ClusterGuard({
+      transport,
+      options,
+      hardState,
+      troubles,
+      stopped: this.#stop.signal,
+      status: () => core.status(),
+      failed: this.#storageFailed,
+    }));
+    this.#messenger = new Messenger({
+      id: core.id,
+      codec,
+      transport,
+      guard,
+      options,
+      step: (from, message) => {
+        core.step(from, message);
+        this.#wake();
+      },
+      tooLarge: (what) => this.#fail('MESSAGE_TOO_LARGE', what, undefined),
+    });
     this.#clock = new ClusterClock({
       id: core.id,
       runtime,
@@ -157,11 +174,12 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       channel,
       chunkBytes: Math.min(options.snapshotChunkBytes, transport.capabilities.maxPayload / 2),
       chunkTimeoutMs: options.snapshotChunkTimeoutMs,
+      admits: (peer) => guard.admits(peer),
       arrived: (from, message, staged) => this.#arrived(from, message, staged),
       wake: () => this.#wake(),
     });
     this.#leave.push(
-      transport.subscribe(channel, ({ from, body }) => this.#receive(from, body)),
+      transport.subscribe(channel, ({ from, body }) => this.#messenger.receive(from, body)),
       transport.onPeer((event) => {
         if (event.type !== 'down') return;
         core.reportUnreachable(event.peer);
@@ -176,7 +194,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   get refusedMessages(): number {
-    return this.#refused;
+    return this.#messenger.refused;
   }
 
   get stopped(): AbortSignal {
@@ -241,11 +259,11 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   status(): Readonly<S> & NodeStatus {
-    return { ...this.#core.status(), troubles: this.#troubles.all };
+    return { ...this.#core.status(), ...this.#guard.status, troubles: this.#troubles.all };
   }
 
   health(): Health {
-    return this.#health.health();
+    return this.#health.health(this.#guard.refusal);
   }
 
   watch(): AsyncIterable<Readonly<S>> {
@@ -298,6 +316,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   #call<T>(calls: PendingCalls<T>, id: string, ask: () => void, options: CallOptions, bytes = 0): Promise<T> {
     if (this.#closes || this.#stop.signal.aborted) return Promise.reject(refusal('closed'));
+    if (this.#guard.refusal !== undefined) return Promise.reject(this.#guard.refusal);
     const { maxWaiting, maxWaitingBytes } = this.#options;
     if (calls.size >= maxWaiting || (calls.bytes > 0 && calls.bytes + bytes > maxWaitingBytes)) {
       return Promise.reject(refusal('queue-full'));
@@ -310,12 +329,18 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   #assertRunning(): void {
     if (this.#stop.signal.aborted) throw refusal('closed');
+    if (this.#guard.refusal !== undefined) throw this.#guard.refusal;
   }
 
   #tick(): void {
     this.#core.tick();
     const status = this.#core.status();
     this.#troubles.inspect(status);
+    this.#guard.tick(status);
+    this.#markDue = true;
+    const foreign = this.#guard.refusal;
+    if (foreign !== undefined)
+      for (const calls of this.#pending) calls.fail(foreign.code, foreign.message, foreign);
     this.#health.observe(status.leader, this.#troubles);
     this.#askAgain();
     void this.#advanceTime();
@@ -343,25 +368,6 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     }
   }
 
-  #receive(from: NodeId, body: Uint8Array): void {
-    let message: M;
-    try {
-      message = this.#codec.decode(body);
-    } catch (error) {
-      this.#refused++;
-      if (nodeEvents.refused.active) nodeEvents.refused.publish({ node: this.id, from, error });
-      // Once for each peer: one that does not belong here sends many.
-      if (!this.#refusedPeers.has(from)) {
-        this.#refusedPeers.add(from);
-        const what = `node ${describeValue(this.id)} refuses messages of ${describeValue(from)}`;
-        this.#options.report(error, what);
-      }
-      return;
-    }
-    this.#core.step(from, message);
-    this.#wake();
-  }
-
   /** Takes effects at the end of this turn, so that inputs that arrive together are sent together. */
   #wake(): void {
     if (this.#pumpDue || this.#stop.signal.aborted) return;
@@ -381,8 +387,11 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     while (!this.#stop.signal.aborted && this.#core.hasEffects()) this.#execute(this.#core.takeEffects());
     if (this.#stop.signal.aborted) return;
     this.#statuses.update();
+    const { leader, term, commit } = this.#core.status();
+    if (this.#markDue) this.#writer.afterWrites(() => this.#guard.reached({ term, commit }));
+    this.#markDue = false;
     // Retries at once when the leader changes. For other reasons, the next tick is soon enough.
-    if (this.#core.status().leader !== this.#askedOf) this.#askAgain();
+    if (leader !== this.#askedOf) this.#askAgain();
     if (this.#machine.isWitness && this.#askedOf === this.id) {
       const what = 'this node was started as a witness and leads: it is none by the membership';
       this.#fail('NO_STATE', what, undefined);
@@ -400,30 +409,17 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   /** Executes effects in the order that {@link Effects} prescribes. */
   #execute(effects: Effects<M>): void {
-    for (const { to, message } of effects.sendNow) this.#send(to, message);
+    for (const { to, message } of effects.sendNow) this.#messenger.send(to, message);
     for (const to of effects.sendSnapshots) this.#snapshots.send(to);
     this.#writer.add(effects);
     if (effects.committed.length > 0) this.#replica.apply(effects.committed);
     for (const result of effects.results) this.#settle(result);
   }
 
-  #send(to: NodeId, message: M): void {
-    const bytes = this.#codec.encode(message);
-    const { maxPayload } = this.#transport.capabilities;
-    if (bytes.length > maxPayload) {
-      // The core would make the same message again and again, and the log would stall silently.
-      const what = `the core made a message of ${String(bytes.length)} bytes, and the transport carries ${String(maxPayload)}: let it make smaller ones`;
-      this.#fail('MESSAGE_TOO_LARGE', what, undefined);
-      return;
-    }
-    // The outcome does not matter, because the protocols tolerate message loss.
-    this.#transport.send(to, this.#options.channel, bytes);
-  }
-
   #durable(effects: Effects<M>): void {
     if (this.#stop.signal.aborted && this.#closing === undefined) return;
     this.#core.persisted(effects.seq);
-    for (const { to, message } of effects.sendAfterPersist) this.#send(to, message);
+    for (const { to, message } of effects.sendAfterPersist) this.#messenger.send(to, message);
     this.#wake();
   }
 
@@ -438,7 +434,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
 
   #arrived(from: NodeId, message: M, staged: StagedSnapshot): boolean {
     // One snapshot at a time: if the core accepted a second one before the first is in force, its chunks would be lost.
-    if (this.#writer.installing || this.#stop.signal.aborted) return false;
+    if (this.#writer.installing || !this.#guard.admits(from)) return false;
     this.#staged = staged;
     this.#core.step(from, message);
     this.#pump();
@@ -446,6 +442,10 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#staged = undefined;
     return taken;
   }
+
+  readonly #storageFailed = (error: unknown): void => {
+    this.#fail('STORAGE_FAILED', 'the storage failed, and with it this node', error);
+  };
 
   #fail(code: ReplicatedLogErrorCode, message: string, cause: unknown): void {
     if (this.#stop.signal.aborted) return;
@@ -463,6 +463,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     for (const leave of this.#leave.splice(0)) leave();
     this.#snapshots.close();
     this.#clock.close();
+    this.#guard.close();
     this.#statuses.end();
   }
 

@@ -1,6 +1,7 @@
 import type { Index, LogStorage } from '@quorate/durable-log';
-import { identifierOption, InvalidOptionError } from '@quorate/runtime';
+import { identifierOption, InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
+import { encodeRecord, NO_RECORD, RECOVERED } from '../core/cluster-format.js';
 import { encodeConfiguration, fromMembership } from '../core/membership.js';
 
 /** The result of {@link recoverLog}. */
@@ -21,7 +22,8 @@ const BATCH_BYTES = 1_048_576;
  * Entries that were never acknowledged become part of the log.
  *
  * **What you promise:** no other member of the old cluster runs again, or there are two clusters that both take writes.
- * Give the new one another `group`, and let new nodes with new ids and empty storages join.
+ * The new one has an identity of its own, which members of release 2d89271 do not check: give it another `group` too, and
+ * let new nodes with new ids and empty storages join.
  */
 export async function recoverLog(from: LogStorage, to: LogStorage, id: NodeId): Promise<Recovery> {
   try {
@@ -33,6 +35,11 @@ export async function recoverLog(from: LogStorage, to: LogStorage, id: NodeId): 
     if (last === 0) throw new InvalidOptionError('from', 'an empty storage', 'the log of a member');
     if (target.last > 0 || target.state.length > 0)
       throw new InvalidOptionError('to', 'a storage with a log', 'an empty storage');
+    const names = [`${RECOVERED}${randomId(systemRuntime)}`];
+    await to.write(
+      { state: encodeRecord({ ...NO_RECORD, names, isSettled: true }), entries: [] },
+      { sync: true },
+    );
     const snapshot = await from.openSnapshot();
     if (snapshot !== undefined) {
       const staged = await to.stageSnapshot({ ...snapshot.meta, membership }, snapshot.chunks());

@@ -21,6 +21,8 @@ export interface SnapshotHost<M> {
   readonly troubles: Troubles;
   /** Takes a new snapshot, because the stored one cannot be read. */
   replaceSnapshot(): void;
+  /** Whether the peer is known to be of this cluster. */
+  admits(peer: NodeId): boolean;
   /** All chunks are staged: asks the core, and returns whether it installs the snapshot. */
   arrived(from: NodeId, message: M, staged: StagedSnapshot): boolean;
   /** Tells the node that the core may have new effects. */
@@ -102,6 +104,10 @@ export class Snapshots<M> {
 
   async #receive(from: NodeId, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
     const { codec, storage } = this.#host;
+    if (!this.#host.admits(from)) {
+      const message = `${from} is not known as a member of this cluster`;
+      throw new ReplicatedLogError('INVALID_SNAPSHOT', message, { definite: true });
+    }
     const reader = new ChunkReader(chunks);
     const size = new ByteReader(await reader.take(4)).u32();
     if (size > MAX_HEADER_BYTES) {

@@ -1,4 +1,5 @@
 import type { CoreStatus, Recovered } from '../contract.js';
+import { HardState } from './hard-state.js';
 import { LogNode } from './node.js';
 import { checkNodeOptions, type NodeOptions } from './options.js';
 import type { ReplicatedLog } from '../replicated-log.js';
@@ -20,13 +21,14 @@ export async function startNode<M, S extends CoreStatus, R, Q, A>(
       loaded.last < loaded.first
         ? []
         : await storage.read(loaded.first, loaded.last + 1, Number.MAX_SAFE_INTEGER);
-    const recovered: Recovered = { loaded, entries };
+    const hardState = new HardState(storage, loaded.state);
+    const recovered: Recovered = { loaded: { ...loaded, state: hardState.core }, entries };
     const machine = new SessionMachine(options.stateMachine);
     const snapshot = await storage.openSnapshot();
     if (snapshot !== undefined) await machine.restore(snapshot.chunks());
     const seed = Math.floor(transport.runtime.random() * 2 ** 48);
     const core = options.core(recovered, seed);
-    return new LogNode(core, machine, options, checked, loaded.snapshot?.index ?? 0);
+    return new LogNode(core, machine, options, checked, hardState, loaded.snapshot?.index ?? 0);
   } catch (error) {
     await storage.close();
     throw error;

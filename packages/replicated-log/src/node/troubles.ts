@@ -2,7 +2,7 @@ import { asError, type ErrorReporter } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { NodeId } from '@quorate/transport';
 import type { CoreStatus } from '../contract.js';
-import { lostLog, otherQuorumsThan } from '../errors.js';
+import { otherQuorumsThan } from '../errors.js';
 import { nodeEvents } from '../events.js';
 
 /** A failure that the node retries or can live with. */
@@ -10,12 +10,13 @@ export interface Trouble {
   /**
    * - `take-snapshot`: the state could not be written; the log grows until it can
    * - `send-snapshot`: `peer` is far behind, and the snapshot did not reach it
-   * - `lost-log`: this node no longer has entries that it acknowledged, for example because it lost its disk; the error
-   *   says how to go on
+   * - `lost-log`: this node's storage was emptied or set back; it does not vote until it is refilled, and the error says
+   *   how to go on
+   * - `foreign-log`: `peer` and this node have the logs of different clusters, and ignore each other
    * - `clock`: this node's wall clock disagrees with those of a majority, whose time it uses instead
    * - `quorums`: `peer` was started with other quorum sizes or weights; restart the wrong one with those of the others
    */
-  readonly kind: 'take-snapshot' | 'send-snapshot' | 'lost-log' | 'clock' | 'quorums';
+  readonly kind: 'take-snapshot' | 'send-snapshot' | 'lost-log' | 'foreign-log' | 'clock' | 'quorums';
   readonly peer?: NodeId;
   readonly error: Error;
   /** The number of failures in a row. */
@@ -26,6 +27,7 @@ const FAILED: Readonly<Record<Trouble['kind'], string>> = {
   'take-snapshot': 'could not write a snapshot; its log grows until it can',
   'send-snapshot': 'could not send its snapshot to a peer that is far behind, and tries again',
   'lost-log': 'lost entries that it had acknowledged',
+  'foreign-log': 'has met a peer whose log is of another cluster than its own',
   clock: 'has a wall clock that disagrees with most others, and uses their time',
   quorums: 'was started with other quorum sizes or weights than a peer',
 };
@@ -52,17 +54,16 @@ export class Troubles {
     this.reportError(thrown, `node ${describeValue(this.node)} ${FAILED[kind]}`);
   }
 
-  /** Reports the lasting troubles that the core has found, each kind once. */
-  inspect({ lostUpTo, otherQuorums }: CoreStatus): void {
-    if (lostUpTo !== undefined && !this.#has('lost-log'))
-      this.report('lost-log', lostLog(this.node, lostUpTo));
-    if (otherQuorums !== undefined && !this.#has('quorums')) {
-      this.report('quorums', otherQuorumsThan(this.node, otherQuorums), otherQuorums);
-    }
+  /** Reports a trouble that lasts, unless it is listed already. */
+  lasts(kind: Trouble['kind'], error: () => Error, peer?: NodeId): void {
+    if (!this.#open.has(`${kind} ${peer ?? ''}`)) this.report(kind, error(), peer);
   }
 
-  #has(kind: Trouble['kind']): boolean {
-    return this.all.some((trouble) => trouble.kind === kind);
+  /** Reports, once, that the core has found other quorums. */
+  inspect({ otherQuorums }: CoreStatus): void {
+    if (otherQuorums !== undefined && !this.all.some(({ kind }) => kind === 'quorums')) {
+      this.report('quorums', otherQuorumsThan(this.node, otherQuorums), otherQuorums);
+    }
   }
 
   over(kind: Trouble['kind'], peer?: NodeId): void {

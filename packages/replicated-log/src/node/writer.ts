@@ -17,6 +17,7 @@ export interface WriterHost<M> {
 interface Job<M> {
   readonly effects: Effects<M>;
   done: boolean;
+  after?: () => void;
 }
 
 /**
@@ -24,7 +25,7 @@ interface Job<M> {
  * can share a sync. Installing a snapshot is the exception: it waits for earlier writes, and later writes wait for it.
  */
 export class Writer<M> {
-  readonly #storage: LogStorage;
+  readonly #storage: Pick<LogStorage, 'write'>;
   readonly #host: WriterHost<M>;
   /** Writes handed to the storage, oldest first, and reported as durable in that order. */
   readonly #underWay: Job<M>[] = [];
@@ -34,7 +35,7 @@ export class Writer<M> {
   #failed = false;
   #idle: Deferred<void> | undefined;
 
-  constructor(storage: LogStorage, host: WriterHost<M>) {
+  constructor(storage: Pick<LogStorage, 'write'>, host: WriterHost<M>) {
     this.#storage = storage;
     this.#host = host;
   }
@@ -48,6 +49,14 @@ export class Writer<M> {
     if (this.#failed) return;
     if (this.#installing) this.#waiting.push(effects);
     else this.#begin(effects);
+  }
+
+  /** Calls `after` once all effects so far are durable, unless a snapshot is being installed or a later call replaces it. */
+  afterWrites(after: () => void): void {
+    if (this.#installing || this.#failed) return;
+    const last = this.#underWay.at(-1);
+    if (last === undefined) after();
+    else last.after = after;
   }
 
   /** Resolves when no write is under way. */
@@ -101,6 +110,7 @@ export class Writer<M> {
   #settle(): void {
     for (let job = this.#underWay[0]; job?.done === true && !this.#failed; job = this.#underWay[0]) {
       this.#underWay.shift();
+      job.after?.();
       this.#host.durable(job.effects);
     }
     if (this.#underWay.length === 0) this.#idle?.resolve();

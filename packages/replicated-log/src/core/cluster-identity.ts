@@ -1,0 +1,185 @@
+/*
+ * Tells the members of one cluster from strangers, and notices a member that has lost what it stored.
+ *
+ * The first leader draws a random name. Members greet each other with their names before any other message:
+ *
+ *   no name ──a leader draws one, or a peer shows one──▶ named ──every member has shown it──▶ settled
+ *
+ * No agreement is needed: if two leaders have drawn, the members keep both names. Two logs without a common name are
+ * strangers once either is settled, or has known the other as a member.
+ *
+ * Each member also remembers the others' marks. One that is behind its own mark has forgotten votes or acknowledgements:
+ *
+ *   whole ──a peer remembers more of it──▶ lost ──has all entries of the current leader──▶ whole
+ *
+ * A lost member talks to nobody but that leader, so it helps no candidate to win that lacks what it once acknowledged.
+ * The reasoning is that of recovery in B. Liskov and J. Cowling, "Viewstamped Replication Revisited" (2012), section 4.3.
+ */
+import type { NodeId } from '@quorate/transport';
+import type { CoreStatus, Membership } from '../contract.js';
+import type { ClusterRecord, Greeting, Identity, Mark } from './cluster-format.js';
+import { voteOutcome } from './quorum.js';
+
+/** A peer with its latest greeting, one of another cluster, or one of a release that does not greet. */
+type Peer = Greeting | 'foreign' | 'unchecked';
+
+/** The most peers whose marks are kept. Those that were met first go first. */
+const MAX_MARKS = 1_000;
+
+/** The identity of one member, and its verdicts on its peers. Pure: `ClusterGuard` stores and sends for it. */
+export class ClusterIdentity {
+  /** Replaced with every change. */
+  record: ClusterRecord;
+  /** The mark of this member's own storage. */
+  mark: Mark = { term: 0, commit: 0 };
+  readonly peers = new Map<NodeId, Peer>();
+  /** Whether the storage was empty when this run began. */
+  readonly #isNew: boolean;
+  /** Set once this run has made up for a loss, of which peers may go on telling. */
+  #isRefilled = false;
+
+  constructor(record: ClusterRecord, isNew: boolean) {
+    this.record = record;
+    this.#isNew = isNew;
+  }
+
+  greeting(to: NodeId, { id, leader, term, last, membership }: CoreStatus): Greeting {
+    const { marks, ...identity } = this.record;
+    const leads = leader === id ? membership.voters : [];
+    return { ...identity, term, last, leads, mark: this.mark, remembered: marks.get(to) };
+  }
+
+  /** Judges a peer by its greeting, and this member by what the peer remembers. */
+  meet(peer: NodeId, greeting: Greeting, status: CoreStatus): void {
+    if (this.#isForeign(peer, greeting, status)) {
+      this.peers.set(peer, 'foreign');
+      return;
+    }
+    this.peers.set(peer, greeting);
+    if (greeting.names.length === 0) return;
+    if (this.#isBehind(greeting.remembered, status)) this.#change({ isLost: true });
+    const { names, isSettled, isLost } = this.record;
+    // An emptied member cannot know its cluster, and leaves the choice to a majority.
+    if (isLost && names.length === 0 && !this.#isLeader(greeting, status.id)) return;
+    const added = greeting.names.filter((name) => !names.includes(name));
+    if (added.length > 0) this.#change({ names: [...names, ...added].sort() });
+    if (greeting.isSettled && !isSettled) this.#change({ isSettled: true });
+    this.#remember(peer, greeting.mark);
+  }
+
+  /** Takes the steps that depend on the core. `draw` makes a random name. */
+  advance(status: CoreStatus, draw: () => string): void {
+    const { names, isSettled, isLost, marks } = this.record;
+    const { id, leader, last, lostUpTo = 0 } = status;
+    if (names.length === 0) {
+      if (leader === id && !isLost && othersOf(status).every((peer) => this.#readsRecords(peer)))
+        this.#change({ names: [draw()] });
+    } else if (isLost) {
+      const current = this.peers.get(leader ?? '');
+      if (typeof current !== 'object' || !this.#isLeader(current, id)) return;
+      if (this.mark.term !== current.term || this.mark.commit < current.last) return;
+      this.#isRefilled = true;
+      this.#change({ isLost: false });
+    } else if (lostUpTo > last) {
+      this.#change({ isLost: true });
+    } else if (!isSettled && leader === id && othersOf(status).every((peer) => marks.has(peer))) {
+      this.#change({ isSettled: true });
+    }
+  }
+
+  /** Whether messages of the core may pass between this member and the peer. */
+  admits(peer: NodeId, status: CoreStatus): boolean {
+    const known = this.peers.get(peer);
+    if (known === undefined || known === 'foreign') return false;
+    // A peer that cannot check must not be asked to choose between two clusters.
+    if (known === 'unchecked') return !this.record.isLost && !this.isOutnumbered(status);
+    return this.#isKin(known) && (!this.record.isLost || this.#isLeader(known, status.id));
+  }
+
+  /** The members besides this one. An emptied member may not know them, and takes them from the leader. */
+  membersOf(status: CoreStatus): NodeId[] {
+    const members = othersOf(status);
+    if (!this.record.isLost) return members;
+    return members.concat(
+      [...this.peers.values()].flatMap((known) => (typeof known === 'object' ? known.leads : [])),
+    );
+  }
+
+  /** The peers of another cluster. */
+  get strangers(): NodeId[] {
+    return [...this.peers].filter(([, known]) => known === 'foreign').map(([id]) => id);
+  }
+
+  /** Whether this member has met another cluster, and has neither a leader nor a majority to show that its own is right. */
+  isOutnumbered({ id, leader, membership }: CoreStatus): boolean {
+    if (leader !== undefined || this.strangers.length === 0) return false;
+    return !isMajority(membership, (voter) => voter === id || this.#isKin(this.peers.get(voter)));
+  }
+
+  #isForeign(peer: NodeId, greeting: Greeting, { last }: CoreStatus): boolean {
+    const { record } = this;
+    if (greeting.names.length === 0 || sharesName(greeting, record)) return false;
+    const wasKnown = greeting.remembered !== undefined;
+    // Entries without a name, where there was one, come from elsewhere.
+    if (record.names.length === 0) return wasKnown && last > 0;
+    return wasKnown || record.marks.has(peer) || record.isSettled || greeting.isSettled;
+  }
+
+  #isKin(known: Peer | undefined): boolean {
+    if (typeof known !== 'object') return false;
+    return sharesName(known, this.record) || known.names.length + this.record.names.length === 0;
+  }
+
+  #isBehind(remembered: Mark | undefined, { term, last }: CoreStatus): boolean {
+    if (remembered === undefined || this.#isRefilled || this.record.isLost) return false;
+    return this.record.names.length === 0 || remembered.term > term || remembered.commit > last;
+  }
+
+  /** Whether the sender leads, and no later leader can have been elected with this member's forgotten vote. */
+  #isLeader(leader: Greeting, self: NodeId): boolean {
+    if (leader.leads.length === 0) return false;
+    const vouches = (voter: NodeId): boolean => {
+      const known = this.peers.get(voter);
+      if (voter === self || typeof known !== 'object') return false;
+      return sharesName(known, leader) && !known.isLost && known.term <= leader.term;
+    };
+    return !isMajority({ voters: leader.leads }, (voter) => !vouches(voter));
+  }
+
+  /**
+   * Earlier releases cannot open a storage with a name. So a cluster with data waits until every member has greeted, and
+   * an upgrade can be taken back until then. A new cluster does not wait for members that are absent.
+   */
+  #readsRecords(peer: NodeId): boolean {
+    const known = this.peers.get(peer);
+    return known === undefined ? this.#isNew : known !== 'unchecked';
+  }
+
+  #remember(peer: NodeId, { term, commit }: Mark): void {
+    const known = this.record.marks.get(peer);
+    if (known !== undefined && term <= known.term && commit <= known.commit) return;
+    const marks = new Map([...this.record.marks].slice(-MAX_MARKS));
+    marks.set(peer, { term: Math.max(term, known?.term ?? 0), commit: Math.max(commit, known?.commit ?? 0) });
+    this.#change({ marks });
+  }
+
+  #change(change: Partial<ClusterRecord>): void {
+    this.record = { ...this.record, ...change };
+  }
+}
+
+function othersOf({ id, membership }: CoreStatus): NodeId[] {
+  const { voters, outgoing = [], learners } = membership;
+  return [...new Set([...voters, ...outgoing, ...learners])].filter((peer) => peer !== id);
+}
+
+function sharesName(one: Pick<Identity, 'names'>, other: Pick<Identity, 'names'>): boolean {
+  return one.names.some((name) => other.names.includes(name));
+}
+
+function isMajority(
+  { voters, outgoing = [] }: Pick<Membership, 'voters' | 'outgoing'>,
+  counts: (voter: NodeId) => boolean,
+): boolean {
+  return voters.length > 0 && voteOutcome({ incoming: voters, outgoing }, counts) === 'won';
+}
