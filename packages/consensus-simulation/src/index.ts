@@ -7,5 +7,6 @@ export {
   partialGroups,
   partialPartition,
 } from './partial-partition.js';
+export { historyScenario } from './history-scenario.js';
 export type { Draw, Protocol, ProtocolRun } from './protocol.js';
 export { consensusScenario, type Plan } from './scenario.js';

@@ -12,6 +12,7 @@ import {
   witnessMachine,
 } from '@quorate/replicated-log';
 import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
+import { errorCode } from '@quorate/runtime';
 import { SimDiskError, type SimNode, type SimProcess, type Simulation } from '@quorate/simulator';
 import { createTransport } from '@quorate/transport';
 import { FragileMoments } from './fragile-moments.js';
@@ -113,8 +114,11 @@ export class Stack<M, S extends CoreStatus> {
     const transport = createTransport(link, { runtime });
     try {
       const log = await startNode({
-        // Failures are what a simulation is for.
-        onError: () => {},
+        // Failures are what a simulation is for, but no disk of these runs loses what was synced.
+        onError: (error) => {
+          if (['LOST_LOG', 'FOREIGN_LOG'].includes(errorCode(error) ?? ''))
+            this.simulation.fail('identity', `${id} refuses a whole log: ${describe(error)}`, error);
+        },
         core: (recovered, seed) =>
           oracle.watch(options.protocol.create({ id, seed, membership, recovered }), recovered),
         codec: options.codec,

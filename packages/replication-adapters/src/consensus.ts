@@ -69,7 +69,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
         ...step(),
         level: typeof level === 'object' ? { atLeast } : plain,
       });
-      const origin = originInTokens ? await readOrigin(this.#kv, { ...step(), level: 'stale' }) : undefined;
+      const origin = originInTokens ? await readOrigin(this.log, { ...step(), level: 'stale' }) : undefined;
       return { item, atLeast, origin };
     });
     const value = valueOf(item);
@@ -117,7 +117,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
     }
     const { originInTokens, runtime } = this.settings;
     return this.#call(key, options, async (step) => {
-      const origin = originInTokens ? await ensureOrigin(this.#kv, runtime, step) : undefined;
+      const origin = originInTokens ? await ensureOrigin(this.log, runtime, step) : undefined;
       const expected =
         ifVersion === undefined ? {} : { ifVersion: await this.#expected(key, ifVersion, step) };
       const { applied, version } = await this.#kv.put(key, value, {
@@ -145,14 +145,19 @@ export class ConsensusReplica<T> implements Replicated<T> {
     const index = indexOf(place);
     if (origin === undefined) return index;
     const own =
-      (await readOrigin(this.#kv, { ...step(), level: 'stale' })) ?? (await readOrigin(this.#kv, step()));
+      (await readOrigin(this.log, { ...step(), level: 'stale' })) ?? (await readOrigin(this.log, step()));
     if (own !== origin) throw foreign(token);
     return index;
   }
 
-  /** A member that has lost its log gets no entries any more, so its copy would stay old for good. */
+  /** A member that has lost its log may get no entries for long, and one with another cluster's log never does. */
   #lostLog(): ReplicationError | undefined {
-    const cause = this.log.status().troubles.find(({ kind }) => kind === 'lost-log')?.error;
+    const { troubles } = this.log.status();
+    const isForeign =
+      troubles.some(({ kind }) => kind === 'foreign-log') && this.log.health().status === 'stalled';
+    const cause = troubles.find(
+      ({ kind }) => kind === 'lost-log' || (isForeign && kind === 'foreign-log'),
+    )?.error;
     return cause && new ReplicationError('STORE_DIVERGED', cause.message, { cause });
   }
 

@@ -1,29 +1,34 @@
 /** The identity of a group in the mode consensus: a random name under a key of its log. */
-import type { KvClient, KvReadOptions } from '@quorate/replicated-log/kv';
+import { createKvClient, type KvReadOptions } from '@quorate/replicated-log/kv';
 import type { Runtime } from '@quorate/runtime';
-import type { CallOptions } from './contract.js';
+import type { CallOptions, ConsensusOptions } from './contract.js';
 import { randomName } from './random-name.js';
+
+type Log = ConsensusOptions<unknown>['log'];
 
 /** Users cannot write this key, and backups leave it out: a restored log has other indexes. */
 export const ORIGIN_KEY = '\0origin';
 
 /**
  * The origin of a log, if it has one. It includes the index of its entry, so a copy of the key that an earlier release has
- * restored into another log is another origin.
+ * restored into another log is another origin; and the log's latest recovery, after which indexes are used again.
  */
-export async function readOrigin(kv: KvClient, options: KvReadOptions): Promise<string | undefined> {
-  const item = await kv.get(ORIGIN_KEY, options);
-  return item && `${Buffer.from(item.value).toString()}${String(item.version)}`;
+export async function readOrigin(log: Log, options: KvReadOptions): Promise<string | undefined> {
+  const item = await createKvClient(log).get(ORIGIN_KEY, options);
+  return item && `${Buffer.from(item.value).toString()}${String(item.version)}${log.status().recovery ?? ''}`;
 }
 
 /** The origin of a log. Gives it one if it has none. */
 export async function ensureOrigin(
-  kv: KvClient,
+  log: Log,
   runtime: Runtime,
   call: () => CallOptions,
 ): Promise<string | undefined> {
-  const known = await readOrigin(kv, { ...call(), level: 'stale' });
+  const known = await readOrigin(log, { ...call(), level: 'stale' });
   if (known !== undefined) return known;
-  const { version } = await kv.put(ORIGIN_KEY, randomName(runtime), { ...call(), ifVersion: 0 });
-  return readOrigin(kv, { ...call(), level: { atLeast: version } });
+  const { version } = await createKvClient(log).put(ORIGIN_KEY, randomName(runtime), {
+    ...call(),
+    ifVersion: 0,
+  });
+  return readOrigin(log, { ...call(), level: { atLeast: version } });
 }

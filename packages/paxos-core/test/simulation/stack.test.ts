@@ -16,7 +16,10 @@ const PINNED: Readonly<Record<string, readonly number[]>> = {
 /** Runs the same seeds every time; `npm run simulate -- --scenario paxos-3 --seeds 10000` runs more. */
 describe('the whole stack with paxos under faults', () => {
   it.each(scenarios.map((scenario) => [scenario.name, scenario] as const))('%s', async (name, scenario) => {
-    const reports = await checkSeeds(scenario, testSeeds(name === 'paxos-elections' ? LONG_SEEDS : SEEDS));
+    const reports = await checkSeeds(
+      scenario,
+      testSeeds(/elections|history/.test(name) ? LONG_SEEDS : SEEDS),
+    );
     for (const from of PINNED[name] ?? []) reports.push(...(await checkSeeds(scenario, { from, count: 1 })));
     expect(reports.flatMap(({ undecided }) => undecided)).toEqual([]);
   });

@@ -84,4 +84,22 @@ export const faults: readonly PlantedFault[] = [
     replace: 'this.#results().decode([reader.varint(), reader.bytes()][1] as Uint8Array);',
     found: /State Machine Safety|linearizable/,
   },
+  {
+    what: 'the name of another cluster is taken for one more of its own',
+    scenario: 'raft-history-3',
+    package: 'replicated-log',
+    file: 'core/cluster-identity.ts',
+    find: 'if (this.#isForeign(peer, greeting, status)) {',
+    replace: 'if (false) {',
+    found: /the stranger|does not have/,
+  },
+  {
+    what: 'a member that has lost its log goes on voting',
+    scenario: 'raft-history-3',
+    package: 'replicated-log',
+    file: 'core/cluster-identity.ts',
+    find: 'if (remembered === undefined || this.#isRefilled',
+    replace: 'if (true || this.#isRefilled',
+    found: /does not have|answers nothing/,
+  },
 ];

@@ -35,7 +35,7 @@ export async function recoverLog(from: LogStorage, to: LogStorage, id: NodeId): 
     if (last === 0) throw new InvalidOptionError('from', 'an empty storage', 'the log of a member');
     if (target.last > 0 || target.state.length > 0)
       throw new InvalidOptionError('to', 'a storage with a log', 'an empty storage');
-    const names = [`${RECOVERED}${randomId(systemRuntime)}`];
+    const names = [`${RECOVERED}${randomId(systemRuntime).slice(0, 16)}`];
     await to.write(
       { state: encodeRecord({ ...NO_RECORD, names, isSettled: true }), entries: [] },
       { sync: true },

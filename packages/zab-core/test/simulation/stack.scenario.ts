@@ -1,4 +1,4 @@
-import { consensusScenario } from '@quorate/consensus-simulation';
+import { consensusScenario, historyScenario } from '@quorate/consensus-simulation';
 import type { Scenario } from '@quorate/simulator';
 import { createZab } from '@quorate/zab-core';
 import { zabProtocol } from './protocol.js';
@@ -12,6 +12,7 @@ export function stackScenarios(create: typeof createZab): Scenario[] {
     consensusScenario(protocol, { name: 'zab-5-membership', nodes: 5, founders: 3 }),
     consensusScenario(protocol, { name: 'zab-elections', nodes: 3, focus: 'elections' }),
     consensusScenario(protocol, { name: 'zab-snapshots', nodes: 5, founders: 3, focus: 'snapshots' }),
+    historyScenario(protocol, { name: 'zab-history', nodes: 3 }),
   ];
 }
 

@@ -17,7 +17,10 @@ const PINNED: Readonly<Record<string, readonly number[]>> = {
 /** Runs the same seeds every time; `npm run simulate -- --scenario zab-3 --seeds 10000` runs more. */
 describe('the whole stack over zab under faults', () => {
   it.each(scenarios.map((scenario) => [scenario.name, scenario] as const))('%s', async (name, scenario) => {
-    const reports = await checkSeeds(scenario, testSeeds(name === 'zab-elections' ? LONG_SEEDS : SEEDS));
+    const reports = await checkSeeds(
+      scenario,
+      testSeeds(/elections|history/.test(name) ? LONG_SEEDS : SEEDS),
+    );
     for (const from of PINNED[name] ?? []) reports.push(...(await checkSeeds(scenario, { from, count: 1 })));
     expect(reports.flatMap(({ undecided }) => undecided)).toEqual([]);
     const faults = reports.reduce((total, report) => total + report.faults.length, 0);

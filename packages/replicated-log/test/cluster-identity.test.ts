@@ -1,0 +1,83 @@
+import { describe, expect, it } from 'vitest';
+import type { CoreStatus } from '../src/contract.js';
+import {
+  decodeGreeting,
+  decodeRecord,
+  encodeGreeting,
+  encodeRecord,
+  NO_RECORD,
+} from '../src/core/cluster-format.js';
+import { ClusterIdentity } from '../src/core/cluster-identity.js';
+
+const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+
+function member(id: string, isNew = true) {
+  const identity = new ClusterIdentity(NO_RECORD, isNew);
+  const membership = { voters: ['a', 'b', 'c'], learners: [] };
+  const log = { commit: 5, applied: 5, first: 1, last: 5 };
+  const status: CoreStatus = { id, term: 1, role: 'any', leader: undefined, membership, ...log };
+  const lead = (name: string): void => {
+    identity.advance({ ...status, leader: id }, () => name);
+  };
+  return { id, identity, status, lead };
+}
+
+function greet(one: ReturnType<typeof member>, other: ReturnType<typeof member>): void {
+  other.identity.meet(one.id, one.identity.greeting(other.id, one.status), other.status);
+  one.identity.meet(other.id, other.identity.greeting(one.id, other.status), one.status);
+}
+
+describe('the name of a cluster', () => {
+  it('is not stored while a member may run an earlier release', () => {
+    const [a, b, c] = [member('a', false), member('b', false), member('c', false)];
+    greet(a, b);
+    a.lead('x');
+    a.identity.peers.set('c', 'unchecked');
+    a.lead('x');
+    expect(encodeRecord(a.identity.record)).toHaveLength(0);
+    expect(a.identity.admits('c', a.status)).toBe(true);
+    greet(a, c);
+    a.lead('x');
+    expect(a.identity.record.names).toEqual(['x']);
+  });
+
+  it('may be drawn by two leaders without making them strangers', () => {
+    const [a, b, c] = [member('a'), member('b'), member('c')];
+    a.lead('y');
+    b.lead('x');
+    greet(b, c);
+    b.lead('x');
+    expect(b.identity.record.isSettled).toBe(false);
+    greet(a, b);
+    b.lead('x');
+    greet(b, c);
+    greet(c, a);
+    for (const { identity } of [a, b, c]) {
+      expect(identity.record).toMatchObject({ names: ['x', 'y'], isSettled: true });
+      expect(identity.strangers).toEqual([]);
+    }
+  });
+});
+
+describe('version 1', () => {
+  const identity = { names: ['x'], isSettled: true, isLost: false };
+  const mark = { term: 3, commit: 300 };
+
+  it('of the record goes before the state of the core', () => {
+    const record = { ...identity, marks: new Map([['b', mark]]) };
+    const golden = '51554f52434c55010101017801016203ac02';
+    expect(hex(encodeRecord(record))).toBe(golden);
+    const read = decodeRecord(Buffer.from(`${golden}0107`, 'hex'));
+    expect([read.record, hex(read.core)]).toEqual([record, '0107']);
+    expect(decodeRecord(Uint8Array.of(1, 7))).toEqual({ record: NO_RECORD, core: Uint8Array.of(1, 7) });
+    expect(() => decodeRecord(Buffer.from(golden.slice(0, -2), 'hex'))).toThrow();
+    expect(() => decodeRecord(Buffer.from(golden.replace('5501', '5502'), 'hex'))).toThrow(/unknown version/);
+  });
+
+  it('of a greeting', () => {
+    const greeting = { ...identity, term: 4, last: 9, leads: ['a'], mark, remembered: mark };
+    const golden = '0101010178040901016103ac020103ac02';
+    expect(hex(encodeGreeting(greeting))).toBe(golden);
+    expect(decodeGreeting(Buffer.from(golden, 'hex'))).toEqual(greeting);
+  });
+});
