@@ -102,6 +102,7 @@ describe('the identity of a cluster', () => {
   it('begins anew with recoverLog, so that members that return leave the recovered one alone', async () => {
     const c = await start('us', 1);
     const before = c.log('a').status();
+    await c.settled(c.log('a').snapshot());
     await c.close();
     const into = new Disk(c.runtime);
     await c.settled(recoverLog((c.disks.get('a') ?? into).open(), into.open(), 'a'));

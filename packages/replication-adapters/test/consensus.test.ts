@@ -1,7 +1,7 @@
-import { createMemoryLog } from '@quorate/durable-log';
+import { createMemoryLog, createMemoryMedium, type MemoryMedium } from '@quorate/durable-log';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { type ConsensusOptions, replicate, type Replicated } from '@quorate/replication-adapters';
-import { startNode } from '@quorate/replicated-log';
+import { recoverLog, startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
@@ -95,4 +95,31 @@ it('has one order of all writes over a replicated log, with the same calls as th
   await expect(one.read('x', { level: { atLeast: '1.2' } })).rejects.toMatchObject({ code: 'INVALID_TOKEN' });
   await settled(Promise.all(logs.map((log) => log.close())));
   expect(one.health().status).toBe('stalled');
+});
+
+it('refuses the tokens of a log after recoverLog has continued it', async () => {
+  const open = async (medium: MemoryMedium) => {
+    const transport = createTransport(createMemoryNetwork().link('a'));
+    const log = await startNode({
+      core: (recovered, seed) =>
+        createRaft({ id: 'a', membership: { voters: ['a'], learners: [] }, recovered, seed }),
+      codec: raftCodec({ group: 'kv' }),
+      transport,
+      storage: createMemoryLog({ medium }),
+      stateMachine: new KvMachine(),
+      tickMs: 1,
+    });
+    return { log, node: await replicate<number>({ mode: 'consensus', log, originInTokens: true }) };
+  };
+  const call = { timeoutMs: 60_000 };
+  const [from, to] = [createMemoryMedium(), createMemoryMedium()];
+  const before = await open(from);
+  const { token } = await before.node.write('x', 1, call);
+  await before.log.close();
+  await recoverLog(createMemoryLog({ medium: from }), createMemoryLog({ medium: to }), 'a');
+  const { log, node } = await open(to);
+  const written = await node.write('y', 2, call);
+  await expect(node.read('x', { level: { atLeast: token } })).rejects.toMatchObject({ code: 'TOKEN_LOST' });
+  expect((await node.read('x', { level: { atLeast: written.token } })).value).toBe(1);
+  await log.close();
 });
