@@ -25,6 +25,7 @@ export type {
 } from './contract.js';
 export type { PickOptions } from './core/pick.js';
 export type { Draft, Release, ReleaseEvent, ValueChange } from './core/releases.js';
+export { type StoredReleases, storedReleases } from './operator/stored-releases.js';
 export type { Audience, ConfigInstance, Trial } from './core/rollout.js';
 export type { SecretOptions } from './core/secrets.js';
 export type { Instance } from './core/service-list.js';

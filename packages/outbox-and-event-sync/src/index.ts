@@ -44,6 +44,7 @@ export {
   type RelayLeasesEvent,
   type RelaySettledEvent,
 } from './events.js';
+export { countMessages, type MessageCount } from './admin/count-messages.js';
 export { findMessages, type FindMessagesOptions, type FoundMessage } from './admin/find-messages.js';
 export { createInbox, type Inbox, type InboxOptions, type OnceResult } from './inbox/inbox.js';
 export type { InboxMessage, KeyGap } from './inbox/key-gaps.js';

@@ -91,7 +91,7 @@ where m.\`partition\` = ? and m.priority = ? {rest}`,
 select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
   m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt", m.is_last::integer as "isLast"
 from {rows} as m`,
-  'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
+  'find.plain': `-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any; the greatest age. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.\`key\`, m.payload, m.headers,
     m.attempts, coalesce(b.reason, m.last_error) as reason, m.created_at
@@ -105,9 +105,11 @@ select * from (
 ) as found
 where (? = '' or id = ?) and (? = '' or state = ?) and (? = '' or topic = ?) and (? = '' or \`key\` = ?)
   and (? = '' or instr(payload, ?) > 0)
+  and created_at >= {now} - ?
 order by created_at, id
 limit {limit}`,
-  'find.postgres': `-- Parameters: id, state, topic, key and a text in the payload, each null for any; the most rows. The oldest messages first.
+  'find.postgres': `-- Parameters: id, state, topic, key and a text in the payload, each null for any; the most rows; the greatest age.
+-- The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.key,
     m.payload::text as payload, m.headers::text as headers, m.attempts, coalesce(b.reason, m.last_error) as reason,
@@ -125,6 +127,7 @@ select * from (
 ) as found
 where ($1::text is null or id = $1) and ($2::text is null or state = $2) and ($3::text is null or topic = $3)
   and ($4::text is null or key = $4) and ($5::text is null or strpos(payload, $5) > 0)
+  and created_at >= extract(epoch from now())::float8 * 1000 - $7::float8
 order by created_at, id
 limit $6`,
   'heartbeat': `-- Parameters: owner, lease in milliseconds, partitions held, their fences, the process, whether it listens, its topics.

@@ -83,6 +83,8 @@ export {
 export { answerBranch, type BranchResponse } from './participant/wire.js';
 export type { BarrierOp } from './core/barrier.js';
 export type { Instance } from './operations/instance.js';
+export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
+export { surveySagas } from './operations/survey-sagas.js';
 export type { SagaMessage } from './stores/mail.js';
 export { memoryStore, type MemoryStore } from './stores/memory-store.js';
 export {

@@ -1,7 +1,7 @@
-import { choiceOption, identifierOption, integerOption } from '@quorate/runtime';
+import { choiceOption, identifierOption, integerOption, numberOption } from '@quorate/runtime';
 import type { Dialect, SqlConnection } from '@quorate/sql';
 import { connectionOption, ours, withSchema } from '@quorate/sql/internal';
-import { DIALECTS, runPlain, textOf } from '../plain-sql.js';
+import { DIALECTS, NEVER, runPlain, textOf } from '../plain-sql.js';
 import { sql } from '../sql.gen.js';
 
 const STATES = ['waiting', 'blocked', 'scheduled', 'dead'] as const;
@@ -34,6 +34,8 @@ export interface FindMessagesOptions {
   readonly key?: string | undefined;
   /** A text that the payload contains, as JSON writes it. */
   readonly content?: string | undefined;
+  /** Only those that were published within this many milliseconds. */
+  readonly withinMs?: number | undefined;
   /** @defaultValue 100 */
   readonly limit?: number | undefined;
 }
@@ -63,18 +65,19 @@ export async function findMessages(
     if (value !== undefined) identifierOption(option, value);
   if (state !== undefined) choiceOption('state', state, STATES);
   const limit = integerOption('limit', options.limit ?? 100, { min: 1, max: 10_000 });
+  const withinMs = Math.round(numberOption('withinMs', options.withinMs ?? NEVER));
   const wanted = [id, state, topic, key, content];
   const { rows } = await withSchema('outboxSchema', () =>
     dialect === 'postgres'
       ? ours(connection).query<Columns>(sql['find.postgres'], [
           ...wanted.map((value) => value ?? null),
           limit,
+          withinMs,
         ])
-      : runPlain<Columns>(
-          ours(connection),
-          sql['find.plain'].replace('{limit}', String(limit)),
-          wanted.flatMap((value = '') => [value, value]),
-        ),
+      : runPlain<Columns>(ours(connection), sql['find.plain'].replace('{limit}', String(limit)), [
+          ...wanted.flatMap((value = '') => [value, value]),
+          withinMs,
+        ]),
   );
   return rows.map((row) => ({
     id: textOf(row.id),

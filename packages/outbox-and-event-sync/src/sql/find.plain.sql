@@ -1,4 +1,4 @@
--- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any. The oldest messages first.
+-- Parameters: id, state, topic, key and a text in the payload, each twice and '' for any; the greatest age. The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.`key`, m.payload, m.headers,
     m.attempts, coalesce(b.reason, m.last_error) as reason, m.created_at
@@ -12,5 +12,6 @@ select * from (
 ) as found
 where (? = '' or id = ?) and (? = '' or state = ?) and (? = '' or topic = ?) and (? = '' or `key` = ?)
   and (? = '' or instr(payload, ?) > 0)
+  and created_at >= {now} - ?
 order by created_at, id
 limit {limit}

@@ -1,4 +1,5 @@
--- Parameters: id, state, topic, key and a text in the payload, each null for any; the most rows. The oldest messages first.
+-- Parameters: id, state, topic, key and a text in the payload, each null for any; the most rows; the greatest age.
+-- The oldest messages first.
 select * from (
   select m.id, case when b.until is null then 'waiting' else 'blocked' end as state, m.topic, m.key,
     m.payload::text as payload, m.headers::text as headers, m.attempts, coalesce(b.reason, m.last_error) as reason,
@@ -16,5 +17,6 @@ select * from (
 ) as found
 where ($1::text is null or id = $1) and ($2::text is null or state = $2) and ($3::text is null or topic = $3)
   and ($4::text is null or key = $4) and ($5::text is null or strpos(payload, $5) > 0)
+  and created_at >= extract(epoch from now())::float8 * 1000 - $7::float8
 order by created_at, id
 limit $6

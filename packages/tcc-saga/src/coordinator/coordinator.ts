@@ -33,6 +33,7 @@ import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaEr
 import { tccSagaEvents } from '../events.js';
 import { Failures } from './failures.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
+import { offerSurvey } from '../operations/survey-sagas.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { MemoryStore } from '../stores/memory-store.js';
 import { checkSignal, checkSkip } from './message-checks.js';
@@ -100,6 +101,7 @@ class TccCoordinator implements Coordinator {
     };
     // The calls of users go on working after `close`.
     this.#store = storeOf(options.db, limits);
+    offerSurvey(this, options.db, this.#store, limits);
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
       runtime: this.#runtime,
