@@ -81,7 +81,7 @@ export default defineConfig(
     rules: noAmbient,
   },
   {
-    files: ['**/*.ts'],
+    files: ['**/*.ts', '**/*.tsx'],
     extends: [
       js.configs.recommended,
       tseslint.configs.strictTypeChecked,
@@ -155,6 +155,12 @@ export default defineConfig(
     extends: [tseslint.configs.disableTypeChecked],
     languageOptions: { parserOptions: { project: false } },
     rules: { 'quorate/floors': 'off', '@typescript-eslint/no-require-imports': 'off' },
+  },
+  {
+    // The inspector's page runs in a browser, which has types of its own and no Runtime.
+    files: ['packages/inspector/page/**/*.{ts,tsx}'],
+    languageOptions: { parserOptions: { project: './packages/inspector/page/tsconfig.json' } },
+    rules: { 'no-restricted-properties': 'off', 'max-lines': ['error', 500] },
   },
   {
     files: ['packages/runtime/src/system.ts', 'packages/runtime/src/platform/*.ts'],

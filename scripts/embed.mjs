@@ -1,12 +1,13 @@
 // SQL and Lua are kept in files, so that they can be reviewed. This writes their content into a TypeScript module
 // beside them, so that a package also works when it is bundled:
-// src/sql/*.sql -> src/sql.gen.ts, src/lua/*.lua -> src/lua.gen.ts, and the files of a web page, src/web/* -> src/web.gen.ts.
+// src/sql/*.sql -> src/sql.gen.ts, src/lua/*.lua -> src/lua.gen.ts, and the inspector's page/ -> src/web.gen.ts.
 // It also updates the `typesVersions` of each published package, through which TypeScript finds the types of subpaths
 // if it does not read `exports` (`"module": "commonjs"`), and what READMEs show of the code.
 // `npm run embed` writes; `npm run embed -- --check` fails when something is stale.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { inspectorPage } from './inspector-page.mjs';
 
 const root = join(import.meta.dirname, '..');
 const check = process.argv.includes('--check');
@@ -45,17 +46,17 @@ for (const name of readdirSync(join(root, 'packages'))) {
 for (const place of ['packages', 'examples'].filter((one) => existsSync(join(root, one)))) {
   for (const name of readdirSync(join(root, place))) {
     // The brokers have a module of their own, so that their entry points do not carry the statements of the outbox.
-    for (const path of ['sql', 'lua', 'web', 'brokers/sql']) {
+    for (const path of ['sql', 'lua', 'brokers/sql']) {
       const kind = basename(path);
       const folder = join(root, place, name, 'src', path);
       if (!existsSync(folder)) continue;
       const files = readdirSync(folder)
-        .filter((file) => kind === 'web' || file.endsWith(`.${kind}`))
+        .filter((file) => file.endsWith(`.${kind}`))
         .sort();
       const entries = files.map((file) => {
         const text = readFileSync(join(folder, file), 'utf8').trimEnd();
         const escaped = text.replaceAll('\\', '\\\\').replaceAll('`', '\\`').replaceAll('${', '\\${');
-        return `  '${kind === 'web' ? file : file.slice(0, -kind.length - 1)}': \`${escaped}\`,\n`;
+        return `  '${file.slice(0, -kind.length - 1)}': \`${escaped}\`,\n`;
       });
       const module = `// Written by \`npm run embed\` from src/${path}/. Edit those files.\nexport const ${kind} = {\n${entries.join('')}} as const;\n`;
       keep(`${place}/${name}/src/${path}.gen.ts`, module, `${files.length} files`);
@@ -63,21 +64,7 @@ for (const place of ['packages', 'examples'].filter((one) => existsSync(join(roo
   }
 }
 
-// The libraries of the inspector's page, as modules with their licences: it needs neither a CDN nor dependencies.
-const installed = (path) => readFileSync(join(root, 'node_modules', path), 'utf8');
-const library = (name, file) =>
-  `/*! ${name}\n${installed(`${name}/LICENSE`)}*/\n${installed(`${name}/dist/${file}`).replace(/^\/\/# sourceMappingURL.*/m, '')}`;
-const libraries = {
-  'preact.js': library('preact', 'preact.mjs'),
-  'htm.js': library('htm', 'htm.mjs'),
-  'uplot.js': `${library('uplot', 'uPlot.iife.min.js')}export default uPlot;`,
-  'uplot.css': library('uplot', 'uPlot.min.css'),
-};
-keep(
-  'packages/inspector/src/libraries.gen.ts',
-  `// Written by \`npm run embed\` from the installed packages.\nexport const libraries = ${JSON.stringify(libraries, null, 2)};\n`,
-  'libraries',
-);
+keep('packages/inspector/src/web.gen.ts', inspectorPage(), 'the page');
 
 // The differences between two programs, which READMEs of examples show: `<!-- diff: BEFORE AFTER -->` … `<!-- /diff -->`.
 for (const name of readdirSync(join(root, 'examples'))) {

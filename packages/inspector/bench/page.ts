@@ -39,8 +39,12 @@ const shows = (rows: number): Promise<unknown> =>
   })()`);
 const cases = Object.entries<() => Promise<unknown>>({
   'only reading all (the limit)': () => coordinator.list({ unfinished: true, limit: SAGAS }),
-  'opening the page, first 100': () => page.goto(address).then(() => shows(100)),
-  'all on one page': () => page.selectOption('select', String(SAGAS)).then(() => shows(SAGAS)),
+  'opening the page, first 100': () => page.goto(`${address}#Sagas`).then(() => shows(100)),
+  'all on one page': () =>
+    page
+      .getByLabel('Rows of a page')
+      .selectOption(String(SAGAS))
+      .then(() => shows(SAGAS)),
   'finding one by its content': async () => {
     await page.fill('#search', 'customer-7777@');
     await page.keyboard.press('Enter');

@@ -1,5 +1,8 @@
 import type { Config, MirrorStatus, Naming, Release, Schemas } from '@quorate/config-and-naming';
 import { listPanel, type Panel, type PanelRow } from '@quorate/inspector';
+import { audienceOf, hideSecret } from './trials.js';
+
+export { trialPanel, type TrialSources } from './trials.js';
 
 /**
  * A panel of the releases of a configuration, the newest first, with what each changed and which one this process has. It shows
@@ -10,6 +13,7 @@ export function configPanel(config: Pick<Config<Schemas>, 'status' | 'history' |
   return listPanel({
     name: 'Configuration',
     columns: ['version', 'changed', 'for', 'author', 'note', 'published'],
+    empty: 'Nothing was published yet: every key has its default.',
     async list() {
       const releases = await config.history();
       const rows = releases.map(({ version, values, to, author, note, at }, index) => ({
@@ -17,7 +21,7 @@ export function configPanel(config: Pick<Config<Schemas>, 'status' | 'history' |
         cells: {
           version,
           changed: changes(releases[index + 1]?.values ?? {}, values),
-          for: to ?? 'all',
+          for: to === undefined ? 'all' : audienceOf(to),
           author,
           note,
           published: new Date(at),
@@ -30,6 +34,7 @@ export function configPanel(config: Pick<Config<Schemas>, 'status' | 'history' |
       'roll back to': {
         right: 'config.rollback',
         inRow: true,
+        warning: 'Every instance gets the values and trials of this release again.',
         run: (id) => config.rollback(Number(id), { author: 'inspector' }),
       },
     },
@@ -41,6 +46,7 @@ export function registryPanel(naming: Pick<Naming, 'status' | 'lookup'>, service
   return listPanel({
     name: 'Registry',
     columns: ['service', 'id', 'address', 'zone', 'weight', 'state'],
+    badge: 'state',
     list: () => ({
       rows: services.flatMap((service): PanelRow[] => {
         const rows = naming.lookup(service).map((instance) => ({
@@ -48,6 +54,7 @@ export function registryPanel(naming: Pick<Naming, 'status' | 'lookup'>, service
           cells: { ...instance, service, state: instance.confirmed ? 'alive' : 'expired, may be alive' },
           detail: JSON.stringify(instance, null, 2),
           alert: !instance.confirmed,
+          tone: instance.confirmed ? ('good' as const) : ('warning' as const),
         }));
         return rows.length > 0
           ? rows
@@ -63,10 +70,6 @@ function changes(before: Release['values'], after: Release['values']): string {
     .filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
     .map((key) => `${key} = ${key in after ? JSON.stringify(after[key], hideSecret) : 'its default'}`)
     .join(', ');
-}
-
-function hideSecret(_: string, value: unknown): unknown {
-  return typeof value === 'object' && value !== null && '$secret' in value ? '(secret)' : value;
 }
 
 function freshness({ source, staleMs }: MirrorStatus): Record<string, string | number> {

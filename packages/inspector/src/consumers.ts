@@ -123,12 +123,14 @@ export function consumerPanel<T extends object>(
     },
     detail: `${reason ?? ''}\n\n${inspect(message, { depth: 8, customInspect: false })}`.trim(),
     alert: reason !== undefined,
+    actions: state === 'dead' ? ['retry'] : [],
   });
   const measured = backlog === undefined ? [] : ['backlog'];
   const panel = listPanel({
     name: 'Consumers',
     columns: ['group', 'state', 'topic', 'key', 'attempts', 'lag, ms', 'held', ...measured, 'reason'],
     charts: ['most lag, ms', ...measured],
+    empty: 'No group has subscribed through this panel yet.',
     actions: {
       retry: {
         right: 'consumers.retry',
@@ -159,6 +161,7 @@ export function consumerPanel<T extends object>(
             reason,
           },
           alert: reason !== undefined,
+          actions: [],
         };
       });
       return {

@@ -59,6 +59,15 @@ export function eventFeed(options: EventFeedOptions = {}): Panel {
   return {
     name: 'Events',
     columns: ['time', 'package', 'event', 'what'],
+    empty: 'No package has sent an event in this process since the inspector began.',
+    // Past events say nothing of the present health.
+    report: () => undefined,
+    item(id) {
+      const event = [...channels.values()].flatMap((one) => one.events).find((one) => String(one.seq) === id);
+      return (
+        event && { title: event.channel, facts: { time: new Date(event.atMs) }, text: rowOf(event).detail }
+      );
+    },
     read: (request) => page(request, () => true),
     find: (text, request) => {
       const wanted = text.toLowerCase();

@@ -3,11 +3,19 @@ export { createInspector, type Inspector, type InspectorOptions } from './inspec
 export { listPanel, type ListPanelOptions } from './list-panel.js';
 export type { SourceOptions, Sources } from './sources.js';
 export {
+  type FilterChoice,
+  type FilterValues,
+  type Finding,
+  type ItemAction,
   pageFromStart,
   type PageRequest,
   type Panel,
   type PanelAction,
+  type PanelFilter,
+  type PanelItem,
   type PanelPage,
+  type PanelReport,
   type PanelRow,
   type TimelineSpan,
+  type Tone,
 } from './panel.js';

@@ -4,8 +4,10 @@ import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import {
   describeError,
+  type Health,
   integerOption,
   InvalidOptionError,
+  numberOption,
   optionNames,
   QuorateError,
   type Runtime,
@@ -13,10 +15,18 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { Access } from './access.js';
-import { libraries } from './libraries.gen.js';
 import { web } from './web.gen.js';
-import type { PageRequest, Panel, PanelAction, PanelPage } from './panel.js';
-import { writePage } from './page-json.js';
+import { Overview } from './overview.js';
+import type { Panel, PanelAction } from './panel.js';
+import {
+  describePanel,
+  pauseAfter,
+  readFollowed,
+  readItem,
+  readRows,
+  REFRESH_MS,
+  selection,
+} from './views.js';
 
 /** Options of {@link createInspector}. */
 export interface InspectorOptions {
@@ -35,6 +45,14 @@ export interface InspectorOptions {
    * @defaultValue false if `NODE_ENV` is `production`
    */
   readonly enabled?: boolean;
+  /** Running parts by their names, such as `{ relay, coordinator }`. The overview shows their health. @defaultValue none */
+  readonly health?: Readonly<Record<string, { health(): Health | undefined }>>;
+  /**
+   * The pause between two samples for the charts of the last hour while nobody looks, in milliseconds; at least 1000. With
+   * `Infinity` a closed page asks no server, and those charts begin when it opens.
+   * @defaultValue 30_000
+   */
+  readonly sampleMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -67,14 +85,8 @@ export interface Inspector {
 
 const OFF_IN_PRODUCTION =
   'The inspector is off because NODE_ENV is production. Its option enabled: true turns it on.';
-const PAGE_ROWS = 100;
-/** The most rows of a page, and of an action on all that a search finds. */
-const MAX_ROWS = 10_000;
-const REFRESH_MS = 1000;
-/** A panel that takes long to read is read less often, so that looking at it takes at most 3 % of the time. */
-const READ_SHARE = 0.03;
 
-const FILES = new Map<string, string>(Object.entries({ ...web, ...libraries }));
+const FILES = new Map<string, string>(Object.entries(web));
 const TYPES = { html: 'text/html', css: 'text/css', js: 'text/javascript' } as const;
 /** Lets the page load and run the package's own files only, whatever a row contains, and lets no other page frame it. */
 const HEADERS = {
@@ -94,9 +106,19 @@ const HEADERS = {
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
 export function createInspector(options: InspectorOptions): Inspector {
-  optionNames('options', options, { token: true, panels: true, rights: true, enabled: true, runtime: true });
+  optionNames('options', options, {
+    token: true,
+    panels: true,
+    rights: true,
+    enabled: true,
+    health: true,
+    sampleMs: true,
+    runtime: true,
+  });
   const {
     rights = [],
+    health = {},
+    sampleMs = 30_000,
     enabled = process.env['NODE_ENV'] !== 'production',
     runtime = systemRuntime,
   } = options;
@@ -113,11 +135,17 @@ export function createInspector(options: InspectorOptions): Inspector {
   if (panels.size !== options.panels.length)
     throw new InvalidOptionError('panels', options.panels, 'panels of different names');
   checkRights(rights, options.panels);
+  if (sampleMs !== Infinity) numberOption('sampleMs', sampleMs, { min: 1_000 });
+  for (const [name, part] of Object.entries(health as Record<string, { health?: unknown } | undefined>))
+    if (typeof part?.health !== 'function')
+      throw new InvalidOptionError(`health.${name}`, part, 'an object with a method health()');
   const stops = options.panels.map((panel) => panel.start?.());
   const closing = new AbortController();
   // Every viewer listens.
   setMaxListeners(0, closing.signal);
   const servers: Server[] = [];
+  const overview = new Overview(options.panels, health, runtime, closing.signal);
+  if (sampleMs !== Infinity) overview.sampleEvery(sampleMs);
   const mayRun = ({ right }: PanelAction): boolean => rights.includes(right);
 
   async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -135,43 +163,33 @@ export function createInspector(options: InspectorOptions): Inspector {
     }
     const name = query.get('panel');
     const panel = panels.get(name ?? '');
+    const key = query.get('follow');
     if (method === 'POST') await act(panel, query, request, response);
     else if (method !== 'GET') reply(response, 405, 'GET or POST');
-    else if (panel !== undefined) await watch(panel, query, response);
+    else if (panel !== undefined) await answerPanel(panel, query, response);
     else if (name !== null) reply(response, 404, 'no such panel');
-    else if (query.has('panels')) reply(response, 200, JSON.stringify([...panels.values()].map(describe)));
+    else if (query.has('overview')) await watch(response, () => overview.read(), REFRESH_MS);
+    else if (key !== null) await watch(response, () => readFollowed(options.panels, key, runtime));
+    else if (query.has('panels'))
+      reply(response, 200, JSON.stringify(options.panels.map((one) => describePanel(one, mayRun))));
     else serveFile(query.get('file') ?? 'index.html', response);
   }
 
-  const describe = ({
-    name,
-    columns,
-    description,
-    bars = [],
-    charts = [],
-    find,
-    empty,
-    actions = {},
-  }: Panel): object => ({
-    name,
-    columns,
-    description,
-    bars,
-    charts,
-    empty,
-    searchable: find !== undefined,
-    actions: Object.entries(actions).map(([label, action]) => ({
-      label,
-      title: action.title,
-      warning: action.warning,
-      right: action.right,
-      inRow: action.inRow === true,
-      allowed: mayRun(action),
-    })),
-  });
+  async function answerPanel(panel: Panel, query: URLSearchParams, response: ServerResponse): Promise<void> {
+    const item = query.get('item');
+    if (query.has('count')) {
+      const { ids, more } = await selection(panel, query);
+      reply(response, 200, JSON.stringify({ count: ids.length, more }));
+    } else if (item === null) await watch(response, () => readRows(panel, query), panel.refreshMs);
+    else await watch(response, () => readItem(panel, item, query), panel.refreshMs);
+  }
 
-  /** Sends the rows that `query` asks for, again whenever they have changed, until the viewer leaves or the server closes. */
-  async function watch(panel: Panel, query: URLSearchParams, response: ServerResponse): Promise<void> {
+  /** Sends a view, again whenever it has changed, until the viewer leaves or the server closes. */
+  async function watch(
+    response: ServerResponse,
+    read: () => Promise<string>,
+    refreshMs?: number,
+  ): Promise<void> {
     const left = new AbortController();
     const leave = (): void => {
       left.abort();
@@ -188,14 +206,13 @@ export function createInspector(options: InspectorOptions): Inspector {
       let tookBeforeMs = 0;
       while (!signal.aborted) {
         const begunAt = runtime.monotonic();
-        const rows = await readRows(panel, query);
-        // An empty message tells the viewer that the rows are still true.
-        const flushed = response.write(rows === sent ? 'data:\n\n' : `data: ${rows}\n\n`);
-        sent = rows;
+        const view = await read().catch((error: unknown) => JSON.stringify({ error: describeError(error) }));
+        // An empty message tells the viewer that the view is still true.
+        const flushed = response.write(view === sent ? 'data:\n\n' : `data: ${view}\n\n`);
+        sent = view;
         const tookMs = runtime.monotonic() - begunAt;
         if (!flushed) await once(response, 'drain', { signal });
-        // One slow read may be a stall of the service: 3 s of it must not stop the page for 100 s.
-        const pauseMs = panel.refreshMs ?? Math.max(REFRESH_MS, Math.min(tookMs, tookBeforeMs) / READ_SHARE);
+        const pauseMs = refreshMs ?? pauseAfter(tookMs, tookBeforeMs);
         tookBeforeMs = tookMs;
         await sleep(runtime, pauseMs, { signal, keepAlive: false });
       }
@@ -238,6 +255,7 @@ export function createInspector(options: InspectorOptions): Inspector {
           failures.push({ id, error: describeError(error) });
         }
       }
+      overview.forget(panel);
       reply(response, 200, JSON.stringify({ done: ids.length - failures.length, failures, more }));
     }
   }
@@ -314,36 +332,6 @@ function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fas
       return new Response(null, { headers: { 'x-hono-already-sent': 'true' } }).clone();
     },
   };
-}
-
-function readPage(panel: Panel, text: string, request: PageRequest): PanelPage | Promise<PanelPage> {
-  return text === '' || panel.find === undefined ? panel.read(request) : panel.find(text, request);
-}
-
-/** The rows of an action: those that `query` lists, or all that its search finds. They are read first, since acting moves them. */
-async function selection(panel: Panel, query: URLSearchParams): Promise<{ ids: string[]; more?: boolean }> {
-  const text = query.get('matching');
-  if (text === null) return { ids: query.getAll('id') };
-  if (text !== '' && panel.find === undefined) return { ids: [] };
-  const { rows, next } = await readPage(panel, text, { after: undefined, limit: MAX_ROWS });
-  return {
-    ids: rows.slice(0, MAX_ROWS).map(({ id }) => id),
-    more: next !== undefined || rows.length >= MAX_ROWS,
-  };
-}
-
-/** The rows as JSON; a failure to read them is shown in their place. */
-async function readRows(panel: Panel, query: URLSearchParams): Promise<string> {
-  try {
-    const limit = integerOption('limit', Number(query.get('limit') ?? PAGE_ROWS), { min: 1, max: MAX_ROWS });
-    const found = await readPage(panel, query.get('text') ?? '', {
-      after: query.get('after') ?? undefined,
-      limit,
-    });
-    return await writePage(panel, found, limit);
-  } catch (error) {
-    return JSON.stringify({ error: describeError(error) });
-  }
 }
 
 function serveFile(name: string, response: ServerResponse): void {

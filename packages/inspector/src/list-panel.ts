@@ -1,16 +1,16 @@
 import { shown } from './page-json.js';
-import { pageFromStart, type PageRequest, type Panel, type PanelPage } from './panel.js';
+import { type FilterValues, pageFromStart, type PageRequest, type Panel, type PanelPage } from './panel.js';
 
 /** A panel whose rows are few enough to be read at once. */
 export interface ListPanelOptions extends Omit<Panel, 'read' | 'find'> {
   /** Reads all rows. `text` is the search, or empty; there is no need to filter by it. */
-  readonly list: (text: string) => PanelPage | Promise<PanelPage>;
+  readonly list: (text: string, filters: FilterValues) => PanelPage | Promise<PanelPage>;
 }
 
 /** Makes a panel from a list: adds pages, and a search in cells and details that ignores case. */
 export function listPanel({ list, ...panel }: ListPanelOptions): Panel {
   async function find(text: string, request: PageRequest): Promise<PanelPage> {
-    const { rows, summary } = await list(text);
+    const { rows, ...rest } = await list(text, request.filters ?? {});
     const wanted = text.toLowerCase();
     const found =
       text === ''
@@ -22,7 +22,7 @@ export function listPanel({ list, ...panel }: ListPanelOptions): Panel {
               .includes(wanted),
           );
     const { items, next } = await pageFromStart(request, () => Promise.resolve(found), Infinity);
-    return { rows: items, next, summary };
+    return { ...rest, rows: items, next };
   }
   return { ...panel, find, read: (request) => find('', request) };
 }

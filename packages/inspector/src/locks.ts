@@ -6,6 +6,8 @@ import { askAll, byId } from './sources.js';
 export interface LockPanelOptions extends SourceOptions {
   /** Keys that are always shown, whoever holds them. @defaultValue none */
   readonly keys?: readonly string[];
+  /** Names further keys that may be held, for a backend that can be asked for them. @defaultValue none */
+  readonly discover?: () => Promise<readonly string[]>;
 }
 
 /** Each key costs a call of the backend at each read. */
@@ -21,10 +23,34 @@ export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptio
   const held = new Map<string, string>();
   const claimOf = ({ key, owner }: LockEvent): string => `${owner} ${key}`;
   let lost = 0;
+  const ask = (wanted: readonly string[]) => {
+    const sources = wanted.map(
+      (key) => [key, (signal: AbortSignal) => locks.inspect(key, { signal })] as const,
+    );
+    return askAll(Object.fromEntries(sources), 'key', options);
+  };
   return listPanel({
     name: 'Locks',
     columns: ['key', 'holders', 'mode', 'fence', 'waiting', 'trouble'],
+    badge: 'mode',
+    empty: 'No lock is known to be held. Search for the whole key of a lock to ask its backend.',
     refreshMs: 1_000,
+    async item(key) {
+      const { answers, failures } = await ask([key]);
+      const [[, status] = []] = answers;
+      if (status === undefined) return { status: 'unknown', tone: 'bad', cause: failures[0]?.detail };
+      const { holders, waiting } = status;
+      const [first] = holders;
+      return {
+        status: first === undefined ? 'free' : 'held',
+        tone: first === undefined ? 'neutral' : 'busy',
+        advice:
+          first &&
+          'It is free again when its holder releases it, or when the lease of a silent holder runs out.',
+        facts: { mode: first?.mode, holders: holders.length, fence: first?.fence, waiting },
+        data: { Holders: holders },
+      };
+    },
     start() {
       const stops = [
         lockEvents.acquired.subscribe((event) => held.set(claimOf(event), event.key)),
@@ -43,14 +69,11 @@ export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptio
       };
     },
     async list(text) {
-      const own = [...held.values()]
+      const own = [...new Set([...held.values(), ...((await options.discover?.()) ?? [])])]
         .filter((key) => key.toLowerCase().includes(text.toLowerCase()))
         .slice(0, MAX_KEYS);
       const wanted = [...keys, ...own, ...(text === '' ? [] : [text])];
-      const sources = Object.fromEntries(
-        wanted.map((key) => [key, (signal: AbortSignal) => locks.inspect(key, { signal })]),
-      );
-      const { answers, failures } = await askAll(sources, 'key', options);
+      const { answers, failures } = await ask(wanted);
       const rows = answers
         .filter(([key, { holders, waiting }]) => holders.length + waiting > 0 || keys.includes(key))
         .map(([key, { holders, waiting }]): PanelRow => ({
@@ -63,8 +86,12 @@ export function lockPanel(locks: Pick<Locks, 'inspect'>, options: LockPanelOptio
             waiting,
           },
           detail: JSON.stringify(holders, null, 2),
+          tone: holders.length > 0 ? 'busy' : 'neutral',
         }));
-      return { rows: [...rows, ...failures].sort(byId), summary: { 'lost while held': lost } };
+      return {
+        rows: [...rows, ...failures].sort(byId),
+        summary: { held: rows.filter(({ tone }) => tone === 'busy').length, 'lost while held': lost },
+      };
     },
   });
 }

@@ -12,6 +12,7 @@ export function membersPanel(members: Sources<CoreStatus & NodeStatus>, options:
   return listPanel({
     name: 'Members',
     columns: ['member', 'role', 'term', 'leader', 'last', 'commit', 'applied', 'behind', 'trouble'],
+    badge: 'role',
     charts: ['term', 'commit'],
     refreshMs: 500,
     async list() {
@@ -30,6 +31,7 @@ export function membersPanel(members: Sources<CoreStatus & NodeStatus>, options:
           trouble: status.troubles.map(({ error }) => describeError(error)).join('; '),
         },
         detail: inspect(status, { depth: 4 }),
+        ...(status.leader === status.id && status.troubles.length === 0 && { tone: 'good' }),
         alert: status.leader === undefined || status.troubles.length > 0,
       }));
       return {

@@ -1,61 +1,116 @@
+import type {
+  FilterValues,
+  Finding,
+  PageRequest,
+  Panel,
+  PanelFilter,
+  PanelItem,
+  PanelPage,
+  PanelReport,
+  PanelRow,
+  Tone,
+} from '@quorate/inspector';
 import {
+  countMessages,
   createOutbox,
   type DeadMessage,
   discardDead,
   findMessages,
+  findPublished,
   type FoundMessage,
   listDead,
+  type MessageCount,
+  outboxEvents,
+  type OutboxStatus,
+  type PublishedMessage,
   redrive,
 } from '@quorate/outbox-and-event-sync';
-import { type Panel, pageFromStart, type PanelRow } from '@quorate/inspector';
-import { InvalidOptionError } from '@quorate/runtime';
+import { choiceOption, InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
+import { causeOf, groupByCause } from './causes.js';
+import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
+import { pageFromStart } from './panel.js';
 import { mapInTurns } from './turns.js';
+import { counted } from './words.js';
+
+type Database = Parameters<typeof listDead>[0];
+type State = FoundMessage['state'];
+
+/** A message in any state. Only unpublished ones count their attempts. */
+interface Shown extends Omit<FoundMessage, 'state' | 'attempts'> {
+  readonly state: State | 'delivered';
+  readonly attempts?: number;
+  readonly publishedAt?: number;
+}
 
 /** The most that `findMessages` and `listDead` return. */
 const MAX_FOUND = 10_000;
+const FOLLOWED = 50;
+/** Messages that have waited this long make the outbox degraded. */
+const LATE_MS = 30_000;
+
+const STATES: Readonly<Record<Shown['state'], { tone: Tone; advice: string; empty?: string }>> = {
+  dead: {
+    tone: 'bad',
+    advice: 'It was given up. Fix the cause and retry it, or delete it so that its key goes on without it.',
+  },
+  blocked: {
+    tone: 'warning',
+    advice: 'It waits because it failed, or an earlier message of its key did.',
+    empty: 'No key waits after a failure.',
+  },
+  waiting: {
+    tone: 'busy',
+    advice: 'It is handed over as soon as a relay has time.',
+    empty: 'No message waits for a relay.',
+  },
+  scheduled: { tone: 'neutral', advice: 'It is not due yet.', empty: 'No message is scheduled for later.' },
+  delivered: { tone: 'good', advice: 'A relay has handed it over.' },
+};
+const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
 
 /**
- * A panel of the outbox in `db`: how far relays are behind, and the messages that were given up, with their errors. The search
- * finds messages by a part of their payload, those that still wait as well. `retry` (right `outbox.retry`) puts a dead message
- * back to its place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it.
+ * A panel of the outbox in `db`: how far relays are behind, and the messages that were given up, are blocked, wait or are
+ * scheduled. The search finds them by a part of their payload. `retry` (right `outbox.retry`) puts a dead message back to its
+ * place; `skip` (right `outbox.skip`, the button "delete") deletes it for good, so that its key goes on without it.
  */
-export function outboxPanel(db: Parameters<typeof listDead>[0]): Panel {
+export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
+  const { runtime = systemRuntime } = options;
   const outbox = createOutbox();
+  let delivered = { count: 0, sinceAt: runtime.monotonic(), isHere: false };
   return {
     name: 'Outbox',
     columns: ['id', 'state', 'topic', 'key', 'attempts', 'reason', 'published'],
-    empty:
-      'No dead letters. Messages that are pending are not listed: search for a part of their payload to find them.',
+    badge: 'state',
+    empty: 'No dead letters. The other tabs list the messages that are still on their way.',
     charts: ['pending', 'oldest, s'],
-    read: async ({ after, limit: wanted }) => {
-      // One more is read, to learn whether there is a next page.
-      const limit = Math.min(wanted, MAX_FOUND - 1);
-      const { relays, oldestMs, ...counts } = await outbox.status(db);
-      const place = after === undefined ? {} : { after: JSON.parse(after) as DeadMessage };
-      const found = await listDead(db, { ...place, limit: limit + 1 });
-      const rows = found.slice(0, limit);
-      const last = rows.at(-1);
+    read: async (request) => ({
+      ...(await list(db, '', request)),
+      summary: summaryOf(await outbox.status(db)),
+    }),
+    find: (text, request) => list(db, text, request),
+    async item(id) {
+      const [found] = await findMessages(db, { id, limit: 1 });
+      const message = found ?? (await findPublished(db, { id, limit: 1 })).map(deliveredOf)[0];
+      return message && itemOf(message);
+    },
+    follow: (key) => follow(db, key),
+    report: async () => report(await outbox.status(db), await countMessages(db)),
+    async measure() {
+      const { pending, oldestMs } = await outbox.status(db);
+      const { count, sinceAt, isHere } = delivered;
+      delivered = { count: 0, sinceAt: runtime.monotonic(), isHere };
+      const rate = Math.round((60_000 * count) / Math.max(1, delivered.sinceAt - sinceAt));
       return {
-        rows: await mapInTurns(rows, (message) => rowOf({ ...message, state: 'dead' })),
-        next:
-          found.length > limit && last !== undefined
-            ? JSON.stringify({ partition: last.partition, seq: last.seq, id: last.id })
-            : undefined,
-        summary: {
-          pending: counts.pending,
-          'oldest, s': Math.round(oldestMs / 1000),
-          scheduled: counts.scheduled,
-          'blocked keys': counts.blockedKeys,
-          dead: counts.dead,
-          relays: relays.length,
-        },
+        ...(isHere && { 'Events delivered here per minute': rate }),
+        'Events pending': pending,
+        'Lag of the outbox, s': Math.round(oldestMs / 100) / 10,
       };
     },
-    find: async (content, request) => {
-      const read = (limit: number): Promise<FoundMessage[]> => findMessages(db, { content, limit });
-      const { items, next } = await pageFromStart(request, read, MAX_FOUND);
-      return { rows: await mapInTurns(items, rowOf), next };
-    },
+    start: () =>
+      outboxEvents.settled.subscribe(({ published }) => {
+        delivered.count += published;
+        delivered.isHere = true;
+      }),
     actions: {
       retry: { right: 'outbox.retry', run: async (id) => refuseNone(id, await redrive(db, [id])) },
       skip: {
@@ -72,11 +127,191 @@ function refuseNone(id: string, changed: number): void {
   if (changed === 0) throw new InvalidOptionError('id', id, 'a dead message');
 }
 
-function rowOf(message: Omit<FoundMessage, 'reason'> & { readonly reason: string | undefined }): PanelRow {
-  const { id, state, topic, key, attempts, reason, createdAt, payload, headers } = message;
+function summaryOf({
+  pending,
+  oldestMs,
+  scheduled,
+  blockedKeys,
+  dead,
+  relays,
+}: OutboxStatus): Record<string, number> {
+  const oldest = Math.round(oldestMs / 1000);
+  return {
+    pending,
+    'oldest, s': oldest,
+    scheduled,
+    'blocked keys': blockedKeys,
+    dead,
+    relays: relays.length,
+  };
+}
+
+async function list(db: Database, text: string, request: PageRequest): Promise<PanelPage> {
+  const {
+    state: chosen = text === '' ? 'dead' : 'all',
+    topic,
+    time,
+    cause,
+  }: FilterValues = request.filters ?? {};
+  const tab = choiceOption('state', chosen, [...TABS, 'all']);
+  const withinMs = periodMs(time);
+  const wanted = {
+    state: tab === 'all' ? undefined : tab,
+    topic,
+    withinMs,
+    content: text === '' ? undefined : text,
+  };
+  const read = async (limit: number): Promise<FoundMessage[]> =>
+    cause === undefined
+      ? findMessages(db, { ...wanted, limit })
+      : (await findMessages(db, { ...wanted, limit: MAX_FOUND })).filter(
+          ({ reason = '' }) => causeOf(reason) === cause,
+        );
+  const isSearch = text !== '' || (time ?? cause) !== undefined;
+  const { items, next } =
+    tab === 'dead' && !isSearch
+      ? await deadPage(db, topic, request)
+      : await pageFromStart(request, read, MAX_FOUND);
+  const counts = await countMessages(db, { withinMs });
+  const tabs = TABS.map((value) => ({
+    value,
+    tone: STATES[value].tone,
+    // The counts know nothing of a search.
+    ...(text === '' &&
+      total(counts.filter((one) => one.state === value && (topic ?? one.topic) === one.topic))),
+  }));
+  const filters: PanelFilter[] = [
+    { name: 'state', chosen: tab, tabs: true, choices: [...tabs, { value: 'all' }] },
+    menuFilter(
+      'topic',
+      counts.map((one) => one.topic),
+      topic,
+    ),
+    timeFilter(time),
+    ...causeFilter(cause),
+  ];
+  const empty =
+    isSearch || topic !== undefined
+      ? 'No undelivered message matches this search and these filters. Delivered ones leave the outbox.'
+      : tab === 'all'
+        ? 'Every message was delivered.'
+        : STATES[tab].empty;
+  return { rows: await mapInTurns(items, rowOf), next, filters, empty };
+}
+
+/** Dead letters have an index, so their pages have no end. */
+async function deadPage(
+  db: Database,
+  topic: string | undefined,
+  { after, limit: wanted }: PageRequest,
+): Promise<{ items: readonly Shown[]; next: string | undefined }> {
+  // One more is read, to learn whether there is a next page.
+  const limit = Math.min(wanted, MAX_FOUND - 1);
+  const found = await listDead(db, {
+    ...(after !== undefined && { after: JSON.parse(after) as DeadMessage }),
+    ...(topic !== undefined && { topic }),
+    limit: limit + 1,
+  });
+  const last = found.length > limit ? found[limit - 1] : undefined;
+  return {
+    items: found.slice(0, limit).map((message) => ({ ...message, state: 'dead' })),
+    next: last && JSON.stringify({ partition: last.partition, seq: last.seq, id: last.id }),
+  };
+}
+
+async function follow(db: Database, key: string): Promise<PanelPage> {
+  const found = new Map<string, Shown>();
+  for (const filter of [{ key }, { id: key }, ...spellings(key).map((content) => ({ content }))]) {
+    const kept = await findPublished(db, { ...filter, limit: FOLLOWED });
+    for (const one of [...kept.map(deliveredOf), ...(await findMessages(db, { ...filter, limit: FOLLOWED }))])
+      found.set(one.id, one);
+  }
+  const messages = [...found.values()].sort((a, b) => a.createdAt - b.createdAt);
+  return {
+    rows: messages.map(rowOf),
+    empty: 'No message has this as its key, or as a value of its payload.',
+    note: messages.some(({ state }) => state === 'delivered')
+      ? undefined
+      : 'Delivered messages are listed for as long as the relay keeps them: see its option keepPublishedMs.',
+  };
+}
+
+function total(counts: readonly MessageCount[]): { count: number; atLeast: boolean } {
+  return {
+    count: counts.reduce((sum, { count }) => sum + count, 0),
+    atLeast: counts.some(({ atLeast }) => atLeast),
+  };
+}
+
+function report(status: OutboxStatus, counts: readonly MessageCount[]): PanelReport {
+  const { pending, oldestMs, dead, blockedKeys, relays, unhandledTopics } = status;
+  const failures = (state: State): Finding[] =>
+    groupByCause(
+      counts.flatMap(({ reason: error, topic: where, ...one }) =>
+        one.state === state && error !== undefined
+          ? [{ ...one, error, where, tone: STATES[state].tone }]
+          : [],
+      ),
+      { state },
+    );
+  const [ofDead, ofBlocked] = [failures('dead'), failures('blocked')];
+  const waiting = total(counts.filter(({ state }) => state === 'waiting'));
+  const isUnserved = relays.length === 0 || unhandledTopics.length > 0;
+  const problems: Finding[] = [
+    {
+      text: counted(dead, 'dead letter'),
+      detail: ofDead[0]?.text,
+      count: dead,
+      tone: 'bad',
+      filters: { state: 'dead' },
+      id: ofDead[0]?.id,
+    },
+    {
+      text: counted(blockedKeys, 'blocked key'),
+      detail: ofBlocked[0]?.text,
+      count: blockedKeys,
+      tone: 'warning',
+      filters: { state: 'blocked' },
+    },
+    {
+      text: `${counted(waiting.count, 'waiting event', waiting.atLeast)}, for up to ${Math.round(oldestMs / 1000)} s`,
+      detail: isUnserved
+        ? `No running relay takes ${unhandledTopics.join(', ') || 'them'}.`
+        : 'The relays are behind.',
+      // The oldest message may be a blocked one, which is named above.
+      count: oldestMs >= LATE_MS && (isUnserved || blockedKeys === 0) ? waiting.count : 0,
+      tone: isUnserved ? 'bad' : 'warning',
+      filters: { state: 'waiting' },
+    },
+  ];
+  return {
+    figures: { pending, dead, relays: relays.length },
+    problems: problems.filter(({ count }) => count > 0),
+    causes: [...ofDead, ...ofBlocked],
+  };
+}
+
+function deliveredOf(message: PublishedMessage): Shown {
+  return { ...message, state: 'delivered', reason: undefined };
+}
+
+function actionsOf(state: Shown['state']): string[] {
+  return state === 'dead' ? ['retry', 'skip'] : [];
+}
+
+function rowOf({ id, state, topic, key, attempts, reason, createdAt, payload, headers }: Shown): PanelRow {
   return {
     id,
-    cells: { id, state, topic, key, attempts, reason, published: new Date(createdAt) },
+    // A message without a key has its id as one.
+    cells: {
+      id,
+      state,
+      topic,
+      key: key === id ? undefined : key,
+      attempts,
+      reason,
+      published: new Date(createdAt),
+    },
     detail: [
       ...(reason === undefined ? [] : [reason, '']),
       JSON.stringify(payload, null, 2),
@@ -84,5 +319,33 @@ function rowOf(message: Omit<FoundMessage, 'reason'> & { readonly reason: string
       JSON.stringify(headers, null, 2),
     ].join('\n'),
     alert: state === 'dead' || state === 'blocked',
+    tone: STATES[state].tone,
+    actions: actionsOf(state),
+  };
+}
+
+function itemOf({
+  id,
+  state,
+  topic,
+  key,
+  attempts,
+  reason,
+  createdAt,
+  publishedAt,
+  payload,
+  headers,
+}: Shown): PanelItem {
+  const { tone, advice } = STATES[state];
+  const delivered = publishedAt === undefined ? undefined : new Date(publishedAt);
+  return {
+    status: state,
+    tone,
+    cause: reason,
+    advice,
+    facts: { topic, key: key === id ? undefined : key, attempts, published: new Date(createdAt), delivered },
+    data: { Payload: payload, Headers: headers },
+    actions: actionsOf(state).map((name) => ({ name })),
+    keys: [key],
   };
 }

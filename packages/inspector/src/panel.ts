@@ -1,12 +1,45 @@
 // The contract between the inspector and whatever it shows. A panel is data and a few functions: any package or service can
 // describe one without importing this package.
 
+/** The colour of a state. */
+export type Tone = 'good' | 'busy' | 'warning' | 'bad' | 'neutral';
+
+/** The chosen value of each filter, by its name. A filter that is missing has its default. */
+export type FilterValues = Readonly<Record<string, string>>;
+
 /** A piece of a panel's rows that is asked for. */
 export interface PageRequest {
   /** The `next` of the page before; undefined for the first page. */
   readonly after: string | undefined;
   /** How many rows at most. The page shows no more, even if there are. */
   readonly limit: number;
+  /** The choices among the `filters` of a page. They come from the address: treat them as input. */
+  readonly filters?: FilterValues | undefined;
+}
+
+/** One value of a filter. */
+export interface FilterChoice {
+  /** Empty for "any". */
+  readonly value: string;
+  /** @defaultValue its value */
+  readonly label?: string | undefined;
+  /** The number of rows that it has. */
+  readonly count?: number | undefined;
+  /** Whether counting stopped early, so that there may be more. */
+  readonly atLeast?: boolean | undefined;
+  /** Colours the count. */
+  readonly tone?: Tone | undefined;
+}
+
+/** A way to narrow a list. */
+export interface PanelFilter {
+  readonly name: string;
+  /** The value that this page was read with. */
+  readonly chosen: string;
+  /** The values on offer. */
+  readonly choices: readonly FilterChoice[];
+  /** Shows the choices side by side with their counts, instead of in a menu. */
+  readonly tabs?: boolean | undefined;
 }
 
 /** A bar of a timeline. Times are in milliseconds since the timeline's beginning. */
@@ -17,13 +50,19 @@ export interface TimelineSpan {
   readonly endMs?: number | undefined;
   /** The cause, if it failed. */
   readonly error?: string | undefined;
+  /** A few words on its outcome, such as `done` or `3 attempts failed`. */
+  readonly note?: string | undefined;
+  /** @defaultValue `bad` with an error, `busy` while it lasts, otherwise `good` */
+  readonly tone?: Tone | undefined;
+  /** Set if only its place in the order is known. It gets no bar. */
+  readonly untimed?: boolean | undefined;
 }
 
 /** A row of a panel. */
 export interface PanelRow {
   /** Identifies the row to the panel's actions. */
   readonly id: string;
-  /** Values by column. Strings, numbers and dates are shown as they are, objects as Node prints them. Long ones are cut. */
+  /** Values by column. Strings and numbers are shown as they are, dates as ages, objects as Node prints them. Long ones are cut. */
   readonly cells: Readonly<Record<string, unknown>>;
   /** Text that is shown when somebody opens the row: a payload, a timeline, a cause. At most 10,000 characters are shown. */
   readonly detail?: string | undefined;
@@ -31,6 +70,77 @@ export interface PanelRow {
   readonly timeline?: readonly TimelineSpan[] | undefined;
   /** Whether somebody should look at it. */
   readonly alert?: boolean | undefined;
+  /** The colour of its `badge`. @defaultValue `bad` with an alert, otherwise `neutral` */
+  readonly tone?: Tone | undefined;
+  /** The names of the actions that fit its state. @defaultValue all */
+  readonly actions?: readonly string[] | undefined;
+}
+
+/** An action as the page of an item offers it. */
+export interface ItemAction {
+  /** Its name among the panel's `actions`. */
+  readonly name: string;
+  /** The argument of its `run`. @defaultValue the item's id */
+  readonly id?: string | undefined;
+  /** @defaultValue that of the action */
+  readonly title?: string | undefined;
+  /** @defaultValue that of the action */
+  readonly warning?: string | undefined;
+}
+
+/** The page of one row. */
+export interface PanelItem {
+  /** @defaultValue its id */
+  readonly title?: string | undefined;
+  /** A word for its state. */
+  readonly status?: string | undefined;
+  /** The colour of the status and of the cause. */
+  readonly tone?: Tone | undefined;
+  /** The error that keeps it from going on. */
+  readonly cause?: string | undefined;
+  /** A sentence on what happens next, or what to do. */
+  readonly advice?: string | undefined;
+  /** Short values by their names, shown like cells. */
+  readonly facts?: Readonly<Record<string, unknown>> | undefined;
+  /** At most 1,000 spans. */
+  readonly timeline?: readonly TimelineSpan[] | undefined;
+  /** Values by their names, each shown as JSON that folds. Large ones are cut. */
+  readonly data?: Readonly<Record<string, unknown>> | undefined;
+  /** Shown as it is, up to 10,000 characters. */
+  readonly text?: string | undefined;
+  /** The actions that fit its state, the likeliest first. */
+  readonly actions?: readonly ItemAction[] | undefined;
+  /** Business keys that lead to related items of all panels. */
+  readonly keys?: readonly string[] | undefined;
+}
+
+/** Rows that need attention, or that failed for one cause. */
+export interface Finding {
+  /** A phrase such as `3 stuck sagas`, or the cause. */
+  readonly text: string;
+  /** A second line. */
+  readonly detail?: string | undefined;
+  /** The number of rows. */
+  readonly count: number;
+  /** `bad` needs a person; `warning` may pass by itself. */
+  readonly tone: Tone;
+  /** The filters under which the panel lists them. */
+  readonly filters?: FilterValues | undefined;
+  /** The id of one of them. If it is the only one, the overview links to its page. */
+  readonly id?: string | undefined;
+}
+
+/** A panel's part of the overview. */
+export interface PanelReport {
+  /** A few figures about the whole. */
+  readonly figures?: Readonly<Record<string, string | number>> | undefined;
+  /** Things that need attention. The worst of them is the health of the part. */
+  readonly problems?: readonly Finding[] | undefined;
+  /** Failures, grouped by their cause. */
+  readonly causes?: readonly Finding[] | undefined;
+  /** Charts of the last hour by their titles, for a panel that can read its past. Times are milliseconds since the Unix epoch. */
+  readonly history?:
+    Readonly<Record<string, readonly (readonly [atMs: number, value: number])[]>> | undefined;
 }
 
 /** Some of a panel's rows. */
@@ -40,6 +150,12 @@ export interface PanelPage {
   readonly next?: string | undefined;
   /** Figures about the whole, shown above the rows. */
   readonly summary?: Readonly<Record<string, string | number>> | undefined;
+  /** The filters on offer. */
+  readonly filters?: readonly PanelFilter[] | undefined;
+  /** Says why there are no rows, in place of the panel's `empty`. */
+  readonly empty?: string | undefined;
+  /** A sentence below the rows, such as how far a search has reached. */
+  readonly note?: string | undefined;
 }
 
 /** Something that can be done with a row. */
@@ -68,6 +184,8 @@ export interface Panel {
   readonly empty?: string;
   /** Columns whose numbers from 0 to 1 are drawn as bars. */
   readonly bars?: readonly string[];
+  /** The column that holds the state of a row. It is drawn in the row's `tone`. */
+  readonly badge?: string;
   /** Figures of the summary that are plotted while somebody looks. */
   readonly charts?: readonly string[];
   /**
@@ -79,6 +197,14 @@ export interface Panel {
   readonly read: (request: PageRequest) => PanelPage | Promise<PanelPage>;
   /** Reads rows whose content contains `text`. Without it the panel has no search. */
   readonly find?: (text: string, request: PageRequest) => PanelPage | Promise<PanelPage>;
+  /** Reads the page of one row; undefined if it is gone. @defaultValue the row's cells, timeline and detail */
+  readonly item?: (id: string) => PanelItem | undefined | Promise<PanelItem | undefined>;
+  /** Reads the rows that belong to a business key, such as an order number. Without it the panel has no part in that page. */
+  readonly follow?: (key: string) => PanelPage | Promise<PanelPage>;
+  /** Reads its part of the overview; undefined for none. @defaultValue the summary and the alerts of its first page */
+  readonly report?: () => PanelReport | undefined | Promise<PanelReport | undefined>;
+  /** Reads figures for the overview's charts, by their titles. It is also called while nobody looks: see `sampleMs`. */
+  readonly measure?: () => Readonly<Record<string, number>> | Promise<Readonly<Record<string, number>>>;
   /** Actions by their name. */
   readonly actions?: Readonly<Record<string, PanelAction>>;
   /** Begins to record, if the panel has to; returns a function that ends it. Called once, by `createInspector`. */

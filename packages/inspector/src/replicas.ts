@@ -11,6 +11,7 @@ export function replicaPanel(nodes: Sources<PrimaryStatus>, options: SourceOptio
   return listPanel({
     name: 'Replicas',
     columns: ['node', 'role', 'epoch', 'seq', 'commit', 'lag, entries', 'lag, ms', 'trouble'],
+    badge: 'role',
     charts: ['most lag, ms'],
     refreshMs: 1_000,
     async list() {

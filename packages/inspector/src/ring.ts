@@ -25,6 +25,7 @@ export function ringPanel(current: () => RangedPlacement, { load }: RingPanelOpt
       'gained',
       'gave up',
     ],
+    empty: 'The placement has no nodes.',
     bars: ['share', 'gained', 'gave up'],
     list() {
       const now = current();

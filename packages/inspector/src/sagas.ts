@@ -1,53 +1,91 @@
-import {
-  type Panel,
-  pageFromStart,
-  type PageRequest,
-  type PanelPage,
-  type PanelRow,
-  type TimelineSpan,
+import type {
+  FilterChoice,
+  FilterValues,
+  Finding,
+  PageRequest,
+  Panel,
+  PanelPage,
+  PanelReport,
 } from '@quorate/inspector';
-import { type Coordinator, describeInstance, type Instance, type ListFilter } from '@quorate/tcc-saga';
+import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import {
+  type Coordinator,
+  type EndedMinute,
+  type Instance,
+  type SagaSurvey,
+  type StatusCount,
+  type SurveyFilter,
+  surveySagas,
+} from '@quorate/tcc-saga';
+import { causeOf, groupByCause } from './causes.js';
+import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
+import { pageFromStart } from './panel.js';
+import { itemOf, rowOf, TONES, troubleOf } from './saga-item.js';
 import { mapInTurns } from './turns.js';
+import { counted } from './words.js';
 
-/** The most that a coordinator lists. */
-const MAX_LISTED = 100_000;
+type Status = Instance['status'];
 
-/** A search for one of these words lists the instances of that status. */
-const STATUSES: Readonly<Record<Instance['status'], true>> = {
-  running: true,
-  compensating: true,
-  stuck: true,
-  completed: true,
-  compensated: true,
-  trying: true,
-  confirming: true,
-  cancelling: true,
-  confirmed: true,
-  cancelled: true,
-};
-const isStatus = (word: string): word is Instance['status'] => Object.hasOwn(STATUSES, word);
+/** The most instances whose errors are read at a refresh. */
+const MAX_TROUBLED = 500;
+const FOLLOWED = 50;
+const STATUSES = Object.keys(TONES) as Status[];
+/** The two ends of a saga, and those of a TCC. */
+const ENDS: readonly (readonly Status[])[] = [
+  ['completed', 'compensated'],
+  ['confirmed', 'cancelled'],
+];
+/** The tabs that are no status. `failing` is tried again by itself, and `troubled` is that or stuck. */
+const GROUPS = ['all', 'unfinished', 'failing', 'troubled'] as const;
+type Tab = Status | (typeof GROUPS)[number];
+/** Begins the `next` of a page that goes on among the ended instances. */
+const ENDED = 'ended:';
+
+const isStatus = (word: string): word is Status => Object.hasOwn(TONES, word);
+const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word as Status));
 
 /**
- * A panel of the sagas and TCCs that `coordinator` can see, whichever process works on them: those that have not ended, the
- * oldest first, each with its timeline. The search finds any by its status or by a part of its input, results or errors, ended
- * ones as well.
- * `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`) asks a saga
- * to compensate.
+ * A panel of the sagas and TCCs that `coordinator` can see, whichever process works on them: unfinished ones the oldest first,
+ * ended ones the newest first, each with its timeline. The search finds any by its id, its status, or a part of its input, results
+ * or errors. `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`)
+ * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done.
  */
-export function sagaPanel(coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'>): Panel {
-  const list = async (filter: ListFilter, request: PageRequest): Promise<PanelPage> => {
-    const read = (limit: number): Promise<Instance[]> => coordinator.list({ ...filter, limit });
-    const { items, next } = await pageFromStart(request, read, MAX_LISTED);
-    return { rows: await mapInTurns(items, rowOf), next };
-  };
+export function sagaPanel(
+  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> & Partial<Pick<Coordinator, 'status' | 'skip'>>,
+): Panel {
+  const survey = surveySagas(coordinator);
+  const minutes = lastHour(survey);
   const by = { by: 'inspector' };
+  const skip = coordinator.skip?.bind(coordinator);
   return {
     name: 'Sagas',
     columns: ['id', 'definition', 'status', 'steps', 'attempts', 'begun', 'error'],
-    empty:
-      'Every saga has ended. Search for a status, such as completed, or for a part of the input to find ended ones.',
-    read: (request) => list({ unfinished: true }, request),
-    find: (text, request) => list(isStatus(text) ? { statuses: [text] } : { text }, request),
+    badge: 'status',
+    empty: 'Every saga has ended. The tabs above list the ended ones.',
+    read: (request) => list(survey, '', request),
+    find: (text, request) => list(survey, text, request),
+    async item(id) {
+      const found = await (coordinator.status?.(id) ??
+        survey.named(id).then((all) => all.find((one) => one.id === id)));
+      return found && itemOf(found);
+    },
+    async follow(key) {
+      const filter = { texts: spellings(key), inputOnly: true };
+      const { instances, next } = await survey.ended(filter, FOLLOWED);
+      const all = [
+        ...(await survey.named(key)),
+        ...(await survey.unfinished(filter, FOLLOWED)),
+        ...instances,
+      ];
+      return {
+        rows: distinct(all).map(rowOf),
+        empty: 'No saga has this key as its id, as its dedupe key, or as a value of its input.',
+        note:
+          next && 'Only the inputs of recent sagas were searched. The search of the list goes further back.',
+      };
+    },
+    report: async () =>
+      report(await survey.count(), await survey.troubled({}, MAX_TROUBLED), await minutes()),
     actions: {
       retry: { right: 'sagas.retry', run: (id) => coordinator.retry(id, by) },
       compensate: {
@@ -55,85 +93,235 @@ export function sagaPanel(coordinator: Pick<Coordinator, 'list' | 'retry' | 'can
         warning: 'The steps that were done are compensated, and the saga does not go on.',
         run: (id) => coordinator.cancel(id, by),
       },
+      ...(skip && { skip: { right: 'sagas.skip', run: async (id: string) => skip(...stepOf(id), by) } }),
     },
   };
 }
 
-function rowOf(instance: Instance): PanelRow {
-  const { id, definition, status, attempts, createdAt, input } = instance;
-  const steps = Object.entries(instance.steps).map(([name, { state }]) => `${name} ${state}`);
-  const branches = Object.entries(instance.branches).map(
-    ([name, branch]) => `${name} ${branch.second === 'done' ? 'done' : branch.try}`,
-  );
-  const error = errorOf(instance);
+function stepOf(given: string): [id: string, step: string] {
+  const [, id, step] = /^\[("(?:[^"\\]|\\.)*"),(".*")\]$/s.exec(given) ?? [];
+  if (id === undefined || step === undefined)
+    throw new InvalidOptionError('id', given, 'a saga and its step, as in ["id","step"]');
+  return [JSON.parse(id) as string, JSON.parse(step) as string];
+}
+
+async function list(survey: SagaSurvey, search: string, request: PageRequest): Promise<PanelPage> {
+  const { status, definition, time, cause }: FilterValues = request.filters ?? {};
+  const text = status === undefined && isStatus(search) ? '' : search;
+  const byDefault = isStatus(search) ? search : search === '' ? 'unfinished' : 'all';
+  const tab = choiceOption<Tab>('status', status ?? byDefault, [...GROUPS, ...STATUSES]);
+  const scope = { definition, withinMs: periodMs(time) };
+  const filter = { ...scope, status: isStatus(tab) ? tab : undefined, texts: text === '' ? [] : [text] };
+  const [counts, troubled] = await Promise.all([survey.count(scope), survey.troubled(scope, MAX_TROUBLED)]);
+
+  const fits = (one: Instance): boolean => {
+    const trouble = troubleOf(one);
+    return (
+      trouble !== undefined &&
+      (tab !== 'failing' || one.status !== 'stuck') &&
+      (cause ?? causeOf(trouble)) === causeOf(trouble)
+    );
+  };
+  const readTroubled = async (): Promise<Instance[]> => (await survey.troubled(filter, 10_000)).filter(fits);
+  const { items, next } =
+    tab === 'failing' || tab === 'troubled' || cause !== undefined
+      ? await pageFromStart(request, readTroubled, Infinity)
+      : await pageOf(survey, tab, filter, request);
+  const isNarrowed = text !== '' || (definition ?? time ?? cause) !== undefined;
+  const tabs = tabsOf(tab, counts, troubled);
   return {
-    id,
-    cells: {
-      id,
-      definition,
-      status,
-      steps: [...steps, ...branches].join(', '),
-      attempts,
-      begun: createdAt,
-      error,
-    },
-    detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, readable, 2)}`,
-    timeline: timelineOf(instance),
-    alert: error !== undefined,
+    rows: await mapInTurns(items, rowOf),
+    next,
+    filters: [
+      // The counts know nothing of a search.
+      {
+        name: 'status',
+        chosen: tab,
+        tabs: true,
+        choices: text === '' ? tabs : tabs.map((one) => ({ ...one, count: undefined })),
+      },
+      menuFilter(
+        'definition',
+        counts.map((one) => one.definition),
+        definition,
+      ),
+      timeFilter(time),
+      ...causeFilter(cause),
+    ],
+    empty: whyEmpty(tab, isNarrowed, counts.length > 0),
+    note:
+      next !== undefined && items.length < request.limit
+        ? 'A page searches 100,000 ended sagas. The next page searches older ones.'
+        : undefined,
   };
 }
 
-/** Shows the values that `JSON.stringify` refuses or empties. */
-function readable(_key: string, value: unknown): unknown {
-  if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];
-  return typeof value === 'bigint' ? `${value}n` : value;
+/** A page of the unfinished instances, of the ended ones, or of the first and then the second. */
+async function pageOf(
+  survey: SagaSurvey,
+  tab: Tab,
+  filter: SurveyFilter,
+  { after, limit }: PageRequest,
+): Promise<{ items: readonly Instance[]; next: string | undefined }> {
+  let items: Instance[] = [];
+  if (after?.startsWith(ENDED) !== true && !isEnd(tab)) {
+    const skip = integerOption('after', Number(after ?? 0));
+    items = await survey.unfinished(filter, limit + 1, skip);
+    if (items.length > limit) return { items: items.slice(0, limit), next: String(skip + limit) };
+    if (tab !== 'all') return { items, next: undefined };
+    const [text] = filter.texts ?? [];
+    if (text !== undefined && after === undefined && items.length < limit) {
+      const named = (await survey.named(text)).filter(
+        ({ definition }) => (filter.definition ?? definition) === definition,
+      );
+      items = distinct([...named.slice(0, limit - items.length), ...items]);
+    }
+    if (items.length === limit) return { items, next: ENDED };
+  }
+  const place = after?.startsWith(ENDED) === true && after !== ENDED ? after.slice(ENDED.length) : undefined;
+  const { instances, next } = await survey.ended(filter, limit - items.length, place);
+  return { items: distinct([...items, ...instances]), next: next && ENDED + next };
 }
 
-/** The whole, and each step. The branches of a TCC have no times of their own. */
-function timelineOf({ definition, status, createdAt, endedAt, steps, error }: Instance): TimelineSpan[] {
-  // The first steps begin at 0, which means with the saga.
-  const since = (atMs: number): number => Math.max(0, atMs - createdAt.getTime());
-  const span = (
-    label: string,
-    fromMs: number,
-    toMs: number | undefined,
-    cause: string | undefined,
-  ): TimelineSpan => ({
-    label,
-    startMs: since(fromMs),
-    endMs: toMs === undefined ? undefined : since(toMs),
-    error: cause,
+function distinct(instances: readonly Instance[]): Instance[] {
+  return [...new Map(instances.map((one) => [one.id, one])).values()];
+}
+
+function total(
+  counts: readonly StatusCount[],
+  fits: (status: Status) => boolean,
+): { count: number; atLeast: boolean } {
+  const own = counts.filter(({ status }) => fits(status));
+  return {
+    count: own.reduce((sum, { count }) => sum + count, 0),
+    atLeast: own.some(({ atLeast }) => atLeast),
+  };
+}
+
+function failingOf(troubled: readonly Instance[]): Instance[] {
+  return troubled.filter((one) => one.status !== 'stuck' && troubleOf(one) !== undefined);
+}
+
+function tabsOf(chosen: Tab, counts: readonly StatusCount[], troubled: readonly Instance[]): FilterChoice[] {
+  const tab = (value: Status): FilterChoice => ({
+    value,
+    ...total(counts, (one) => one === value),
+    tone: TONES[value],
   });
-  const entries = Object.entries(steps);
-  const lastMs = Math.max(
-    0,
-    ...entries.map(([, step]) => step.compensatedMs ?? step.endedMs ?? step.begunMs),
-  );
-  // Nothing goes on in a stuck saga until somebody acts.
-  const endMs = status === 'stuck' ? lastMs : endedAt?.getTime();
+  const isSeen = (status: Status): boolean =>
+    status === chosen || counts.some((one) => one.status === status);
+  const { atLeast } = total(counts, isEnd);
+  // Tabs that came and went with each short phase would move under the pointer.
+  const phases = STATUSES.filter((one) => TONES[one] === 'busy' && one === chosen);
   return [
-    span(status === 'stuck' ? `${definition}, stuck` : definition, 0, endMs, error),
-    ...entries.map(([name, step]) => span(name, step.begunMs, step.endedMs ?? endMs, step.error)),
-    ...entries.toReversed().flatMap(([name, { compensatedMs: atMs, compensationError }]) => {
-      if (atMs !== undefined) return [span(`${name} compensated`, atMs, atMs, undefined)];
-      return compensationError === undefined
-        ? []
-        : [span(`compensation of ${name}`, lastMs, endMs, compensationError)];
-    }),
+    { value: 'unfinished', ...total(counts, (one) => !isEnd(one)), tone: 'busy' },
+    ...phases.map(tab),
+    ...(chosen === 'troubled' ? [{ value: chosen, label: 'stuck or failing' }] : []),
+    tab('stuck'),
+    {
+      value: 'failing',
+      count: failingOf(troubled).length,
+      atLeast: troubled.length === MAX_TROUBLED,
+      tone: 'warning',
+    },
+    ...ENDS.filter((ends) => ends.some(isSeen)).flatMap((ends) =>
+      ends.map((end) => ({ ...tab(end), atLeast })),
+    ),
+    { value: 'all' },
   ];
 }
 
-/** The cause of the present trouble. What cannot be undone or finished counts more than the refusal that led there. */
-function errorOf({ error, steps, branches }: Instance): string | undefined {
-  const [all, parts] = [Object.entries(steps), Object.values(branches)];
-  const first = [...all.map(([, step]) => step.error), ...parts.map(({ tryError }) => tryError)];
-  const second = [
-    ...all.map(([name, { compensationError, compensatedMs }]) =>
-      compensationError === undefined || compensatedMs !== undefined
-        ? undefined
-        : `compensation of ${name}: ${compensationError}`,
-    ),
-    ...parts.map(({ secondError }) => secondError),
+function whyEmpty(tab: Tab, isNarrowed: boolean, hasAny: boolean): string | undefined {
+  if (isNarrowed)
+    return 'No saga matches this search and these filters. The search tells capitals from small letters.';
+  if (!hasAny) return 'No saga has begun yet, or all were pruned.';
+  return tab === 'unfinished' ? undefined : `No saga is ${tab === 'troubled' ? 'stuck or failing' : tab}.`;
+}
+
+/** Reads the whole hour once, and after that only the minutes that may have changed. */
+function lastHour(survey: SagaSurvey): () => Promise<EndedMinute[]> {
+  let known: EndedMinute[] = [];
+  return async () => {
+    let fresh = await survey.minutes(known.length === 0 ? 60 : 2);
+    if (known.length > 0 && (fresh[0]?.atMs ?? 0) > (known.at(-1)?.atMs ?? 0))
+      fresh = await survey.minutes(60);
+    known = [...known.filter(({ atMs }) => atMs < (fresh[0]?.atMs ?? Infinity)), ...fresh].slice(-60);
+    return known;
+  };
+}
+
+function report(
+  counts: readonly StatusCount[],
+  troubled: readonly Instance[],
+  hour: readonly EndedMinute[],
+): PanelReport {
+  const failures = troubled.flatMap((one) => {
+    const error = troubleOf(one);
+    return error === undefined
+      ? []
+      : [
+          {
+            error,
+            where: one.definition,
+            id: one.id,
+            tone: one.status === 'stuck' ? 'bad' : 'warning',
+          } as const,
+        ];
+  });
+  const [firstStuck, firstFailing] = ['bad', 'warning'].map((tone) =>
+    failures.find((one) => one.tone === tone),
+  );
+  const stuck = total(counts, (status) => status === 'stuck');
+  const failing = failingOf(troubled).length;
+  const late = counts.filter(({ overdue }) => overdue > 0);
+  const overdue = late.reduce((sum, one) => sum + one.overdue, 0);
+  const problems: Finding[] = [
+    {
+      text: counted(stuck.count, 'stuck saga', stuck.atLeast),
+      detail: firstStuck?.error,
+      count: stuck.count,
+      tone: 'bad',
+      filters: { status: 'stuck' },
+      id: firstStuck?.id,
+    },
+    {
+      text: counted(overdue, 'overdue saga'),
+      detail: `No coordinator has had time for ${[...new Set(late.map((one) => one.definition))].join(', ')} for 30 s. Is one running that has this version?`,
+      count: overdue,
+      tone: 'bad',
+    },
+    {
+      text: counted(failing, 'failing saga', troubled.length === MAX_TROUBLED),
+      detail: firstFailing?.error,
+      count: failing,
+      tone: 'warning',
+      filters: { status: 'failing' },
+      id: firstFailing?.id,
+    },
   ];
-  return error ?? [...first, ...second].findLast((one) => one !== undefined);
+  const unfinished = total(counts, (status) => !isEnd(status));
+  const ended = hour.reduce((sum, one) => sum + one.ended, 0);
+  return {
+    figures: {
+      unfinished: unfinished.atLeast ? `${unfinished.count.toLocaleString('en')}+` : unfinished.count,
+      [`ended in ${hour.length} min`]: ended,
+    },
+    problems: problems.filter(({ count }) => count > 0),
+    causes: groupByCause(failures, { status: 'troubled' }),
+    history: {
+      'Sagas ended per minute': rateOf(hour, 'ended'),
+      'Sagas undone per minute': rateOf(hour, 'undone'),
+      'Mean time of a saga, s': hour.flatMap(({ atMs, lengthMs, ended: count, meanMs }) =>
+        count === 0 ? [] : [[atMs + lengthMs, Math.round(meanMs / 10) / 100] as const],
+      ),
+    },
+  };
+}
+
+/** The present minute is filled up from the one before, or each chart would end in a drop. */
+function rateOf(hour: readonly EndedMinute[], figure: 'ended' | 'undone'): [atMs: number, count: number][] {
+  return hour.map((minute, index) => {
+    const lacking = (1 - minute.lengthMs / 60_000) * (hour[index - 1]?.[figure] ?? 0);
+    return [minute.atMs + minute.lengthMs, minute[figure] + Math.round(lacking)];
+  });
 }

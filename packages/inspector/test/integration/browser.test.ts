@@ -3,9 +3,11 @@ import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { BranchRefused, createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
 import { launchChromium } from '@quorate/testing/chromium';
+import axe from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { databaseWithDead } from './dead-letters.js';
+import { startIncident } from './incident.js';
 
 const TOKEN = 'a token that nobody guesses';
 const HOSTILE = `<img src=x onerror="document.title='owned'"><script>document.title='owned'</script>`;
@@ -19,7 +21,7 @@ afterAll(async () => {
 });
 
 /** Opens the page as somebody does who was given its address; collects what the browser complains about. */
-async function enter(address: string | undefined): Promise<{ page: Page; complaints: string[] }> {
+async function enter(address: string | undefined, view = ''): Promise<{ page: Page; complaints: string[] }> {
   const page = await browser.newPage();
   page.setDefaultTimeout(120_000);
   const complaints: string[] = [];
@@ -27,7 +29,7 @@ async function enter(address: string | undefined): Promise<{ page: Page; complai
   page.on('console', (message) => {
     if (message.type() === 'error') complaints.push(message.text());
   });
-  await page.goto(`${String(address)}?token=${encodeURIComponent(TOKEN)}`);
+  await page.goto(`${String(address)}?token=${encodeURIComponent(TOKEN)}${view}`);
   return { page, complaints };
 }
 
@@ -44,9 +46,9 @@ describe('the page', () => {
     await page.keyboard.press('Enter');
     await expect.poll(() => rows.count()).toBe(1);
     expect(await page.locator('#range').textContent()).toBe('page 1, 1 row');
-    await rows.first().getByRole('button').press('Enter');
-    expect(await page.getByRole('dialog').locator('pre').textContent()).toContain(JSON.stringify(HOSTILE));
-    await page.keyboard.press('Escape');
+    await rows.first().getByRole('link').press('Enter');
+    expect(await page.locator('.json').first().textContent()).toContain(JSON.stringify(HOSTILE));
+    await page.goBack();
     expect(await page.title()).toBe('Quorate inspector');
 
     expect(await page.getByRole('button', { name: 'delete' }).isDisabled()).toBe(true);
@@ -68,13 +70,16 @@ describe('the page', () => {
     );
     const panel = outboxPanel(db);
     const inspector = createInspector({ token: TOKEN, panels: [panel], rights: ['outbox.skip'] });
-    const { page, complaints } = await enter(await inspector.listen(0));
+    const { page, complaints } = await enter(await inspector.listen(0), '#Outbox');
     await expect.poll(() => page.locator('figure canvas').count()).toBe(2);
     await page.getByRole('searchbox').fill('spam');
     await page.keyboard.press('Enter');
+    await page.getByRole('link', { name: 'all', exact: true }).and(page.locator('[aria-current]')).waitFor();
     await page.getByLabel('all that match').press('Space');
-    page.once('dialog', (dialog) => void dialog.accept());
     await page.getByRole('button', { name: 'delete' }).press('Enter');
+    expect(await page.getByRole('dialog').textContent()).toContain('120 rows: all that match');
+    await page.keyboard.press('Tab');
+    await page.keyboard.press('Enter');
     await expect.poll(() => page.locator('#result').textContent()).toBe('delete: 120 done');
     expect((await panel.read({ after: undefined, limit: 10_000 })).rows).toHaveLength(10);
     expect(complaints).toEqual([]);
@@ -91,17 +96,16 @@ describe('the page', () => {
     const reason = await page.locator('td[data-column=reason]').boundingBox();
     expect(Number(reason?.x) + Number(reason?.width)).toBeLessThanOrEqual(390);
 
-    const questions: string[] = [];
-    page.on(
-      'dialog',
-      (dialog) => void (questions.push(dialog.message()) === 1 ? dialog.dismiss() : dialog.accept()),
-    );
     await page.getByRole('button', { name: 'delete' }).click();
-    expect(questions).toEqual([expect.stringMatching(/^delete 1 row\? .*never delivered/)]);
+    expect(await page.getByRole('dialog').textContent()).toMatch(/touches 1 row\. .*never delivered/);
+    // The focus is on "Cancel".
+    await page.keyboard.press('Enter');
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
     expect(await page.locator('#result').textContent()).toBe('');
     await page.getByRole('button', { name: 'delete' }).click();
+    await page.getByRole('dialog').getByRole('button', { name: 'delete' }).click();
     await expect.poll(() => page.locator('#result').textContent()).toBe('delete: 1 done');
-    await expect.poll(() => page.locator('#empty').textContent()).toContain('No dead letters');
+    await expect.poll(() => page.locator('.empty').textContent()).toContain('No dead letters');
     expect(complaints).toEqual([]);
     await page.close();
     await inspector.close();
@@ -120,19 +124,19 @@ describe('the page', () => {
     await using coordinator = createCoordinator({ db, definitions: [order] });
     for (let n = 10_000; n < 20_000; n++) await coordinator.begin(order, { id: `saga-${n}`, input: '' });
     const inspector = createInspector({ token: TOKEN, panels: [sagaPanel(coordinator)] });
-    const { page, complaints } = await enter(await inspector.listen(0));
+    const { page, complaints } = await enter(await inspector.listen(0), '#Sagas');
     await page.getByLabel('Rows of a page').selectOption('10000');
     await expect.poll(() => page.locator('#range').textContent()).toBe('page 1, 10000 rows');
     await page.getByRole('region').press('End');
-    await expect.poll(() => page.getByRole('button', { name: 'saga-19999' }).count()).toBe(1);
+    await expect.poll(() => page.getByRole('link', { name: 'saga-19999' }).count()).toBe(1);
 
     await page.getByRole('searchbox').fill('kettle');
     await page.keyboard.press('Enter');
-    await page.getByRole('button', { name: 'refused' }).click();
+    await page.getByRole('link', { name: 'refused' }).click();
     expect(await page.locator('.timeline').textContent()).toMatch(
       /^order.*reserve.*pay.*onerror.*reserve compensated/,
     );
-    expect(await page.locator('.timeline .failed').count()).toBe(1);
+    expect(await page.locator('.timeline code').count()).toBe(1);
     expect(complaints).toEqual([]);
     await page.close();
     await inspector.close();
@@ -169,5 +173,178 @@ describe('the page', () => {
     expect(complaints).toEqual([]);
     await page.close();
     await inspector.close();
+  });
+});
+
+describe('the night of an incident', () => {
+  let incident: Awaited<ReturnType<typeof startIncident>>;
+  let page: Page;
+  let complaints: string[];
+  beforeAll(async () => {
+    incident = await startIncident(TOKEN, HOSTILE);
+    ({ page, complaints } = await enter(incident.address));
+  });
+  afterAll(async () => {
+    await page.close();
+    await incident.close();
+    expect(complaints).toEqual([]);
+  });
+  const link = (name: string | RegExp) => page.getByRole('link', { name }).first();
+  const texts = (selector: string) => () => page.locator(selector).allTextContents();
+  const visit = (view: string) => page.evaluate(`location.hash = ${JSON.stringify(view)}`);
+  const confirm = async (name: string, question: RegExp) => {
+    await page.getByRole('button', { name }).click();
+    expect(await page.getByRole('dialog').textContent()).toMatch(question);
+    await page.getByRole('dialog').getByRole('button', { name }).click();
+    await expect.poll(texts('#result')).toEqual([expect.stringMatching(/: 1 done$/)]);
+  };
+
+  // `SCREENSHOTS=folder` keeps a picture of each.
+  it('has views that fit a phone and a desk, light and dark, and in which axe-core finds nothing', async () => {
+    await page.evaluate(axe.source);
+    const views = {
+      overview: ['#', '.verdict:has-text("4 problems")'],
+      list: ['#Outbox', 'tbody tr'],
+      saga: ['#Sagas/checkout-1041', '.timeline'],
+      follow: ['#?follow=order-1041', 'tbody tr'],
+      question: ['#Trials', 'tbody tr'],
+    } as const;
+    for (const [name, [view, ready]] of Object.entries(views)) {
+      await visit(view);
+      await page.locator(ready).first().waitFor();
+      if (name === 'question') await page.getByRole('button', { name: 'abort' }).click();
+      for (const width of [390, 1_440])
+        for (const colorScheme of ['light', 'dark'] as const) {
+          await page.setViewportSize({ width, height: 900 });
+          await page.emulateMedia({ colorScheme });
+          // Only the contrast depends on the colours.
+          const options = {
+            resultTypes: ['violations'],
+            ...(colorScheme === 'dark' && { runOnly: ['color-contrast'] }),
+          };
+          const { violations } = await page.evaluate<axe.AxeResults>(
+            `axe.run(${JSON.stringify(options)}).then(({ violations }) => ({ violations }))`,
+          );
+          const where = `${name}-${width}-${colorScheme}`;
+          expect(
+            violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html ?? ''}`),
+            where,
+          ).toEqual([]);
+          await expect
+            .poll(() => page.evaluate('document.documentElement.scrollWidth'), { message: where })
+            .toBeLessThanOrEqual(width);
+          const folder = process.env['SCREENSHOTS'];
+          if (folder !== undefined)
+            await page.screenshot({ path: `${folder}/${where}.png`, fullPage: true, caret: 'initial' });
+        }
+    }
+    await page.keyboard.press('Escape');
+  });
+
+  it('says on its first page what needs a person, and why', async () => {
+    await visit('#');
+    await expect
+      .poll(texts('.verdict li strong'))
+      .toEqual([
+        '2 stuck sagas',
+        '2 dead letters',
+        '1 dead letter of the group tax',
+        '1 transaction in doubt',
+      ]);
+    expect(await texts('.card:not(.verdict) .findings a')()).toEqual([
+      '2compensation of reserve: the warehouse answers 500 for …Sagas: checkout',
+      '2the mail server refused itOutbox: mail.due',
+      '1no rate for JerseyConsumer groups: tax',
+    ]);
+    expect(await texts('figcaption')()).toEqual(
+      expect.arrayContaining(['Events pending0', 'Lag of consumers, messages3']),
+    );
+    await link(/answers 500 for …/).click();
+    await expect.poll(texts('td[data-column=id]')).toEqual(['checkout-1041', 'checkout-1042']);
+  });
+
+  it('follows an order to its saga, its events and their dead letters, by keyboard', async () => {
+    await page.keyboard.press('/');
+    await page.keyboard.type('order-1041');
+    await page.keyboard.press('Enter');
+    await expect.poll(texts('main h2')).toEqual(['Sagas', 'Outbox', 'Consumer groups']);
+    expect((await texts('td .badge')()).sort()).toEqual(['dead', 'dead', 'delivered', 'stuck']);
+    for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key);
+    await expect.poll(texts('h1')).toEqual(['checkout-1041']);
+    const fields = page.locator('.json summary').first();
+    await fields.press('Enter');
+    await expect.poll(() => page.locator('.json').first().textContent()).toBe('{ 4 fields }');
+    await fields.press('Enter');
+    await expect.poll(() => page.locator('.json').first().textContent()).toContain(JSON.stringify(HOSTILE));
+  });
+
+  it('keeps filters in the address, so that Back and reload work', async () => {
+    await link('Sagas').click();
+    await expect
+      .poll(texts('.tabs a'))
+      .toEqual(['unfinished 2', 'stuck 2', 'failing 0', 'completed 1', 'compensated 0', 'all ']);
+    await link('completed').click();
+    await page.getByLabel('time').selectOption('last hour');
+    await page.reload();
+    await expect.poll(texts('td[data-column=id]')).toEqual(['checkout-10410']);
+    expect(await page.locator('time').textContent()).toMatch(/^now$| ago$/);
+    await link('compensated').click();
+    await expect.poll(texts('.empty')).toEqual([expect.stringContaining('No saga matches')]);
+    await page.goBack();
+    await expect.poll(texts('td[data-column=id]')).toEqual(['checkout-10410']);
+  });
+
+  it('leads from its first page to the retry of a stuck saga in three clicks', async () => {
+    await visit('#');
+    incident.down.delete('warehouse');
+    await link('2 stuck sagas').click();
+    await link('checkout-1041').click();
+    await expect
+      .poll(texts('#cause'))
+      .toEqual(['compensation of reserve: the warehouse answers 500 for order-1041']);
+    expect(await texts('.timeline .outcome')()).toEqual([
+      '',
+      'done',
+      'refused',
+      '3 attempts failed',
+      'not begun',
+    ]);
+    await page.getByRole('button', { name: 'retry' }).click();
+    await expect.poll(texts('.heading .badge')).toEqual(['compensated']);
+    expect(await page.getByRole('button').count()).toBe(0);
+  });
+
+  it('skips a compensation, redrives a group, finishes a transaction and promotes a trial, each after a question', async () => {
+    incident.down.add('warehouse').delete('tax');
+    await visit('#Sagas/checkout-1042');
+    await confirm('skip compensation of reserve', /only checkout-1042.*never tried again/);
+    await expect.poll(texts('.heading .badge')).toEqual(['compensated']);
+
+    await link('Consumer groups').click();
+    await expect.poll(texts('td[data-column=lag]')).toEqual(['0', '3']);
+    await link(/^tax$/).click();
+    await confirm('redrive 1 dead letter', /gets each of them again/);
+    await expect.poll(() => incident.taxed).toContain('order-1041');
+
+    await link('Overview').click();
+    await link('1 transaction in doubt').click();
+    await confirm('finish as decided', /is committed/);
+    expect((await incident.pool.query('select n from ledger')).rows).toEqual([{ n: 1 }]);
+    await expect.poll(texts('.heading .badge')).toEqual(['gone']);
+
+    await link('Trials').click();
+    await expect.poll(texts('td[data-column=for]')).toEqual(['10 % of the instances']);
+    await confirm('promote', /1 row, limit.*Every instance/);
+    await expect.poll(() => incident.config.get('limit')).toBe(5);
+  });
+
+  it('has a page for a lock, and shows a part that has stalled', async () => {
+    await link('Locks').click();
+    await link('nightly/report').click();
+    await page.reload();
+    await expect.poll(texts('.heading .badge')).toEqual(['held']);
+    await incident.relay.close();
+    await link('Overview').click();
+    await expect.poll(texts('.verdict li strong')).toContain('Relay is stalled');
   });
 });

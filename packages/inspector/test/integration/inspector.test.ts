@@ -88,7 +88,18 @@ describe('access', () => {
     const run = vi.fn(() => Promise.resolve());
     const panel: Panel = { name: 'P', columns: [], read, actions: { run: { right: 'r', run } } };
     const address = await listening({ panels: [panel], rights: ['r'] });
-    for (const query of ['', '?panels', '?file=page.js', '?panel=P', '?token=wrong', '?panel=P&token=']) {
+    for (const query of [
+      '',
+      '?panels',
+      '?file=page.js',
+      '?panel=P',
+      '?token=wrong',
+      '?panel=P&token=',
+      '?overview',
+      '?follow=1',
+      '?panel=P&item=1',
+      '?panel=P&count&matching=',
+    ]) {
       for (const cookie of ['', 'quorate-inspector=1'])
         expect((await fetch(address + query, { headers: { cookie } })).status).toBe(401);
     }
@@ -124,6 +135,8 @@ describe('access', () => {
     [{ rights: ['fix', 'fxi'] }, /rights\[1\] must be .*\(fix\).*"fxi"/],
     [{ rights: 'prefix' }, /rights must be an array/],
     [{ right: ['fix'] }, /INVALID_OPTION.*right/],
+    [{ sampleMs: 0 }, /sampleMs must be/],
+    [{ health: { relay: {} } }, /health.relay must be/],
     [{ enabled: 'false' }, /enabled must be true or false/],
   ])('refuses %j', (options: object, message) => {
     expect(() => createInspector({ token: TOKEN, panels: [failing], ...options })).toThrow(message);

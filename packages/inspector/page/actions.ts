@@ -1,0 +1,87 @@
+import { useState } from 'preact/hooks';
+import type { ActionOutcome, ActionView } from '../src/wire.js';
+import { counted } from './format.js';
+
+/** The rows of an action: some by their ids, or all that a query finds. */
+export type Target =
+  | { readonly ids: readonly string[]; readonly name?: string }
+  | { readonly query: Readonly<Record<string, string>> };
+
+/** A question before an action. */
+export interface Question {
+  readonly title: string;
+  readonly extent: string;
+  readonly warning: string | undefined;
+  readonly answer: (isYes: boolean) => void;
+}
+
+/** The actions of a view. */
+export interface Acting {
+  readonly question: Question | undefined;
+  readonly result: { readonly text: string; readonly failures: ActionOutcome['failures'] } | undefined;
+  /** Asks if the action cannot be undone or reaches beyond the page, and then runs it. */
+  readonly run: (action: ActionView, target: Target) => void;
+}
+
+/** Ids travel in the address, which servers limit. */
+const MAX_QUERY = 4_000;
+
+/** Runs the actions of a panel. `onDone` gets the ids of the rows that failed. */
+export function useActions(panel: string, onDone: (failed: readonly string[]) => void): Acting {
+  const [question, setQuestion] = useState<Question>();
+  const [result, setResult] = useState<Acting['result']>();
+
+  async function run({ label, title = label, warning }: ActionView, target: Target): Promise<void> {
+    const common = { panel, action: label };
+    const failures: ActionOutcome['failures'][number][] = [];
+    let [done, more] = [0, false];
+    try {
+      if (warning !== undefined || 'query' in target) {
+        const extent = await extentOf(common, target);
+        const isYes = await new Promise<boolean>((answer) => setQuestion({ title, extent, warning, answer }));
+        setQuestion(undefined);
+        if (!isYes) return;
+      }
+      setResult({ text: `${title} …`, failures: [] });
+      for (const query of queriesOf(common, target)) {
+        const outcome = await call<ActionOutcome>(query, {
+          method: 'POST',
+          headers: { 'x-quorate-inspector': '1' },
+        });
+        done += outcome.done;
+        more = outcome.more === true;
+        failures.push(...outcome.failures);
+      }
+    } catch (error) {
+      failures.push({ id: title, error: error instanceof Error ? error.message : String(error) });
+    }
+    const failed = failures.length === 0 ? '' : `, ${failures.length} failed`;
+    setResult({ text: `${title}: ${done} done${failed}${more ? '; there may be more' : ''}`, failures });
+    onDone(failures.map(({ id }) => id));
+  }
+  return { question, result, run: (action, target) => void run(action, target) };
+}
+
+async function extentOf(common: Readonly<Record<string, string>>, target: Target): Promise<string> {
+  if ('ids' in target) return target.name ?? counted(target.ids.length, 'row');
+  const query = new URLSearchParams({ ...target.query, ...common, count: '' });
+  const { count, more } = await call<{ count: number; more?: boolean }>(query);
+  return `${counted(count, 'row')}: ${more === true ? 'the first' : 'all'} that match`;
+}
+
+function queriesOf(common: Readonly<Record<string, string>>, target: Target): URLSearchParams[] {
+  if ('query' in target) return [new URLSearchParams({ ...target.query, ...common })];
+  const queries: URLSearchParams[] = [];
+  for (const id of target.ids) {
+    if (String(queries.at(-1) ?? '').length > MAX_QUERY || queries.length === 0)
+      queries.push(new URLSearchParams(common));
+    queries.at(-1)?.append('id', id);
+  }
+  return queries;
+}
+
+async function call<T>(query: URLSearchParams, init?: RequestInit): Promise<T> {
+  const response = await fetch(`?${String(query)}`, init);
+  if (!response.ok) throw new Error(await response.text());
+  return (await response.json()) as T;
+}

@@ -1,0 +1,33 @@
+import type { JSX } from 'preact';
+import type { ActionView } from '../../src/wire.js';
+
+interface Props {
+  readonly action: ActionView;
+  readonly onClick: () => void;
+  /** Tells the buttons of several rows apart for a screen reader. */
+  readonly row?: string;
+  readonly isIdle?: boolean;
+  readonly isPrimary?: boolean;
+}
+
+/** The button of an action. Without the right it is disabled, and says which it takes. */
+export function ActionButton({
+  action,
+  onClick,
+  row,
+  isIdle = false,
+  isPrimary = false,
+}: Props): JSX.Element {
+  const { label, title = label, warning, right, allowed } = action;
+  return (
+    <button
+      class={warning === undefined ? (isPrimary ? 'primary' : undefined) : 'final'}
+      aria-label={row === undefined ? undefined : `${title} ${row}`}
+      title={allowed ? undefined : `This takes the right ${right}`}
+      disabled={!allowed || isIdle}
+      onClick={onClick}
+    >
+      {title}
+    </button>
+  );
+}

@@ -1,0 +1,54 @@
+import type { JSX } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import type { PanelView } from '../../src/wire.js';
+import { type Route, useRoute } from '../route.js';
+import { Empty } from './empty.js';
+import { FollowPage } from './follow-page.js';
+import { ItemPage } from './item-page.js';
+import { ListPage } from './list-page.js';
+import { OverviewPage } from './overview-page.js';
+import { Sidebar } from './sidebar.js';
+
+/** The whole page: the navigation, and the view that the address names. */
+export function App({ panels }: { readonly panels: readonly PanelView[] }): JSX.Element {
+  const route = useRoute();
+  const place = JSON.stringify([route.panel, route.item, route.query['follow']]);
+  const main = useRef<HTMLElement>(null);
+  const firstPlace = useRef<string | undefined>(place);
+  useEffect(() => {
+    if (firstPlace.current === place) return;
+    firstPlace.current = undefined;
+    // As after the load of a page, the keyboard goes on at the top of what is new.
+    main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [place]);
+  return (
+    <>
+      <Sidebar panels={panels} route={route} />
+      <main key={place} ref={main} tabIndex={-1}>
+        {viewOf(panels, route)}
+      </main>
+    </>
+  );
+}
+
+function viewOf(panels: readonly PanelView[], { panel: name, item, query }: Route): JSX.Element {
+  const { follow } = query;
+  if (name === undefined && follow !== undefined) return <FollowPage panels={panels} followed={follow} />;
+  if (name === undefined) {
+    const only = panels.length === 1 ? panels[0] : undefined;
+    return (
+      <>
+        <OverviewPage />
+        {only && <ListPage panel={only} query={{}} isSection />}
+      </>
+    );
+  }
+  const panel = panels.find((one) => one.name === name);
+  if (panel === undefined) return <Empty>This inspector has no panel named {name}.</Empty>;
+  return item === undefined ? (
+    <ListPage panel={panel} query={query} />
+  ) : (
+    <ItemPage panel={panel} id={item} query={query} />
+  );
+}

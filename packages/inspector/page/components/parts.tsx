@@ -1,0 +1,34 @@
+import type { JSX } from 'preact';
+import type { Tone } from '../../src/panel.js';
+import type { PartView } from '../../src/wire.js';
+import { hrefOf } from '../route.js';
+import { Badge } from './badge.js';
+import { Figures } from './figures.js';
+
+const TONES: Readonly<Record<PartView['status'], Tone>> = {
+  working: 'good',
+  degraded: 'warning',
+  stalled: 'bad',
+  'needs a person': 'bad',
+  unreadable: 'bad',
+  reading: 'neutral',
+};
+
+/** The health and the figures of every part. */
+export function Parts({ parts }: { readonly parts: readonly PartView[] }): JSX.Element | null {
+  if (parts.length === 0) return null;
+  return (
+    <section>
+      <h2>Parts</h2>
+      <ul class="card parts">
+        {parts.map(({ name, isPanel, status, figures }) => (
+          <li>
+            <h3>{isPanel ? <a href={hrefOf({ panel: name, query: {} })}>{name}</a> : name}</h3>
+            <Badge tone={TONES[status]}>{status}</Badge>
+            <Figures figures={figures} />
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}

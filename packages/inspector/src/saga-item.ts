@@ -1,0 +1,250 @@
+// One saga or TCC as a row and as a page.
+import { describeInstance, type Instance, type StepRecord } from '@quorate/tcc-saga';
+import type { ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
+import { counted } from './words.js';
+
+const MAX_STEPS = 500;
+
+/** The colour of each status. */
+export const TONES: Readonly<Record<Instance['status'], Tone>> = {
+  stuck: 'bad',
+  running: 'busy',
+  compensating: 'busy',
+  trying: 'busy',
+  confirming: 'busy',
+  cancelling: 'busy',
+  completed: 'good',
+  compensated: 'neutral',
+  confirmed: 'good',
+  cancelled: 'neutral',
+};
+
+/** An instance as a row. */
+export function rowOf(instance: Instance): PanelRow {
+  const { id, definition, status, attempts, createdAt, input } = instance;
+  const steps = Object.entries(instance.steps).map(([name, { state }]) => `${name} ${state}`);
+  const branches = Object.entries(instance.branches).map(
+    ([name, branch]) => `${name} ${branch.second === 'done' ? 'done' : branch.try}`,
+  );
+  const trouble = troubleOf(instance);
+  const error = trouble ?? refusalOf(instance);
+  return {
+    id,
+    cells: {
+      id,
+      definition,
+      status,
+      steps: [...steps, ...branches].join(', '),
+      attempts,
+      begun: createdAt,
+      error,
+    },
+    detail: `${describeInstance(instance)}\n\ninput ${JSON.stringify(input, readable, 2)}`,
+    timeline: timelineOf(instance),
+    alert: trouble !== undefined,
+    tone: toneOf(instance),
+    actions: actionsOf(instance),
+  };
+}
+
+/** An instance as a page. */
+export function itemOf(instance: Instance): PanelItem {
+  const { id, definition, version, status, reason, dedupeKey, steps, branches, input, rerun } = instance;
+  const results = Object.entries<{ readonly output?: unknown }>({ ...steps, ...branches }).flatMap(
+    ([name, { output }]) => (output === undefined ? [] : [[name, output] as const]),
+  );
+  const notBegun = Object.keys(instance.stepKinds ?? {}).filter((name) => !Object.hasOwn(steps, name));
+  const skips = Object.entries(steps).flatMap(([name, step]) => skipOf(instance, name, step) ?? []);
+  return {
+    status,
+    tone: toneOf(instance),
+    cause: troubleOf(instance) ?? refusalOf(instance),
+    advice: adviceOf(instance),
+    facts: {
+      definition: `${definition}, version ${version}`,
+      key: dedupeKey,
+      begun: instance.createdAt,
+      ended: instance.endedAt,
+      'next attempt': status === 'stuck' || instance.owner !== undefined ? undefined : instance.nextRunAt,
+      'undone because': reason,
+      coordinator: instance.owner,
+      'rerun of': rerun?.of,
+    },
+    timeline: shortened([
+      ...timelineOf(instance),
+      ...notBegun.map((name) => untimed(name, 'not begun', 'neutral')),
+    ]),
+    data: { Input: input, Results: results.length > 0 ? Object.fromEntries(results) : undefined },
+    actions: [...actionsOf(instance).map((name) => ({ name })), ...skips],
+    keys: [id, ...(dedupeKey === undefined ? [] : [dedupeKey])],
+  };
+}
+
+/** The error that holds an instance up now. A refusal is none: it only turns the instance back. */
+export function troubleOf({ status, error, steps, branches, endedAt }: Instance): string | undefined {
+  if (endedAt !== undefined) return undefined;
+  const ofSteps = Object.entries(steps).flatMap(([name, step]) => {
+    if (step.compensationError !== undefined && step.compensatedMs === undefined)
+      return [`compensation of ${name}: ${step.compensationError}`];
+    return status === 'running' && step.state === 'running' && step.error !== undefined
+      ? [`${name}: ${step.error}`]
+      : [];
+  });
+  const ofBranches = Object.entries(branches).flatMap(
+    ([name, { try: tried, tryError, second, secondError }]) => {
+      if (second === 'pending' && secondError !== undefined)
+        return [`${secondOf(status)} of ${name}: ${secondError}`];
+      return status === 'trying' && tried === 'pending' && tryError !== undefined
+        ? [`try of ${name}: ${tryError}`]
+        : [];
+    },
+  );
+  return error ?? [...ofSteps, ...ofBranches].at(-1);
+}
+
+/** The error that turned an instance back. */
+function refusalOf({ reason, error: thrown, steps, branches }: Instance): string | undefined {
+  const errors = [
+    ...Object.values(steps).map(({ error }) => error),
+    ...Object.values(branches).map(({ tryError }) => tryError),
+  ];
+  return reason === undefined ? undefined : (thrown ?? errors.findLast((one) => one !== undefined));
+}
+
+function toneOf(instance: Instance): Tone {
+  return instance.status !== 'stuck' && troubleOf(instance) !== undefined
+    ? 'warning'
+    : TONES[instance.status];
+}
+
+function secondOf(status: Instance['status']): string {
+  return status === 'confirming' || status === 'confirmed' ? 'confirm' : 'cancel';
+}
+
+function actionsOf({ status, reason, endedAt }: Instance): string[] {
+  if (endedAt !== undefined) return [];
+  return reason === undefined && status !== 'confirming' ? ['retry', 'compensate'] : ['retry'];
+}
+
+function skipOf({ id, status, endedAt }: Instance, name: string, step: StepRecord): ItemAction | undefined {
+  const isUndoing = step.compensationError !== undefined && step.compensatedMs === undefined;
+  const isFailing = status !== 'compensating' && step.state === 'running' && step.error !== undefined;
+  if (endedAt !== undefined || !(isUndoing || isFailing)) return undefined;
+  const what = isUndoing ? `compensation of ${name}` : `step ${name}`;
+  return {
+    name: 'skip',
+    id: JSON.stringify([id, name]),
+    title: `skip ${what}`,
+    warning: `The ${what} counts as done and is never tried again. Do its work by hand first.`,
+  };
+}
+
+function adviceOf(instance: Instance): string | undefined {
+  if (instance.status === 'stuck')
+    return 'Nothing more happens until somebody acts. Fix the cause and retry, or do the work by hand and skip it.';
+  if (troubleOf(instance) !== undefined)
+    return 'It is tried again by itself. A retry only shortens the wait.';
+  return instance.endedAt !== undefined && instance.reason !== undefined
+    ? 'It was undone, and needs nobody.'
+    : undefined;
+}
+
+/** Shows the values that `JSON.stringify` refuses or empties. */
+function readable(_key: string, value: unknown): unknown {
+  if (value instanceof Map || value instanceof Set) return [...(value as Iterable<unknown>)];
+  return typeof value === 'bigint' ? `${value}n` : value;
+}
+
+function untimed(label: string, note: string, tone: Tone, error?: string): TimelineSpan {
+  return { label, startMs: 0, endMs: 0, untimed: true, note, tone, error };
+}
+
+/** Leaves out the earlier steps of a long saga: its trouble is at the end. */
+function shortened(spans: readonly TimelineSpan[]): readonly TimelineSpan[] {
+  const hidden = spans.length - 1 - MAX_STEPS;
+  if (hidden <= 0) return spans;
+  return [
+    ...spans.slice(0, 1),
+    untimed(counted(hidden, 'earlier step'), 'not shown', 'neutral'),
+    ...spans.slice(-MAX_STEPS),
+  ];
+}
+
+/** The whole, each step, each compensation, and what people sent. The branches of a TCC have no times of their own. */
+function timelineOf(instance: Instance): TimelineSpan[] {
+  const { definition, status, createdAt, endedAt, messages, error } = instance;
+  // The first steps begin at 0, which means with the saga.
+  const since = (atMs: number): number => Math.max(0, atMs - createdAt.getTime());
+  const span = (
+    label: string,
+    fromMs: number,
+    toMs: number | undefined,
+    rest: Partial<TimelineSpan>,
+  ): TimelineSpan => ({
+    label,
+    startMs: since(fromMs),
+    endMs: toMs === undefined ? undefined : since(Math.max(fromMs, toMs)),
+    ...rest,
+  });
+  const steps = Object.entries(instance.steps);
+  const lastMs = steps.reduce(
+    (last, [, step]) => Math.max(last, step.compensatedMs ?? step.endedMs ?? step.begunMs),
+    0,
+  );
+  // Nothing goes on in a stuck saga until somebody acts.
+  const endMs = status === 'stuck' ? lastMs : endedAt?.getTime();
+  const failed = ({ attempts = 0 }: StepRecord): string =>
+    attempts > 0 ? `${counted(attempts, 'attempt')} failed` : 'failed';
+  const runs = steps.map(([name, step]) => {
+    const { state, begunMs, endedMs, error: cause } = step;
+    const outcome = (note: string, tone: Tone): TimelineSpan =>
+      span(name, begunMs, endedMs ?? step.compensatedMs ?? endMs, { note, tone, error: cause });
+    if (step.inherited === true) return outcome('kept from the earlier run', 'neutral');
+    if (state === 'skipped') return outcome(state, 'neutral');
+    if (cause !== undefined)
+      return outcome(state === 'running' ? failed(step) : state === 'refused' ? state : 'failed', 'warning');
+    if (endedMs !== undefined) return outcome('done', 'good');
+    if (state !== 'running') return outcome('given up', 'neutral');
+    return outcome(step.untilMs === undefined ? 'running' : 'waits', 'busy');
+  });
+  const compensations = steps.toReversed().flatMap(([name, step]) => {
+    const { compensatedMs: atMs, compensationError } = step;
+    if (atMs !== undefined)
+      return [span(`${name} compensated`, atMs, atMs, { note: 'done', tone: 'neutral' })];
+    const rest = { note: failed(step), error: compensationError };
+    return compensationError === undefined ? [] : [span(`compensation of ${name}`, lastMs, endMs, rest)];
+  });
+  const sent = messages.map(({ atMs, by, signal, order }) => {
+    const label = signal === undefined ? Object.values(order ?? {}).join(' ') : `signal ${signal.name}`;
+    return span(label, atMs, atMs, { note: by === undefined ? 'sent' : `by ${by}`, tone: 'neutral' });
+  });
+  const whole = span(status === 'stuck' ? `${definition}, stuck` : definition, 0, endMs, {
+    error,
+    tone: toneOf(instance),
+  });
+  return [
+    whole,
+    ...[...runs, ...compensations, ...sent].sort((a, b) => a.startMs - b.startMs),
+    ...branchesOf(instance),
+  ];
+}
+
+function branchesOf({ status, branches, attempts }: Instance): TimelineSpan[] {
+  const all = Object.entries(branches);
+  const pending = (label: string, error: string | undefined): TimelineSpan =>
+    error === undefined
+      ? untimed(label, 'running', 'busy')
+      : untimed(label, `attempt ${attempts}`, 'warning', error);
+  const tries = all.map(([name, { try: tried, tryError }]) => {
+    if (tried === 'succeeded') return untimed(`try ${name}`, 'reserved', 'good');
+    if (tried === 'pending' && status === 'trying') return pending(`try ${name}`, tryError);
+    return untimed(`try ${name}`, tried === 'refused' ? tried : 'given up', 'warning', tryError);
+  });
+  const seconds = all.map(([name, { second, secondError }]) => {
+    const label = `${secondOf(status)} ${name}`;
+    return second === 'done'
+      ? untimed(label, 'done', secondOf(status) === 'confirm' ? 'good' : 'neutral')
+      : pending(label, secondError);
+  });
+  return status === 'trying' ? tries : [...tries, ...seconds];
+}

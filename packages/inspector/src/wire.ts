@@ -1,0 +1,111 @@
+// The JSON that the service sends to the page. Both sides are compiled against these types.
+import type { Finding, ItemAction, PanelFilter, TimelineSpan, Tone } from './panel.js';
+
+/** A value as a cell shows it. */
+export type Cell = string | number;
+
+/** Any JSON. */
+export type Json = Cell | boolean | null | readonly Json[] | { readonly [key: string]: Json };
+
+/** An action of a panel. */
+export interface ActionView {
+  readonly label: string;
+  readonly title: string | undefined;
+  readonly warning: string | undefined;
+  readonly right: string;
+  readonly inRow: boolean;
+  readonly allowed: boolean;
+}
+
+/** An element of the answer to `?panels`. */
+export interface PanelView {
+  readonly name: string;
+  readonly columns: readonly string[];
+  readonly description: string | undefined;
+  readonly bars: readonly string[];
+  readonly charts: readonly string[];
+  readonly badge: string | undefined;
+  readonly empty: string | undefined;
+  readonly searchable: boolean;
+  readonly hasItems: boolean;
+  readonly follows: boolean;
+  readonly actions: readonly ActionView[];
+}
+
+/** A row. */
+export interface RowView {
+  readonly id: string;
+  readonly cells: readonly Cell[];
+  /** The positions of the cells that are times. */
+  readonly times: readonly number[] | undefined;
+  readonly detail: string;
+  readonly alert: boolean;
+  readonly tone: Tone | undefined;
+  readonly actions: readonly string[] | undefined;
+  readonly timeline: readonly TimelineSpan[] | undefined;
+}
+
+/** A message of `?panel=NAME`. */
+export interface PageView {
+  readonly rows: readonly RowView[];
+  readonly next: string | undefined;
+  readonly summary: Readonly<Record<string, Cell>>;
+  readonly filters: readonly PanelFilter[] | undefined;
+  readonly empty: string | undefined;
+  readonly note: string | undefined;
+}
+
+/** The page of a row. */
+export interface ItemView {
+  readonly title: string;
+  readonly status: string;
+  readonly tone: Tone;
+  readonly cause: string;
+  readonly advice: string;
+  readonly facts: readonly { readonly name: string; readonly value: Cell; readonly isTime: boolean }[];
+  readonly timeline: readonly TimelineSpan[];
+  readonly data: readonly (readonly [name: string, value: Json])[];
+  readonly text: string;
+  readonly actions: readonly ItemAction[];
+  readonly keys: readonly string[];
+}
+
+/** A message of `?panel=NAME&item=ID`. */
+export interface ItemMessage {
+  /** Missing if there is no such row. */
+  readonly item: ItemView | undefined;
+}
+
+/** A message of `?follow=KEY`. */
+export interface FollowView {
+  readonly sections: readonly { readonly panel: string; readonly page?: PageView; readonly error?: string }[];
+}
+
+/** A panel or a running part in the overview. */
+export interface PartView {
+  readonly name: string;
+  readonly isPanel: boolean;
+  readonly status: 'working' | 'degraded' | 'stalled' | 'needs a person' | 'unreadable' | 'reading';
+  readonly figures: Readonly<Record<string, Cell>>;
+  readonly problems: readonly Finding[];
+  readonly causes: readonly Finding[];
+}
+
+/** A figure over the last hour. */
+export interface ChartView {
+  readonly title: string;
+  readonly points: readonly (readonly [atMs: number, value: number])[];
+}
+
+/** A message of `?overview`. */
+export interface OverviewView {
+  readonly parts: readonly PartView[];
+  readonly charts: readonly ChartView[];
+}
+
+/** The answer to an action. */
+export interface ActionOutcome {
+  readonly done: number;
+  readonly failures: readonly { readonly id: string; readonly error: string }[];
+  readonly more?: boolean;
+}
