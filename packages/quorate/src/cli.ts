@@ -28,6 +28,10 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     summary: 'Checks servers against what each part needs, and says how to mend them.',
     run: async (args, output) => (await import('./commands/doctor.js')).doctor(args, output),
   },
+  inspect: {
+    summary: 'Opens the inspector on this machine, from the tables of a database.',
+    run: async (args, output) => (await import('./commands/inspect.js')).inspect(args, output),
+  },
   outbox: {
     summary: 'Shows, retries and replays events.',
     run: async (args, output) =>

@@ -76,7 +76,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   inbox(consumer: string): Inbox;
   /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
   once<T>(name: string, work: Work<Lease, T>, options?: OnceOptions): Promise<T | undefined>;
-  /** A page of the outbox, sagas, locks and recent events, and of further `panels`. Mount its `handler`. */
+  /** A page of all that is in the database, the health of the parts, recent events, and further `panels`. Mount its `handler`. */
   inspector(options: Omit<InspectorOptions, 'panels'> & Partial<Pick<InspectorOptions, 'panels'>>): Inspector;
   /**
    * Begins the work in the background, if the option `start` was false. Idempotent.

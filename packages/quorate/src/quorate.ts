@@ -3,9 +3,6 @@ import { once, stopJobs } from '@quorate/distributed-lock/cron';
 import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mysql';
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
-import { lockPanel } from '@quorate/inspector/locks';
-import { outboxPanel } from '@quorate/inspector/outbox';
-import { sagaPanel } from '@quorate/inspector/sagas';
 import {
   createInbox,
   createOutbox,
@@ -33,6 +30,7 @@ import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { Schedule, startReminder } from './jobs.js';
 import { part } from './part-options.js';
+import { databasePanels } from './panels.js';
 import { prune, retentionOf } from './retention.js';
 import { missingMigrations, tablesOf } from './tables.js';
 
@@ -161,10 +159,24 @@ function join<Events extends object>(
       return inbox;
     },
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
-    inspector({ panels = [], ...rest }) {
+    inspector({ panels = [], health, ...rest }) {
       refuseWhenClosed();
-      const own = [outboxPanel(db), sagaPanel(coordinator), lockPanel(locks), eventFeed({ runtime })];
-      const inspector = createInspector({ ...rest, panels: [...own, ...panels] });
+      const hasLeaseRows = options.lockBackend === undefined;
+      const own = [
+        ...databasePanels({ db, runtime, hasOutbox: true, coordinator, locks, hasLeaseRows }),
+        eventFeed({ runtime }),
+      ];
+      const inspector = createInspector({
+        ...rest,
+        // A panel of the user's takes the place of ours with its name.
+        panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
+        health: {
+          Coordinator: coordinator,
+          Relay: { health: () => relay?.health() },
+          'Lock backend': locks,
+          ...health,
+        },
+      });
       inspectors.push(inspector);
       return inspector;
     },

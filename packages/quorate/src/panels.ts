@@ -1,0 +1,86 @@
+// The panels that one database can fill, for `quorate()` and for `quorate inspect`.
+import { storedReleases } from '@quorate/config-and-naming';
+import { postgresBackend } from '@quorate/config-and-naming/postgres';
+import type { Locks } from '@quorate/distributed-lock';
+import type { Panel } from '@quorate/inspector';
+import { trialPanel, type TrialSources } from '@quorate/inspector/config';
+import { type ConsumerGroup, groupPanel } from '@quorate/inspector/groups';
+import { lockPanel } from '@quorate/inspector/locks';
+import { outboxPanel } from '@quorate/inspector/outbox';
+import { sagaPanel } from '@quorate/inspector/sagas';
+import { transactionPanel } from '@quorate/inspector/transactions';
+import { postgresBroker } from '@quorate/outbox-and-event-sync/postgres';
+import type { Runtime } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
+import type { Coordinator } from '@quorate/tcc-saga';
+
+/** The parts whose tables are there. */
+export interface Shown {
+  readonly db: SqlDatabase<Dialect>;
+  readonly runtime: Runtime;
+  readonly hasOutbox: boolean;
+  readonly coordinator: Coordinator | undefined;
+  readonly locks: Locks | undefined;
+  /** Whether `locks` are lease rows of `db`, whose keys can be listed. */
+  readonly hasLeaseRows: boolean;
+}
+
+const LIMITS = { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 };
+
+/** Sagas, outbox and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
+export function databasePanels({ db, runtime, hasOutbox, coordinator, locks, hasLeaseRows }: Shown): Panel[] {
+  const bounded = boundedDatabase(db, LIMITS);
+  const server = db as SqlDatabase;
+  const panels: Panel[] = [];
+  if (coordinator !== undefined) panels.push(sagaPanel(coordinator));
+  if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }));
+  if (db.dialect === 'postgres') {
+    const { group } = postgresBroker(server, { runtime });
+    panels.push(groupPanel({ group, groups: () => queueGroups(bounded) }));
+  }
+  if (locks !== undefined)
+    panels.push(lockPanel(locks, { runtime, ...(hasLeaseRows && { discover: () => heldKeys(bounded) }) }));
+  if (db.dialect !== 'sqlite') panels.push(transactionPanel([bounded as SqlDatabase], { runtime }));
+  if (db.dialect === 'postgres') panels.push(trialPanel(() => configurations(server, bounded, runtime)));
+  return panels;
+}
+
+/** Asks first, because a statement that fails at each refresh would fill the server's log. */
+async function hasTable(db: SqlDatabase<Dialect>, name: string): Promise<boolean> {
+  const { rows } = await db.query('select 1 where to_regclass($1) is not null', [
+    qualify('postgres', db.quorateSchema, name),
+  ]);
+  return rows.length > 0;
+}
+
+async function queueGroups(db: SqlDatabase<Dialect>): Promise<ConsumerGroup[]> {
+  if (!(await hasTable(db, 'queue_group'))) return [];
+  const { rows } = await db.query<{ name: string; topics: string }>(
+    'select name, json_agg(topic order by topic)::text as topics from queue_group group by name order by name',
+  );
+  return rows.map(({ name, topics }) => ({ name, topics: JSON.parse(topics) as string[] }));
+}
+
+async function heldKeys(db: SqlDatabase<Dialect>): Promise<string[]> {
+  const key = db.dialect === 'postgres' ? `encode(l.key, 'hex')` : 'hex(l.key)';
+  const { rows } = await db.query<{ hex: string | Uint8Array }>(
+    `select ${key} as hex from quorate_lock as l where state <> '' order by changed_at desc limit 50`,
+  );
+  return rows.map(({ hex }) => Buffer.from(textOf(hex), 'hex').toString());
+}
+
+async function configurations(
+  db: SqlDatabase,
+  bounded: SqlDatabase<Dialect>,
+  runtime: Runtime,
+): Promise<TrialSources> {
+  if (!(await hasTable(bounded, 'config_entry'))) return {};
+  const { rows } = await bounded.query<{ namespace: string }>(
+    `select split_part(key, '/', 2) as namespace from config_entry where key ~ '^config/[^/]+/release$' order by key`,
+  );
+  const backend = postgresBackend(db, { runtime });
+  return Object.fromEntries(
+    rows.map(({ namespace }) => [namespace, storedReleases(backend, namespace, runtime)]),
+  );
+}
