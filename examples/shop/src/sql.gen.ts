@@ -20,7 +20,7 @@ select order_id as "order", count(*) as times from notification group by order_i
 select o.id, o.state, o.reason, o.total, o.lines, o.idempotency_key as "idempotencyKey", s.id as "sagaId",
   s.status as saga
 from customer_order o
-full join saga_instance s on s.id = o.id
+full join (select * from saga_instance where definition = 'checkout') s on s.id = o.id
 order by o.id`,
   'audit-outbox': `-- Order: events that nobody has received, and those that were given up.
 select id, key as "order", 'waiting' as state, last_error as reason from outbox_message

@@ -2,7 +2,7 @@
 import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
 import type { Locks } from '@quorate/distributed-lock';
 import { createInspector, eventFeed, listPanel, type Panel, type PanelAction } from '@quorate/inspector';
-import { configPanel, registryPanel } from '@quorate/inspector/config';
+import { configPanel, registryPanel, trialPanel } from '@quorate/inspector/config';
 import { consumerPanel } from '@quorate/inspector/consumers';
 import { lockPanel } from '@quorate/inspector/locks';
 import { membersPanel } from '@quorate/inspector/members';
@@ -11,11 +11,11 @@ import { sagaPanel } from '@quorate/inspector/sagas';
 import { memoryBroker } from '@quorate/outbox-and-event-sync';
 import { choiceOption, randomId, systemRuntime } from '@quorate/runtime';
 import type { SqlDatabase } from '@quorate/sql';
-import { createCoordinator } from '@quorate/tcc-saga';
 import { type ServiceName, SERVICES } from '../lib/names.js';
 import { backlogOf } from '../lib/servers.js';
 import { SETTINGS, STATUS_LOCK } from '../lib/status-page.js';
 import { sql } from '../sql.gen.js';
+import { startDelivery } from './delivery.js';
 import { eachService } from './databases.js';
 import { FAULT_MS, type ShopProcesses } from './processes.js';
 import { type Progress, seconds } from './progress.js';
@@ -38,6 +38,11 @@ export async function openInspector(shown: Shown): Promise<AsyncDisposable & { r
   const naming = await openNaming(following);
   for (const banner of ['Welcome!', 'Kettles are back!'])
     await config.publish({ banner }, { author: 'demo' });
+  await config.publish(
+    { banner: 'Free delivery today' },
+    { author: 'demo', to: { labels: { zone: 'canary' } } },
+  );
+  const coordinator = await startDelivery(db);
   const locks: Pick<Locks, 'inspect'> = {
     inspect: (key) => Promise.any(SERVICES.map((name) => shop.ask(name, 'lock', key))),
   };
@@ -45,22 +50,26 @@ export async function openInspector(shown: Shown): Promise<AsyncDisposable & { r
   const inspector = createInspector({
     token,
     enabled: true,
+    sampleMs: 5_000,
     rights: [
       'storm',
       'sagas.retry',
+      'sagas.skip',
       'outbox.retry',
       'config.rollback',
+      'config.trials',
       ...(hasBroker ? ['consumers.retry'] : []),
     ],
     panels: [
       stormPanel(shown),
+      sagaPanel(coordinator),
+      outboxPanel(db),
       fencedPanel(db),
       membersPanel(eachService((name) => () => shop.ask(name, 'member', undefined))),
       lockPanel(locks, { keys: [STATUS_LOCK] }),
-      sagaPanel(createCoordinator({ db })),
-      outboxPanel(db),
       ...(hasBroker ? [remoteConsumerPanel(shop)] : []),
       configPanel(config),
+      trialPanel({ [config.namespace]: config }),
       registryPanel(naming, SERVICES),
       eventFeed(),
     ],
@@ -68,7 +77,7 @@ export async function openInspector(shown: Shown): Promise<AsyncDisposable & { r
   return {
     address: `${String(await inspector.listen(0))}?token=${token}`,
     async [Symbol.asyncDispose]() {
-      await Promise.all([inspector.close(), config.close(), naming.close()]);
+      await Promise.all([inspector.close(), config.close(), naming.close(), coordinator.close()]);
     },
   };
 }
@@ -89,6 +98,7 @@ function stormPanel({ shop, db, progress }: Shown): Panel {
     name: 'Storm',
     description: `Kill a service, or freeze it or cut it off from the others for ${seconds(FAULT_MS)}. Freeze the one that writes the status page: another takes its lock, and the fenced table refuses its late write.`,
     columns: ['service', 'state', 'pid', 'kills', 'status page', 'late write'],
+    badge: 'state',
     charts: ['confirmed', 'under way'],
     refreshMs: 500,
     async read() {
@@ -106,7 +116,13 @@ function stormPanel({ shop, db, progress }: Shown): Panel {
           'status page': latest?.writer === service ? `writes with fence ${latest.fence}` : '',
           'late write': refused && `refused: fence ${refused.fence} is stale`,
         };
-        return { id: service, cells, detail: shop.logOf(service), alert: state !== 'up' };
+        return {
+          id: service,
+          cells,
+          detail: shop.logOf(service),
+          alert: state !== 'up',
+          tone: state === 'up' ? 'good' : 'bad',
+        } as const;
       });
       const { placed, confirmed, cancelled } = progress;
       return { rows, summary: { confirmed, cancelled, 'under way': placed - confirmed - cancelled } };
@@ -125,6 +141,9 @@ function fencedPanel(db: SqlDatabase): Panel {
     description:
       'Writes to the status page. PostgreSQL refuses those whose fence is lower than one that it has seen.',
     columns: ['writer', 'fence', 'outcome', 'writes', 'last', 'text'],
+    badge: 'outcome',
+    // A refused write is the fence at work, and needs nobody.
+    report: () => undefined,
     list: async () => ({
       rows: (await readWrites(db)).map((cells) => ({
         id: `${cells.fence} ${cells.outcome}`,

@@ -9,7 +9,8 @@ export async function pictureOfAnOrder(orderDatabase: string): Promise<string[]>
   try {
     const coordinator = createCoordinator({ db: pgDatabase(client) });
     const [cancelled] = await coordinator.list({ statuses: ['cancelled'], limit: 1 });
-    const [order = cancelled] = cancelled === undefined ? await coordinator.list({ limit: 1 }) : [];
+    const [order = cancelled] =
+      cancelled === undefined ? await coordinator.list({ definition: 'checkout', limit: 1 }) : [];
     if (order === undefined) return [];
     return [`One order's life, ${order.id}:`, '', ...drawInstance(order, 'text').split('\n')];
   } finally {

@@ -83,6 +83,8 @@ await runService('order', 'Takes orders, and sees each of them through or undone
     // The other end is a service of ours: it comes back however long it is down, and gets the event within a second.
     backoff: { maxMs: 1_000 },
     maxAttempts: Number.POSITIVE_INFINITY,
+    // So that the inspector can follow an order to its event.
+    keepPublishedMs: 3_600_000,
     publish: broker?.publish ?? {
       'order.confirmed': ({ id, payload }, signal) =>
         notify({ messageId: id, ...payload }, { timeoutMs: OPERATION_TIMEOUT_MS, signal }),

@@ -35,7 +35,7 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
   await page.goto(await addressOf(run, 'inspector'));
   const rows = (hasText: string | RegExp) => page.locator('tbody tr', { hasText });
   const open = async (name: string): Promise<void> => {
-    await page.getByRole('link', { name }).click();
+    await page.getByRole('navigation', { name: 'Panels' }).getByRole('link', { name }).click();
     await page.locator('[aria-current]', { hasText: name }).waitFor();
   };
   /** Resolves when the fault is over. */
@@ -45,12 +45,27 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
     await answered;
   };
 
+  // Three clicks at most, while a service is killed: to the stuck saga, and on its retry.
+  await open('Storm');
   await rows('writes with fence').waitFor();
+  const killed = press('kill notification');
+  await rows('down').first().waitFor();
+  await open('Overview');
+  await page.getByRole('link', { name: '1 stuck saga' }).click();
+  expect(await page.locator('#cause').textContent()).toBe(
+    'compensation of book-van: the carrier answers 503',
+  );
+  await page.getByRole('button', { name: 'retry' }).click();
+  await page.locator('.heading .badge', { hasText: 'compensated' }).waitFor();
+  await killed;
+  await open('Storm');
+  await expect.poll(() => rows(/up\d/).count()).toBe(SERVICES.length);
+
   await open('Members');
   const leader =
     (await rows(/leader\d/)
       .first()
-      .getByRole('button')
+      .getByRole('link')
       .textContent()) ?? '';
   await open('Storm');
   await press(`cut ${leader}`);
@@ -60,9 +75,7 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
     (await rows('refused: fence').count()) === 0 ||
     !run.lines.some((line) => line.includes(' frozen  '))
   ) {
-    await press(
-      `freeze ${(await rows('writes with fence').getByRole('button').first().textContent()) ?? ''}`,
-    );
+    await press(`freeze ${(await rows('writes with fence').getByRole('link').first().textContent()) ?? ''}`);
     await rows('refused: fence')
       .first()
       .waitFor({ timeout: 2_000 })
@@ -72,6 +85,7 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
     'Fenced table': 'refused',
     Locks: 'exclusive',
     Configuration: 'Kettles',
+    Trials: 'Free delivery',
     Registry: 'alive',
   })) {
     await open(panel);
