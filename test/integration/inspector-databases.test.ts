@@ -10,8 +10,8 @@ import { createCoordinator, defineTcc, tccSagaSchema } from '@quorate/tcc-saga';
 import { countedMysql, countedPostgres, countedSqlite, freshDatabase } from '@quorate/testing';
 import Database from 'better-sqlite3';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { SURVEY } from '../../../tcc-saga/src/operations/survey.js';
-import { insertEnded } from './ended-sagas.js';
+import { SURVEY } from '../../packages/tcc-saga/src/operations/survey.js';
+import { insertEnded } from '../../packages/inspector/test/integration/ended-sagas.js';
 
 const onError = () => undefined;
 const first = (filters = {}, limit = 10) => ({ after: undefined, limit, filters });
