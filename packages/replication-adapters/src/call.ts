@@ -24,6 +24,7 @@ export async function limited<R>(
   using linked = signal === undefined ? undefined : linkSignals(signal, stopped);
   using limit = deadline(runtime, timeoutMs, { signal: linked?.signal ?? stopped });
   if (!membership.isOpen) await membership.admit(limit.signal);
+  membership.checkServing();
   return await work(limit);
 }
 

@@ -15,6 +15,8 @@ import type {
 import { foreignToken, foreignVersion, splitToken, withOrigin } from './core/group-token.js';
 import { ReplicationError, type ReplicationErrorCode } from './errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
+import { LogMember } from './members/consensus.js';
+import type { ChangeMembersOptions, MemberChange, MemberStatus } from './members/contract.js';
 
 const DEFAULT_TIMEOUT_MS = 5_000;
 /**
@@ -38,6 +40,7 @@ type NextStep = () => CallOptions;
 export class ConsensusReplica<T> implements Replicated<T> {
   readonly #kv: KvClient;
   readonly #health: HealthTracker;
+  readonly #member: LogMember;
   #closed = false;
 
   constructor(
@@ -46,6 +49,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
   ) {
     this.#kv = createKvClient(log);
     this.#health = new HealthTracker(settings.runtime);
+    this.#member = new LogMember(log, settings.runtime);
   }
 
   write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -80,6 +84,15 @@ export class ConsensusReplica<T> implements Replicated<T> {
       // The key may be older than the token, which must go on covering the other keys.
       token: withOrigin(String(Math.max(version, atLeast)), origin),
     };
+  }
+
+  status(): MemberStatus {
+    return this.#member.status();
+  }
+
+  async changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
+    if (this.#closed) throw new ReplicationError('CLOSED', 'this replica is closed');
+    return this.#member.change(change, options);
   }
 
   health(): Health {

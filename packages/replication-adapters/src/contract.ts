@@ -4,6 +4,7 @@ import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
 import type { Ack } from './core/messages.js';
 import type { Lag } from './core/progress.js';
+import type { GroupMember, MemberStatus } from './members/contract.js';
 import type { ReplicaStore } from './store.js';
 
 export type { Ack, Lag };
@@ -69,7 +70,7 @@ export interface Codec<T> {
 }
 
 /** Keys and values that are replicated on several nodes. */
-export interface Replicated<T> extends AsyncDisposable {
+export interface Replicated<T> extends AsyncDisposable, GroupMember {
   write(key: string, value: T, options?: WriteOptions): Promise<WriteResult>;
   /** Deletes a key, even if it has no value. */
   delete(key: string, options?: WriteOptions): Promise<WriteResult>;
@@ -120,8 +121,17 @@ export interface GroupOptions<T> extends ErrorReportOptions {
   readonly store: ReplicaStore;
   /** Started by the caller; `transport.self` is the name of this node. */
   readonly transport: Transport;
-  /** The names of all nodes, this one included, and the same on each. */
+  /**
+   * The names of all nodes, this one included, and the same on each. After the first `changeMembers` the list in the store
+   * counts instead.
+   */
   readonly members: readonly string[];
+  /**
+   * Starts a node that waits to be added by `changeMembers`. Its store must be empty, and `members` names the present
+   * members. The option does no harm at later starts.
+   * @defaultValue false
+   */
+  readonly join?: boolean;
   /**
    * Distinguishes groups on the same transport.
    * @defaultValue 'default'
@@ -200,7 +210,7 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
 }
 
 /** The status of a node in a group with one primary. */
-export interface PrimaryStatus {
+export interface PrimaryStatus extends MemberStatus {
   readonly role: 'primary' | 'replica';
   /** The current primary, as far as this node knows. */
   readonly primary: string | undefined;
@@ -262,8 +272,11 @@ export interface QuorumOptions<T> extends WithoutPrimary<T> {
   readonly r?: number;
   /** How many owners must store a write before it is acknowledged. @defaultValue a majority of `n` */
   readonly w?: number;
-  /** Must be the same on every node. Required if `n` is less than the number of members. */
-  readonly placement?: KeyPlacement;
+  /**
+   * Must be the same on every node. Required if `n` is less than the number of members. For `changeMembers` it must be a
+   * function of the members, which gets them sorted.
+   */
+  readonly placement?: KeyPlacement | ((members: readonly string[]) => KeyPlacement);
   /**
    * Whether other nodes may stand in for owners that cannot be reached: they keep the write, and deliver it later.
    * Writes then survive more failures, but `newest` is refused.
@@ -296,7 +309,7 @@ export interface Conflict<T> {
 }
 
 /** The status of a node in a group without a primary. */
-export interface QuorumStatus {
+export interface QuorumStatus extends MemberStatus {
   /** How many conflicts this process has seen since it started. */
   readonly conflicts: number;
   /** How many keys have several values now. */

@@ -19,6 +19,9 @@ import { QuorateError } from '@quorate/runtime';
  * - `STORE_CORRUPT`: the store's content is not what was written; empty it, and the node copies from the others
  * - `STORE_TOO_NEW`: a later version of this package wrote the store
  * - `RESTORE_UNFINISHED`: restoring a backup into the store was interrupted; call `restore` again
+ * - `CHANGE_REFUSED`: this change of members is not safe now, and nothing has changed; the message says what to do
+ * - `MEMBER_TOO_OLD`: a member runs a release that cannot do this; update every member first
+ * - `NOT_A_MEMBER`: this node was removed from its group, or is not added yet; ask a member
  * - `CLOSED`: this replica is closed
  */
 export type ReplicationErrorCode =
@@ -38,6 +41,9 @@ export type ReplicationErrorCode =
   | 'STORE_CORRUPT'
   | 'STORE_TOO_NEW'
   | 'RESTORE_UNFINISHED'
+  | 'CHANGE_REFUSED'
+  | 'MEMBER_TOO_OLD'
+  | 'NOT_A_MEMBER'
   | 'CLOSED';
 
 /** A read or a write that did not succeed, or a node that cannot go on. See {@link ReplicationErrorCode}. */

@@ -38,6 +38,13 @@ export {
   type ReplicationFailedEvent,
   type RoleEvent,
 } from './events.js';
+export type {
+  ChangeMembersOptions,
+  GroupMember,
+  MemberChange,
+  MemberStatus,
+  PendingChange,
+} from './members/contract.js';
 export { memoryStore } from './memory.js';
 export { type ModeGuarantees, modes } from './modes.js';
 export { replicate } from './replicate.js';

@@ -150,7 +150,7 @@ export class ReplicaLog {
    */
   async succeed(before: ReplicaLog): Promise<void> {
     if (!this.lacksWritesOf(before)) return;
-    const { disk, origin, announced, swept } = before.lineage;
+    const { disk, origin, announced, swept, roster, promised, removed } = before.lineage;
     const isEmpty = this.#last.seq === 0 && this.#lineage.origin === undefined;
     const isSame = this.#lineage.disk === disk;
     if (!isEmpty && !isSame) throw storeReplaced();
@@ -158,7 +158,7 @@ export class ReplicaLog {
     this.#epoch = Math.max(this.#epoch, before.epoch);
     const sweeps = isEmpty ? { announced, swept } : { swept: mergeSweeps(this.#lineage.swept, swept) };
     try {
-      await this.amend({ origin, behind: true, ...sweeps }, before.count);
+      await this.amend({ origin, roster, promised, removed, behind: true, ...sweeps }, before.count);
     } catch (error) {
       if (this.changed.aborted || !(error instanceof StaleWriterError)) throw error;
       throw corrupt('its head counts entries that are gone');

@@ -16,6 +16,7 @@ import type {
   CausalOptions,
   Codec,
   ConsensusOptions,
+  GroupOptions,
   MultiPrimaryOptions,
   MultiPrimaryReplicated,
   PrimaryOptions,
@@ -24,13 +25,16 @@ import type {
   QuorumReplicated,
   Replicated,
 } from './contract.js';
+import { compareBallots } from './core/roster.js';
 import { failureReporter } from './failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
+import { liveGroup, primaryRules } from './primary/group.js';
 import { PrimaryNode } from './primary/node.js';
 import { PrimaryReplica } from './primary/replica.js';
 import type { QuorumParts } from './quorum/group.js';
 import { KeyStore, type Owners } from './quorum/key-store.js';
+import { Layout, quorumRules, type QuorumSettings } from './quorum/layout.js';
 import { MultiPrimaryNode } from './quorum/multi-primary.js';
 import { QuorumNode } from './quorum/node.js';
 import type { ReplicaStore } from './store.js';
@@ -45,6 +49,7 @@ const GROUP = {
   store: true,
   transport: true,
   members: true,
+  join: true,
   name: true,
   codec: true,
   maxValueBytes: true,
@@ -59,6 +64,9 @@ const WITHOUT_PRIMARY = {
   movePauseMs: true,
   keepDeletionsMs: true,
 } as const;
+
+/** The quorums of the modes in which each node acknowledges and answers by itself. */
+const ALONE: QuorumSettings = { r: 1, w: 1, staleReads: true };
 
 /**
  * Makes this process one node of a group that keeps the same data. Each node calls it with its own store and the same
@@ -98,7 +106,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
   const most = Math.floor(transport.capabilities.maxPayload / 2);
   const common = {
     name,
-    members: membersOption(options.members, transport.self),
+    members: membersOption(options, transport.self),
     codec,
     maxValueBytes: integerOption('maxValueBytes', options.maxValueBytes ?? most, { min: 1, max: most }),
     report: failureReporter(options, name, transport),
@@ -143,7 +151,7 @@ function checkNames<T>(options: StoreOptions<T>): void {
   }
 }
 
-interface Common<T> extends Omit<SupervisorParts<unknown>, 'layout' | 'start'> {
+interface Common<T> extends Omit<SupervisorParts<unknown>, 'layout' | 'start' | 'rules'> {
   readonly codec: Codec<T>;
   readonly maxValueBytes: number;
 }
@@ -152,18 +160,14 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
   const { lease, onLostWrites } = options;
   const { name, members, codec, maxValueBytes, transport, report } = common;
   const { self, runtime } = transport;
-  const copies = integerOption('copies', options.copies ?? Math.floor(members.length / 2), {
-    max: members.length - 1,
-  });
+  const rules = primaryRules(options.copies);
+  rules.check(members);
   const heartbeatMs = numberOption('heartbeatMs', options.heartbeatMs ?? 250, { min: 1 });
   const ack = choiceOption('ack', options.ack ?? 'sync', ['async', 'semi-sync', 'sync']);
   const parts = {
     group: {
       name,
       self,
-      members,
-      others: members.filter((id) => id !== self),
-      quorums: { members: members.length, copies },
       runtime,
       report,
       heartbeatMs,
@@ -178,20 +182,21 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
     onLostWrites: onLostWrites === undefined ? undefined : functionOption('onLostWrites', onLostWrites),
   };
   const start = ({ log, ...life }: Life): PrimaryReplica<T> => {
-    const group = { ...parts.group, ...life };
+    const group = liveGroup({ ...parts.group, ...life }, options.copies);
     return new PrimaryReplica<T>(new PrimaryNode<T>({ ...parts, group, log }), group, {
       codec,
       ack,
       maxValueBytes,
     });
   };
-  return new PrimaryMember<T>(await Supervisor.start({ ...common, layout: 'primary', start }));
+  return new PrimaryMember<T>(await Supervisor.start({ ...common, layout: 'primary', rules, start }));
 }
 
 async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promise<Replicated<T>> {
   const parts = { ...common, runtime: common.transport.runtime, keepEntries: keepEntriesOption(options) };
   const start = (life: Life): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...life });
-  return new Replica<T, CausalNode<T>>(await Supervisor.start({ ...common, layout: 'causal', start }));
+  const rules = quorumRules(ALONE, common.members);
+  return new Replica<T, CausalNode<T>>(await Supervisor.start({ ...common, layout: 'causal', rules, start }));
 }
 
 function originInTokensOption({ originInTokens = false }: { readonly originInTokens?: boolean }): boolean {
@@ -208,37 +213,12 @@ async function withoutPrimary<T>(
 ): Promise<QuorumReplicated<T>> {
   const { members, transport } = common;
   const { self, runtime } = transport;
-  const quorum: Partial<QuorumOptions<T>> =
-    options.mode === 'quorum' ? options : { r: 1, w: 1, staleReads: true };
-  const { placement, sloppy = false } = quorum;
-  const n = integerOption('n', quorum.n ?? members.length, { min: 1, max: members.length });
-  if (n < members.length && placement === undefined) {
-    throw new InvalidOptionError(
-      'placement',
-      placement,
-      'given where n is less than the members, such as a ring',
-    );
-  }
-  const majority = Math.floor(n / 2) + 1;
-  const r = integerOption('r', quorum.r ?? majority, { min: 1, max: n });
-  const w = integerOption('w', quorum.w ?? majority, { min: 1, max: n });
-  if (!booleanOption('staleReads', quorum.staleReads ?? false) && r + w <= n) {
-    throw new InvalidOptionError(
-      'r + w',
-      r + w,
-      `above n, which is ${String(n)}, so that reads meet writes; or say staleReads: true`,
-    );
-  }
-  const order = (key: string, count: number): readonly string[] => placement?.pick(key, count) ?? members;
-  const owners: Owners = (key) => order(key, n).slice(0, n);
+  const quorum = options.mode === 'quorum' ? options : ALONE;
+  const rules = quorumRules(quorum, members);
+  rules.check(members);
   const settings = {
     ...common,
     runtime,
-    owners,
-    substitutes: (key: string) => (sloppy ? order(key, members.length).slice(n) : []),
-    n,
-    r,
-    w,
     merge: options.merge,
     antiEntropyMs: numberOption('antiEntropyMs', options.antiEntropyMs ?? 10_000, { min: 1 }),
     movePauseMs: numberOption('movePauseMs', options.movePauseMs ?? 0),
@@ -250,16 +230,47 @@ async function withoutPrimary<T>(
     Supervisor.start({
       ...common,
       layout: 'quorum',
-      start: async (life) =>
-        new Node({ ...settings, ...life, keys: await KeyStore.open(life.log, self, owners, runtime) }),
+      rules,
+      async start(life) {
+        const { membership, log } = life;
+        let layout = new Layout(quorum, membership.roster);
+        const owners: Owners = (key) => layout.owners(key);
+        const keys = await KeyStore.open(log, self, owners, runtime);
+        membership.onRoster(() => {
+          const { change, stored } = membership.roster;
+          // The later steps of a change keep its owners.
+          const hasSameOwners =
+            change !== undefined && compareBallots(stored.ballot, layout.roster.stored.ballot) === 0;
+          layout = new Layout(quorum, membership.roster);
+          if (!hasSameOwners) keys.placeAgain();
+        });
+        return new Node({
+          ...settings,
+          ...life,
+          keys,
+          owners,
+          get layout() {
+            return layout;
+          },
+        });
+      },
     });
   return options.mode === 'quorum'
     ? new QuorumMember<T, QuorumNode<T>>(await supervise(QuorumNode<T>))
     : new MultiPrimaryMember<T>(await supervise(MultiPrimaryNode<T>));
 }
 
-function membersOption(given: readonly string[], self: string): readonly string[] {
+/** The members until they change at run time. A node that joins is none of them. */
+function membersOption(
+  { members: given, join = false }: Pick<GroupOptions<unknown>, 'members' | 'join'>,
+  self: string,
+): readonly string[] {
   const members = given.map((id, at) => identifierOption(`members[${String(at)}]`, id));
+  if (booleanOption('join', join)) {
+    const present = [...new Set(members)].filter((id) => id !== self);
+    if (present.length > 0) return present;
+    throw new InvalidOptionError('members', members.join(', '), 'the present members, where this node joins');
+  }
   if (new Set(members).size !== members.length || !members.includes(self)) {
     throw new InvalidOptionError(
       'members',

@@ -35,14 +35,18 @@ export async function virtualGroup(
     await runtime.runUntil(() => done);
     return promise;
   };
-  const disk = (id: string): ChangingDisk => disks.get(id) ?? new ChangingDisk();
+  const disk = (id: string): ChangingDisk => {
+    const found = disks.get(id) ?? new ChangingDisk();
+    disks.set(id, found);
+    return found;
+  };
   const at = (id: string): Node => {
     const { node } = running.get(id) ?? {};
     if (node === undefined) throw new Error(`${id} does not run`);
     return node;
   };
   const isolate = (id: string, cut: 'sever' | 'restore' = 'sever'): void => {
-    for (const other of members) if (other !== id) network[cut](id, other);
+    for (const other of disks.keys()) if (other !== id) network[cut](id, other);
   };
   const stop = async (...ids: string[]): Promise<void> => {
     for (const id of ids) {
@@ -51,13 +55,14 @@ export async function virtualGroup(
       await settled(Promise.resolve(node?.close()).then(() => transport?.close()));
     }
   };
-  /** Starts a node, or restarts it, with `content` in its store. */
+  /** Starts a node, or restarts it, with `content` in its store. A node that is not among the first members joins. */
   const start = async (id: string, content?: ReplicaStore): Promise<void> => {
     await stop(id);
     disk(id).content = content ?? disk(id).content;
     const transport = createTransport(network.link(id), { runtime });
     const onError = ({ cause }: Error) => void errors.push(`${id}: ${String(errorCode(cause))}`);
     const all = { mode: 'causal', members, store: disk(id), transport, onError, ...options } as const;
+    if (!members.includes(id)) Object.assign(all, { join: true });
     running.set(id, { node: (await settled(replicate(all))) as Node, transport });
   };
   const write = (id: string, key: string, value: unknown) =>

@@ -15,6 +15,7 @@ export function checkWhole(head: StoredLog): void {
       'RESTORE_UNFINISHED',
       'the store has only a part of a backup: call `restore` again',
     );
+  if (lineage?.removed === true) throw incomplete('is of a node that was removed from its group');
   const isPartial =
     (head.last?.seq ?? 0) < completeAt || causal?.ready === false || causal?.gap !== undefined;
   if (isPartial || lineage?.behind === true || (lineage !== undefined && isOutdated(lineage, lineage.swept)))

@@ -36,7 +36,6 @@ export class Compaction {
 
   constructor(
     private readonly parts: Life & { readonly keepEntries: number },
-    private readonly others: number,
     private readonly node: CompactedNode,
   ) {}
 
@@ -60,7 +59,9 @@ export class Compaction {
   async run(): Promise<void> {
     const { log, keepEntries } = this.parts;
     if (this.#isRunning || log.last.seq - log.notes.compacted <= 2 * keepEntries) return;
-    if (this.#progress.size < this.others) return;
+    const { others, change } = this.parts.membership.roster;
+    for (const id of this.#progress.keys()) if (!others.includes(id)) this.#progress.delete(id);
+    if (this.#progress.size < others.length || change !== undefined) return;
     this.#isRunning = true;
     try {
       // While a member is away, compaction stays due. The members need not be asked after each change.

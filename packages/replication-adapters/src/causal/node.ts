@@ -8,9 +8,7 @@ import {
   type Runtime,
 } from '@quorate/runtime';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
-import { CLOSE_GRACE_MS, type Loop } from '@quorate/runtime/internal';
 import { setMaxListeners } from 'node:events';
-import { inBackground } from '../background.js';
 import { encodeValue, fromStore, limited } from '../call.js';
 import { Condition } from '../condition.js';
 import type {
@@ -32,6 +30,7 @@ import {
   encodeChange,
   replaces,
 } from '../core/causal.js';
+import type { RosterView } from '../core/roster.js';
 import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
@@ -41,6 +40,7 @@ import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../notes.js';
 import { stretchOf } from '../stretch.js';
 import { Compaction } from './compaction.js';
+import { followMembers } from './followers.js';
 import { Refill } from './refill.js';
 import { formatApplied, parseApplied, parseToken } from './tokens.js';
 
@@ -48,7 +48,6 @@ import { formatApplied, parseApplied, parseToken } from './tokens.js';
 export interface CausalParts<T> extends Life {
   readonly report: FailureReporter;
   readonly runtime: Runtime;
-  readonly members: readonly string[];
   readonly codec: Codec<T>;
   readonly maxValueBytes: number;
   readonly keepEntries: number;
@@ -72,7 +71,6 @@ const PAGE_BYTES = 1024 * 1024;
 export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #closing = new AbortController();
   readonly #changed: Condition;
-  readonly #others: readonly string[];
   /** Changes wait here while earlier ones are being stored. */
   readonly #queue: QueuedChange[] = [];
   #lastTurn: Promise<unknown> = Promise.resolve();
@@ -85,7 +83,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
-  #loops: readonly Loop[] = [];
+  #stopFollowing: (() => Promise<void>) | undefined;
   #clock: HlcClock;
 
   private constructor(
@@ -95,11 +93,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#clock = clockOf(disk, parts.runtime);
     setMaxListeners(0, this.#closing.signal);
     this.#changed = new Condition(parts.runtime);
-    this.#others = parts.members.filter((id) => id !== parts.transport.self);
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
-    this.#refill = new Refill(parts, this.#others);
-    this.#compaction = new Compaction(parts, this.#others.length, {
+    this.#refill = new Refill(parts);
+    this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,
       inTurn: (work) => this.#inTurn(work),
@@ -120,10 +117,12 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       after = page.at(-1)?.seq ?? log.last.seq;
     }
     transport.respond('pull', ({ from, body, signal }) => node.#answer(from, body, signal));
-    node.#loops = node.#others.map((member) =>
-      inBackground(parts, { what: `following ${member}`, turn: () => node.#follow(member) }),
-    );
+    node.#stopFollowing = followMembers(parts, (member) => node.#follow(member));
     return node;
+  }
+
+  get #others(): readonly string[] {
+    return this.parts.membership.roster.others;
   }
 
   get writer(): Writer {
@@ -146,6 +145,17 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.disk = await renameDisk(log, transport.self, runtime);
     this.#clock = clockOf(this.disk, runtime);
     this.#clock.observe(latest);
+  }
+
+  filling(): number | undefined {
+    return this.#isWhole() ? undefined : this.#refill.progress;
+  }
+
+  async finishStep(roster: RosterView): Promise<boolean> {
+    // A leaver takes no more writes, and those in its queue are in its log before the others read that to the end.
+    await this.#lastTurn;
+    if (!roster.stays) return true;
+    return this.#isWhole() && (roster.change?.stage !== 'syncing' || this.#refill.hasReadAllIn(roster));
   }
 
   trouble(): Error | undefined {
@@ -183,7 +193,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   async stop(reason: ReplicationError): Promise<void> {
     this.#closing.abort(reason);
-    await Promise.all(this.#loops.map((loop) => loop.stop(CLOSE_GRACE_MS)));
+    await this.#stopFollowing?.();
     await this.#lastTurn;
   }
 
@@ -197,6 +207,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       throw unsupported('has no order of writes for `ifVersion`; use the mode primary');
     const change = await this.#within(options, async ({ signal }) => {
       await this.#until(signal, () => this.#notes.ready);
+      this.parts.membership.checkServing();
       const stored = deferred<CausalChange>();
       this.#queue.push({ key, value, stored });
       void this.#inTurn(() => this.#store());
@@ -289,6 +300,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     // A new disk copies one member first. Logs of several could bring back what was deleted and forgotten.
     if (copying && this.#source !== undefined && this.#source !== member) return false;
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
+    const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
     const answer = causalStretch.decode(
       await this.parts.transport.request(member, 'pull', question, {
@@ -299,6 +311,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     if (answer.stretch === undefined) {
       this.#alsoNew.add(member);
       this.#refill.note(member, 'new');
+      this.#refill.reached(member, roster, 0, 0);
       // Nobody has any data: this is a new group.
       if (copying && this.#alsoNew.size === this.#others.length)
         await this.#inTurn(() => this.#extend([], this.#applied, { ready: true }));
@@ -306,6 +319,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     }
     this.#alsoNew.delete(member);
     await this.#inTurn(() => this.#apply(member, answer, copying));
+    const pulled = this.#notes.pulled[member];
+    if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.stretch.last);
     await this.#compaction.run();
     return true;
   }
@@ -356,10 +371,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   async #answer(from: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const { log, members, transport } = this.parts;
+    const { log, transport } = this.parts;
     const pull = causalPull.decode(body);
     const { disk } = this;
-    if (!this.#notes.ready || !members.includes(from))
+    if (!this.#notes.ready || !this.#others.includes(from))
       return causalStretch.encode({ disk, applied: VersionVector.empty, stretch: undefined });
     const after = pull.disk === disk ? pull.after : 0;
     this.#compaction.reached(from, after, pull.applied);

@@ -1,3 +1,4 @@
+import type { RosterView } from '../core/roster.js';
 import type { Life } from '../history/supervisor.js';
 
 /** How a pull from a member ended: at the end of its log, with the answer that its disk is new, or without an answer. */
@@ -10,11 +11,15 @@ export type PullOutcome = 'read' | 'new' | 'failed';
  */
 export class Refill {
   readonly #outcomes = new Map<string, PullOutcome>();
+  /** For each member, the step at which the last pull began that came to the end of its log. */
+  readonly #readAt = new Map<string, RosterView>();
+  #progress = 0;
 
-  constructor(
-    private readonly life: Life,
-    private readonly others: readonly string[],
-  ) {}
+  constructor(private readonly life: Life) {}
+
+  private get others(): readonly string[] {
+    return this.life.membership.roster.others;
+  }
 
   /** Whether the store lacks changes that it had, and so may have keys that were deleted. */
   get isDue(): boolean {
@@ -24,6 +29,22 @@ export class Refill {
   /** Notes how a pull ended. */
   note(member: string, outcome: PullOutcome): void {
     if (this.#outcomes.get(member) !== 'read') this.#outcomes.set(member, outcome);
+  }
+
+  /** How far the furthest log has been read, from 0 to 1. */
+  get progress(): number {
+    return this.#progress;
+  }
+
+  /** Notes the place in a member's log after a pull that began at a step of the members. */
+  reached(member: string, roster: RosterView, after: number, last: number): void {
+    if (after >= last) this.#readAt.set(member, roster);
+    if (last > 0) this.#progress = Math.max(this.#progress, after / last);
+  }
+
+  /** Whether the log of every other node was read to its end since a step began. */
+  hasReadAllIn(roster: RosterView): boolean {
+    return roster.others.every((id) => this.#readAt.get(id) === roster);
   }
 
   /** Whether no member has more to give. */

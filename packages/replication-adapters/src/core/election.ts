@@ -30,6 +30,11 @@ export interface Quorums {
   readonly copies: number;
 }
 
+/** A set of members that must give a quorum. While the members change there are several. */
+export interface VotingSet extends Quorums {
+  readonly nodes: readonly string[];
+}
+
 /** A node's answer to a candidate. */
 export interface Survey {
   readonly node: string;
@@ -63,6 +68,14 @@ export function readQuorum({ members, copies }: Quorums): number {
   return Math.max(members - copies, copies + 1);
 }
 
+/**
+ * How many nodes of a set must take part in a change of members, and in an election during one. They meet every other
+ * quorum, so two candidates never get the same epoch although they know different members.
+ */
+export function changeQuorum(quorums: Quorums): number {
+  return Math.max(readQuorum(quorums), campaignQuorum(quorums, false));
+}
+
 /** The lowest epoch above `seen` that belongs to the candidate. No two members ever choose the same one. */
 export function nextEpoch(seen: number, candidate: string, members: readonly string[]): number {
   const sorted = [...members].sort();
@@ -82,6 +95,24 @@ export function bestLog(candidate: string, answers: readonly Survey[], quorums: 
   for (const one of voters) {
     const ahead = best === undefined ? 1 : comparePositions(one.last, best.last);
     if (ahead > 0 || (ahead === 0 && one.node === candidate)) best = one;
+  }
+  return best?.node;
+}
+
+/** Like {@link bestLog} for several sets, each of which must have given `needed` answers. */
+export function bestLogOfAll(
+  candidate: string,
+  answers: readonly Survey[],
+  sets: readonly VotingSet[],
+  needed: (set: Quorums) => number,
+): string | undefined {
+  let best: Survey | undefined;
+  for (const set of sets) {
+    const own = answers.filter(({ node }) => set.nodes.includes(node));
+    const donor = own.length < needed(set) ? undefined : bestLog(candidate, own, set);
+    const one = answers.find(({ node }) => node === donor);
+    if (one === undefined) return undefined;
+    if (best === undefined || comparePositions(one.last, best.last) > 0) best = one;
   }
   return best?.node;
 }

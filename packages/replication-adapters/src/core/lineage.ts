@@ -12,6 +12,7 @@
  * nodes trust each other, except that a restored store waits.
  */
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import type { Ballot, Roster } from './roster.js';
 
 /** The identity of a group. */
 export interface Origin {
@@ -42,6 +43,11 @@ export interface Lineage {
    */
   readonly announced?: Sweeps | undefined;
   readonly swept?: Sweeps | undefined;
+  /** The members, once they have changed at run time, and the highest ballot that was promised for a change. */
+  readonly roster?: Roster | undefined;
+  readonly promised?: Ballot | undefined;
+  /** The node was removed from its group, so the store gets no more writes. */
+  readonly removed?: boolean | undefined;
 }
 
 /** A node's introduction of itself. */
@@ -60,6 +66,8 @@ export interface Card {
   readonly setBack: boolean;
   /** A sweep that the node announces. */
   readonly sweep?: number | undefined;
+  /** The step of a change of members whose work the node has finished. */
+  readonly finished?: string | undefined;
   /** Only in an answer: how far this node has seen the asker's store. */
   readonly seen?: Trace | undefined;
 }

@@ -1,5 +1,5 @@
 /** Tracks how far each replica is, as its primary knows it, and which writes are safe. */
-import { electionQuorum, type Quorums } from './election.js';
+import { electionQuorum, type VotingSet } from './election.js';
 
 interface MemberProgress {
   /** The replica has stored everything up to here. */
@@ -18,6 +18,13 @@ export interface Lag {
   readonly ms: number;
 }
 
+/** The members of a group, which may be others at each call. */
+interface Members {
+  readonly self: string;
+  readonly others: readonly string[];
+  readonly sets: readonly VotingSet[];
+}
+
 /** The view of one primary in one epoch. Times are on its monotonic clock. */
 export class Progress {
   readonly #members = new Map<string, MemberProgress>();
@@ -28,15 +35,12 @@ export class Progress {
    * not know an old entry may still replace copies of it (D. Ongaro, 2014, 3.6.2).
    */
   constructor(
-    others: readonly string[],
-    private readonly quorums: Quorums,
+    private readonly group: Members,
     private readonly begin: number,
     commit: number,
-    nowMs: number,
+    private readonly beganMs: number,
   ) {
     this.#commit = commit;
-    for (const id of others)
-      this.#members.set(id, { stored: 0, complete: false, heardAtMs: -Infinity, caughtUpAtMs: nowMs });
   }
 
   /** Everything up to here is on the primary and on `copies` replicas: no fail-over takes it back. */
@@ -46,28 +50,27 @@ export class Progress {
 
   /** Every member has everything up to here, and will not ask for it again. */
   get everywhere(): number {
-    return Math.min(
-      this.#commit,
-      ...[...this.#members.values()].map((one) => (one.complete ? one.stored : 0)),
-    );
+    return Math.min(this.#commit, ...this.group.others.map((id) => this.#safeAt(id)));
   }
 
   /** The sum of the places that the replicas have reached. It changes whenever one makes progress. */
   get copied(): number {
-    return [...this.#members.values()].reduce((sum, { stored }) => sum + stored, 0);
+    return this.group.others.reduce((sum, id) => sum + this.#of(id).stored, 0);
   }
 
   /** Whether the replicas could not choose a primary among themselves, because one that was heard since `sinceMs` is being filled. */
   needsFilling(sinceMs: number): boolean {
-    const members = [...this.#members.values()];
-    const isFilling = members.some(({ complete, heardAtMs }) => !complete && heardAtMs >= sinceMs);
-    return isFilling && members.filter(({ complete }) => complete).length < electionQuorum(this.quorums);
+    return this.group.sets.some((set) => {
+      const members = set.nodes.filter((id) => id !== this.group.self).map((id) => this.#of(id));
+      const isFilling = members.some(({ complete, heardAtMs }) => !complete && heardAtMs >= sinceMs);
+      return isFilling && members.filter(({ complete }) => complete).length < electionQuorum(set);
+    });
   }
 
   /** Notes that `member` has stored everything up to `seq`. Returns whether `commit` rose. */
   acknowledge(member: string, seq: number, complete: boolean, last: number, nowMs: number): boolean {
-    const one = this.#members.get(member);
-    if (one === undefined) return false;
+    if (!this.group.others.includes(member)) return false;
+    const one = this.#of(member);
     one.stored = seq;
     one.complete = complete;
     one.heardAtMs = nowMs;
@@ -77,27 +80,45 @@ export class Progress {
 
   /** Notes that the primary itself has stored everything up to `last`. Returns whether `commit` rose. */
   advance(last: number): boolean {
-    const stored = [...this.#members.values()]
-      .map((one) => (one.complete ? one.stored : 0))
-      .sort((a, b) => b - a);
-    const { copies } = this.quorums;
-    const safe = copies === 0 ? last : Math.min(last, stored[copies - 1] ?? 0);
+    let safe = last;
+    for (const { nodes, copies } of this.group.sets) {
+      const stored = nodes.map((id) => (id === this.group.self ? last : this.#safeAt(id)));
+      safe = Math.min(safe, stored.sort((a, b) => b - a)[copies] ?? 0);
+    }
     if (safe < this.begin || safe <= this.#commit) return false;
     this.#commit = safe;
     return true;
   }
 
-  /** How many members were heard from since `sinceMs`, the primary included. */
-  heardSince(sinceMs: number): number {
-    return 1 + [...this.#members.values()].filter(({ heardAtMs }) => heardAtMs >= sinceMs).length;
+  /** Whether a majority of the members was heard from since `sinceMs`, the primary included. */
+  hearsMajority(sinceMs: number): boolean {
+    const isHeard = (id: string): boolean => id === this.group.self || this.#of(id).heardAtMs >= sinceMs;
+    return this.group.sets.every(({ nodes }) => nodes.filter(isHeard).length > nodes.length / 2);
   }
 
   lag(last: number, nowMs: number): Record<string, Lag> {
     return Object.fromEntries(
-      [...this.#members].map(([id, { stored, caughtUpAtMs }]) => [
-        id,
-        { entries: Math.max(0, last - stored), ms: stored >= last ? 0 : Math.round(nowMs - caughtUpAtMs) },
-      ]),
+      this.group.others.map((id) => {
+        const { stored, caughtUpAtMs } = this.#of(id);
+        return [
+          id,
+          { entries: Math.max(0, last - stored), ms: stored >= last ? 0 : Math.round(nowMs - caughtUpAtMs) },
+        ];
+      }),
     );
+  }
+
+  #safeAt(member: string): number {
+    const { complete, stored } = this.#of(member);
+    return complete ? stored : 0;
+  }
+
+  #of(member: string): MemberProgress {
+    let one = this.#members.get(member);
+    if (one === undefined) {
+      one = { stored: 0, complete: false, heardAtMs: -Infinity, caughtUpAtMs: this.beganMs };
+      this.#members.set(member, one);
+    }
+    return one;
   }
 }

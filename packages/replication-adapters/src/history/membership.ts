@@ -21,6 +21,16 @@ import {
   sweepOf,
   type Trace,
 } from '../core/lineage.js';
+import {
+  activeOf,
+  compareBallots,
+  firstRoster,
+  isLater,
+  type Roster,
+  type RosterView,
+  viewOf,
+} from '../core/roster.js';
+import { notAMember } from '../members/request.js';
 import { randomName } from '../random-name.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
@@ -40,6 +50,7 @@ export interface Writer {
 export interface MembershipParts {
   readonly transport: Transport;
   readonly log: ReplicaLog;
+  /** The members until they change at run time. A node that waits to be added is not among them. */
   readonly members: readonly string[];
   readonly report: FailureReporter;
   /** Whether all logs of the group begin alike. */
@@ -61,7 +72,9 @@ const OTHER_MEMBERS_MS = 200;
 /** The relations of one node to its peers, for as long as its store stays open. */
 export class Membership {
   readonly #runtime: Runtime;
-  readonly #others: readonly string[];
+  #roster: RosterView;
+  readonly #rosterListeners: (() => void)[] = [];
+  #finished: string | undefined;
   readonly #views = new Map<string, View>();
   /** The last view with a card. It tells whether a peer that restarts comes back with an earlier copy of its store. */
   readonly #lastViews = new Map<string, View>();
@@ -85,11 +98,61 @@ export class Membership {
   constructor(private readonly parts: MembershipParts) {
     const { transport, members, log } = parts;
     this.#runtime = transport.runtime;
-    this.#others = members.filter((id) => id !== transport.self);
+    this.#roster = viewOf(log.lineage.roster ?? firstRoster(members), transport.self);
     this.#news = new Condition(transport.runtime);
     this.#found = { count: log.count, writes: 0, seq: log.last.seq };
     this.#isSettled = log.last.seq === 0;
     if (isOutdated(log.lineage, log.lineage.swept)) parts.report((this.#outdated = outdatedStore()));
+  }
+
+  /** The members as this node knows them now. */
+  get roster(): RosterView {
+    return this.#roster;
+  }
+
+  /** The last step of a change whose work this node has finished. */
+  get finished(): string | undefined {
+    return this.#finished;
+  }
+
+  /** Calls `listen` as soon as there is another roster. */
+  onRoster(listen: () => void): void {
+    this.#rosterListeners.push(listen);
+  }
+
+  /** Takes a roster if it is later, stores it, and tells the nodes of this one and of the one before. */
+  async announce(roster: Roster): Promise<void> {
+    const before = this.#others;
+    await this.#adopt(roster);
+    await this.tell([...before, ...this.#others]);
+  }
+
+  /** Stores a step, and tells the others that this node has done its work for it. */
+  async finish({ step }: RosterView): Promise<void> {
+    await this.parts.log.amend({});
+    this.#finished = step;
+    await this.tell(this.#others);
+  }
+
+  /** Exchanges the present card with peers. Never rejects. */
+  async tell(peers: readonly string[]): Promise<void> {
+    const others = [...new Set(peers)].filter((id) => id !== this.parts.transport.self);
+    await Promise.all(others.map((id) => this.#exchange(id)));
+  }
+
+  /** Throws `NOT_A_MEMBER` unless this node takes calls. */
+  checkServing(): void {
+    const { serves, change, active } = this.#roster;
+    if (!serves)
+      throw notAMember(
+        this.parts.transport.self,
+        change?.stage === 'copying' ? active : (change?.to ?? active),
+      );
+  }
+
+  /** Whether a peer runs this group with a release that takes no cards. */
+  runsEarlierRelease(peer: string): boolean {
+    return this.#earlierRelease.has(peer);
   }
 
   /** Begins to answer cards. */
@@ -173,14 +236,14 @@ export class Membership {
 
   /** Whether data may be exchanged with a peer, as far as is known now. */
   trusts(peer: string): boolean {
-    return this.isOpen && this.#relation(peer) === 'kin';
+    return this.isOpen && this.#isFellow(peer);
   }
 
   /** Like {@link Membership.trusts}, but first finds out. */
   async meet(peer: string, signal: AbortSignal): Promise<boolean> {
     // An exchange in flight may have begun before the peer was up, or before either had an origin.
-    if (this.#relation(peer) !== 'kin') await this.#greetings.get(peer);
-    if (this.#relation(peer) !== 'kin') await this.greet(peer);
+    if (!this.#isFellow(peer)) await this.#greetings.get(peer);
+    if (!this.#isFellow(peer)) await this.greet(peer);
     return this.admit(signal).then(
       () => this.trusts(peer),
       () => false,
@@ -236,17 +299,22 @@ export class Membership {
   async announceSweep(): Promise<number | undefined> {
     const { log, transport } = this.parts;
     const { self } = transport;
+    const roster = this.#roster;
+    // A node that joins takes its numbers from one member, and could miss this one.
+    if (roster.change !== undefined) return undefined;
     if (log.lineage.origin === undefined || this.#others.some((id) => this.#earlierRelease.has(id))) return 0;
     // This store may have been set back, so the others may know higher numbers.
     const known = [self, ...this.#others].map((id) => sweepOf(this.cardOf(id)?.lineage.announced, self));
     const sweep = Math.max(...known) + 1;
     await log.amend({ announced: mergeSweeps(log.lineage.announced, [[self, sweep]]) });
     // Twice: a disk that was replaced during the first round may have taken over the numbers from before it.
-    return (await this.#tellAll(sweep)) && (await this.#tellAll(sweep)) ? sweep : undefined;
+    const isKnown = (await this.#tellAll(sweep)) && (await this.#tellAll(sweep));
+    return isKnown && roster === this.#roster ? sweep : undefined;
   }
 
   /** Has every member refuse stores from before a sweep. Its deletions may be forgotten if this returns true. */
   async finishSweep(sweep: number): Promise<boolean> {
+    if (this.#roster.change !== undefined) return false;
     if (sweep === 0) return true;
     const { log, transport } = this.parts;
     await log.amend({ swept: mergeSweeps(log.lineage.swept, [[transport.self, sweep]]) });
@@ -255,7 +323,8 @@ export class Membership {
 
   async #tellAll(sweep: number): Promise<boolean> {
     // A node that joins is a member for the others before it is one for this node.
-    const peers = [...new Set([...this.#others, ...this.#views.keys()])];
+    const joining = this.parts.log.lineage.roster === undefined ? this.#views.keys() : [];
+    const peers = [...new Set([...this.#others, ...joining])];
     const told = peers.map(async (id) => {
       const announced = (await this.#exchange(id, sweep))?.lineage.announced;
       const hasIt = this.trusts(id) && sweepOf(announced, this.parts.transport.self) >= sweep;
@@ -295,19 +364,18 @@ export class Membership {
 
   /** Draws all conclusions from a card at once, and then stores them. */
   async #learn(peer: string, card: Card): Promise<void> {
-    const { log, report, members } = this.parts;
+    const { log, report } = this.parts;
     const wasStranger = this.#relation(peer) === 'stranger';
     this.#remember(peer, card);
     const writes: Promise<void>[] = [];
     const hadOrigin = log.lineage.origin !== undefined;
-    const offersOrigin = card.lineage.origin !== undefined && !card.doubted && members.includes(peer);
-    if (!hadOrigin && offersOrigin && this.#relation(peer) === 'pending')
-      writes.push(log.amend(adoption(log.lineage, card.lineage)));
+    if (!hadOrigin && this.#relation(peer) === 'pending') writes.push(this.#join(peer, card));
     const relation = this.#relation(peer);
     if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
     if (relation === 'kin') {
       this.#metKin = true;
-      this.#checkSweeps(card);
+      if (card.lineage.origin !== undefined) writes.push(this.#adopt(card.lineage.roster));
+      if (!this.#isOutside) this.#checkSweeps(card);
       if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));
     }
     if (card.seen !== undefined) this.#answered.add(peer);
@@ -318,6 +386,29 @@ export class Membership {
     // Not joined with exchanges in flight, which carry the card from before.
     const { origin } = log.lineage;
     if (!hadOrigin && origin !== undefined) for (const id of this.#others) void this.#exchange(id);
+  }
+
+  /** Takes the origin of a member's card, if its group counts this node in. Otherwise it only learns that it is outside. */
+  async #join(peer: string, { lineage, doubted }: Card): Promise<void> {
+    const { log, transport } = this.parts;
+    const { origin, roster } = lineage;
+    const isInvited = roster !== undefined && activeOf(roster).includes(transport.self);
+    if (origin === undefined || doubted || !(isInvited || this.#others.includes(peer))) return;
+    const isMember = roster === undefined ? !this.#isOutside : isInvited;
+    const takesOrigin = isMember && !isLater(log.lineage.roster, roster);
+    await Promise.all([takesOrigin && log.amend(adoption(log.lineage, lineage)), this.#adopt(roster)]);
+  }
+
+  async #adopt(roster: Roster | undefined): Promise<void> {
+    const { log, transport } = this.parts;
+    if (!isLater(roster, this.#roster.stored)) return;
+    this.#roster = viewOf(roster, transport.self);
+    const stored = log.amend({
+      roster,
+      removed: (this.#isOutside && log.lineage.origin !== undefined) || undefined,
+    });
+    for (const listen of this.#rosterListeners) listen();
+    await stored;
   }
 
   #remember(peer: string, card: Card): void {
@@ -351,6 +442,7 @@ export class Membership {
   /** The first member founds the origin, so that there is only one. */
   async #foundIfFirst(): Promise<void> {
     const { log, members, transport } = this.parts;
+    if (log.lineage.roster !== undefined) return;
     if (log.lineage.origin !== undefined || [...members].sort()[0] !== transport.self) return;
     const cards = members.flatMap((id) => this.cardOf(id) ?? []);
     if (cards.length < members.length || cards.some(({ lineage }) => lineage.origin !== undefined)) return;
@@ -367,6 +459,20 @@ export class Membership {
     if (view.card !== undefined) return relationOf({ lineage, root: this.#root }, view.card);
     if (lineage.began !== 'restored' || lineage.origin !== undefined) return 'kin';
     return this.#earlierRelease.has(peer) ? 'stranger' : 'pending';
+  }
+
+  /** Until the members change at run time, lists may differ, because operators restart the nodes with a new one. */
+  #isFellow(peer: string): boolean {
+    if (this.#isOutside || this.#relation(peer) !== 'kin') return false;
+    return this.parts.log.lineage.roster === undefined || this.#others.includes(peer);
+  }
+
+  get #others(): readonly string[] {
+    return this.#roster.others;
+  }
+
+  get #isOutside(): boolean {
+    return this.#roster.others.length === this.#roster.active.length;
   }
 
   #strangers(): readonly string[] {
@@ -390,6 +496,7 @@ export class Membership {
       doubted:
         this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
       setBack: lineage.behind === true && log.isWhole,
+      finished: compareBallots(lineage.promised, this.#roster.stored.ballot) > 0 ? undefined : this.#finished,
     };
   }
 }

@@ -18,10 +18,18 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
+import type { ChangeMembersOptions, GroupMember, MemberChange, MemberStatus } from '../members/contract.js';
 import type { SupervisedNode, Supervisor } from './supervisor.js';
 
 /** The node behind an interface of users. */
-export type NodeOf<R> = Omit<R, 'close' | 'health' | typeof Symbol.asyncDispose> & SupervisedNode;
+export type NodeOf<R> = Omit<R, 'close' | 'health' | keyof GroupMember | typeof Symbol.asyncDispose> &
+  SupervisedNode &
+  OwnStatus<R>;
+
+/** The part of `status()` that only the node of a mode knows. */
+type OwnStatus<R> = R extends { status(): infer S extends PrimaryStatus | QuorumStatus }
+  ? { status(): Omit<S, keyof MemberStatus> }
+  : unknown;
 
 /** The calls of every mode. */
 export class Replica<T, N extends NodeOf<Replicated<T>>> {
@@ -42,6 +50,14 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> {
     return this.supervisor.node.read(key, options) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
   }
 
+  status(): MemberStatus {
+    return this.supervisor.status();
+  }
+
+  changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
+    return this.supervisor.changeMembers(change, options);
+  }
+
   health(): Health {
     return this.supervisor.health();
   }
@@ -57,8 +73,8 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> {
 
 /** A member of a group with one primary. */
 export class PrimaryMember<T> extends Replica<T, NodeOf<PrimaryReplicated<T>>> {
-  status(): PrimaryStatus {
-    return this.supervisor.lastNode.status();
+  override status(): PrimaryStatus {
+    return { ...this.supervisor.lastNode.status(), ...super.status() };
   }
 
   async stepDown(options?: CallOptions): Promise<void> {
@@ -68,8 +84,8 @@ export class PrimaryMember<T> extends Replica<T, NodeOf<PrimaryReplicated<T>>> {
 
 /** A member of a group without a primary. */
 export class QuorumMember<T, N extends NodeOf<QuorumReplicated<T>>> extends Replica<T, N> {
-  status(): QuorumStatus {
-    return this.supervisor.lastNode.status();
+  override status(): QuorumStatus {
+    return { ...this.supervisor.lastNode.status(), ...super.status() };
   }
 
   async *conflicts(): AsyncIterable<Conflict<T>> {

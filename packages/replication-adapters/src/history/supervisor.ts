@@ -24,6 +24,11 @@ import { namespace, type Transport } from '@quorate/transport';
 import type { CloseOptions } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
+import { firstRoster, targetOf, viewOf } from '../core/roster.js';
+import { type ChangingNode, MemberChanges } from '../members/changes.js';
+import type { ChangeMembersOptions, MemberChange, MemberStatus } from '../members/contract.js';
+import type { MemberRules } from '../members/proposal.js';
+import { notAMember } from '../members/request.js';
 import { ReplicaLog } from '../replica-log.js';
 import type { ReplicaStore } from '../store.js';
 import { onlyStoreLost } from './complaints.js';
@@ -38,7 +43,7 @@ export interface Life {
 }
 
 /** The node of one mode. */
-export interface SupervisedNode {
+export interface SupervisedNode extends ChangingNode {
   readonly writer?: Writer;
   /** The reason why it cannot serve calls at the moment. */
   trouble?(): Error | undefined;
@@ -57,6 +62,7 @@ export interface SupervisorParts<N> {
   readonly storeTimeoutMs: number;
   readonly transport: Transport;
   readonly members: readonly string[];
+  readonly rules: MemberRules;
   readonly report: FailureReporter;
   readonly start: (life: Life) => N | Promise<N>;
 }
@@ -64,6 +70,7 @@ export interface SupervisorParts<N> {
 interface Running<N> extends Life {
   readonly node: N;
   readonly channels: Transport;
+  readonly changes: MemberChanges;
 }
 
 /** How often the store is checked and the members are greeted, in milliseconds. */
@@ -114,6 +121,15 @@ export class Supervisor<N extends SupervisedNode> {
     return this.running.node;
   }
 
+  status(): MemberStatus {
+    return this.running.changes.status(this.#refusal === undefined);
+  }
+
+  async changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
+    if (this.#refusal !== undefined) throw this.#refusal;
+    return this.running.changes.change(change, options);
+  }
+
   health(): Health {
     const refusal = this.#refusal ?? this.running.membership.refusal;
     if (refusal !== undefined) this.#service.stopped(refusal);
@@ -143,7 +159,10 @@ export class Supervisor<N extends SupervisedNode> {
       if (!log.changed.aborted) throw error;
       return 0;
     }
-    const trouble = membership.refusal ?? node.trouble?.() ?? waitingFor(membership.awaited);
+    const { active } = membership.roster;
+    const { self } = this.parts.transport;
+    const outside = active.includes(self) ? undefined : notAMember(self, active);
+    const trouble = membership.refusal ?? outside ?? node.trouble?.() ?? waitingFor(membership.awaited);
     if (trouble === undefined) this.#service.succeeded();
     else this.#service.failed(trouble);
     return CHECK_MS;
@@ -188,13 +207,15 @@ async function run<N extends SupervisedNode>(
   parts: SupervisorParts<N>,
   before: ReplicaLog | undefined,
 ): Promise<Running<N>> {
-  const { name, layout, members, report, store, storeTimeoutMs: timeoutMs } = parts;
-  const { runtime } = parts.transport;
+  const { name, layout, members, rules, report, store, storeTimeoutMs: timeoutMs } = parts;
+  const { runtime, self } = parts.transport;
   const log = await ReplicaLog.open(store, `${layout}/${name}`, { runtime, timeoutMs });
   if (before !== undefined) {
-    if (members.length === 1 && log.lacksWritesOf(before)) throw onlyStoreLost();
+    const { others } = viewOf(before.lineage.roster ?? firstRoster(members), self);
+    if (others.length === 0 && log.lacksWritesOf(before)) throw onlyStoreLost();
     await log.succeed(before);
   }
+  if (log.lineage.roster !== undefined) rules.check(targetOf(log.lineage.roster));
   const channels = namespace(parts.transport, `quorate/replication/${name}/`);
   const hasOneLog = layout === 'primary';
   const membership = new Membership({ transport: channels, log, members, report, hasOneLog });
@@ -203,7 +224,12 @@ async function run<N extends SupervisedNode>(
   try {
     node = await parts.start(life);
     await membership.start(node.writer);
-    return { ...life, node, channels };
+    return {
+      ...life,
+      node,
+      channels,
+      changes: new MemberChanges({ ...life, node, channels, rules, report }),
+    };
   } catch (error) {
     await node?.stop(new ReplicationError('CLOSED', 'this replica could not start', { cause: error }));
     await channels.close({ drainMs: 0 });
@@ -213,10 +239,10 @@ async function run<N extends SupervisedNode>(
 
 /** Ends a node within a second, whatever its store does. */
 async function stop(
-  { node, log, channels }: Running<SupervisedNode>,
+  { node, log, channels, changes }: Running<SupervisedNode>,
   reason: ReplicationError,
 ): Promise<void> {
-  const ended = Promise.all([node.stop(reason), channels.close({ drainMs: 0 })]);
+  const ended = Promise.all([node.stop(reason), changes.stop(reason), channels.close({ drainMs: 0 })]);
   await settleWithin(
     channels.runtime,
     CLOSE_GRACE_MS,

@@ -1,4 +1,11 @@
-import { bestLog, campaignQuorum, nextEpoch, type Survey } from '../core/election.js';
+import {
+  bestLogOfAll,
+  campaignQuorum,
+  changeQuorum,
+  nextEpoch,
+  type Quorums,
+  type Survey,
+} from '../core/election.js';
 import { announcement, pullAnswer, pullRequest, surveyAnswer, surveyRequest } from '../core/messages.js';
 import type { Entry } from '../store.js';
 import { catchUp } from './catch-up.js';
@@ -16,23 +23,26 @@ export async function campaign(
   leased: boolean,
   handOver: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<number | undefined> {
-  const { self, members, quorums } = group;
-  const needed = campaignQuorum(quorums, leased);
+  const { self, members, sets, membership } = group;
+  const { roster } = membership;
+  if (!roster.serves) return undefined;
+  const needed = (set: Quorums): number =>
+    leased && roster.change !== undefined ? changeQuorum(set) : campaignQuorum(set, leased);
   const present = await survey(group, log, { epoch: 0, leased });
   const willing = present.filter(({ hasPrimary }) => leased || !hasPrimary);
   // A campaign that cannot succeed must not ask for promises: each one keeps its node from joining another campaign for a
   // while, and a new group needs all of them at once.
-  if (willing.length < needed || bestLog(self, willing, quorums) === undefined) return undefined;
+  if (bestLogOfAll(self, willing, sets, needed) === undefined) return undefined;
 
   const epoch = nextEpoch(Math.max(...present.map((one) => one.epoch)), self, members);
   if (!(await log.promise(epoch))) return undefined;
   const promised = (await survey(group, log, { epoch, leased })).filter(({ granted }) => granted);
-  if (promised.length < needed) return undefined;
-  const donor = bestLog(self, promised, quorums);
+  const donor = bestLogOfAll(self, promised, sets, needed);
   if (donor === undefined) return undefined;
   if (donor !== self && !(await copyFrom(donor, epoch, group, log, handOver))) return undefined;
   await log.caughtUp();
-  return epoch;
+  // The promises are no quorum of other members.
+  return membership.roster === roster ? epoch : undefined;
 }
 
 /** Asks every member, this node included; those that do not answer are left out. */

@@ -8,14 +8,12 @@ import {
   type Found,
   type PullAnswer,
   type PullRequest,
-  surveyAnswer,
-  surveyRequest,
 } from '../core/messages.js';
-import { readQuorum } from '../core/election.js';
 import { type Lag, Progress } from '../core/progress.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
+import { confirmPrimary } from './confirmation.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../replica-log.js';
 import { sharedCall } from '../shared-call.js';
@@ -73,7 +71,7 @@ export class Leadership {
    */
   #probe: { readonly seq: number; readonly atMs: number } | undefined;
   /** A round of questions that began before a read proves nothing for it. */
-  readonly #confirm = sharedCall(() => this.#askWhetherPrimary());
+  readonly #confirm = sharedCall(() => confirmPrimary(this.group, this.epoch));
 
   private constructor(
     private readonly group: Group,
@@ -85,7 +83,7 @@ export class Leadership {
     this.#deadlines = new Deadlines(group.runtime);
     this.#moved = new Condition(group.runtime);
     this.#pause = new Condition(group.runtime);
-    this.#progress = new Progress(group.others, group.quorums, begin, log.notes.commit, nowMs);
+    this.#progress = new Progress(group, begin, log.notes.commit, nowMs);
     this.#progress.advance(log.last.seq);
   }
 
@@ -114,21 +112,24 @@ export class Leadership {
    * it stops when it hears from too few members.
    */
   async lead(leased: boolean, maintain: () => Promise<void>): Promise<void> {
-    const { runtime, transport, members, others, heartbeatMs, suspectMs } = this.group;
+    const { self, runtime, transport, heartbeatMs, suspectMs } = this.group;
     let watchingMs = runtime.monotonic();
     let awakeMs = watchingMs;
     while (!this.stopped.aborted) {
-      transport.broadcast('primary', announcement.encode(this.epoch), others);
+      transport.broadcast('primary', announcement.encode(this.epoch), this.group.others);
       const nowMs = runtime.monotonic();
       // While this process was suspended, it could not hear the others. That does not mean that they are gone.
       if (nowMs - awakeMs > suspectMs / 2) watchingMs = nowMs;
       awakeMs = nowMs;
       const sinceMs = nowMs - suspectMs;
-      if (!leased && sinceMs > watchingMs && this.#progress.heardSince(sinceMs) <= members.length / 2) {
+      if (!leased && sinceMs > watchingMs && !this.#progress.hearsMajority(sinceMs)) {
         this.stop('it hears no majority of the members');
       }
       // A member that was out of reach at the election may say so only now.
       if (this.log.lineage.behind === true) this.stop('its store is an earlier copy');
+      if (!this.group.members.includes(self)) this.stop('it was removed from the group');
+      // Fewer members may need fewer copies.
+      if (this.#progress.advance(this.log.last.seq)) this.#copied();
       await maintain();
       await this.#pause.wait(heartbeatMs, this.stopped);
     }
@@ -340,41 +341,6 @@ export class Leadership {
     }
     this.stopped.throwIfAborted();
     return { entry, position: this.log.last };
-  }
-
-  async #askWhetherPrimary(): Promise<void> {
-    const { transport, others, quorums, suspectMs } = this.group;
-    const needed = readQuorum(quorums) - 1;
-    if (needed === 0) return;
-    const question = surveyRequest.encode({ epoch: 0, leased: false });
-    let [agreeing, answered] = [0, 0];
-    await new Promise<void>((resolve, reject) => {
-      const answer = (agrees: boolean): void => {
-        answered++;
-        if (agrees && ++agreeing === needed) resolve();
-        if (answered === others.length && agreeing < needed) {
-          reject(
-            new ReplicationError(
-              'NOT_CONFIRMED',
-              `${String(agreeing + 1)} nodes confirm that ${this.group.self} is the primary, and ${String(needed + 1)} must`,
-            ),
-          );
-        }
-      };
-      for (const id of others) {
-        transport
-          .request(id, 'survey', question, { timeoutMs: suspectMs })
-          .then((bytes) => surveyAnswer.decode(id, bytes))
-          .then(
-            ({ complete, epoch }) => {
-              answer(complete && epoch <= this.epoch);
-            },
-            () => {
-              answer(false);
-            },
-          );
-      }
-    });
   }
 
   /**

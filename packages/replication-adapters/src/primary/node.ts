@@ -62,6 +62,8 @@ export class PrimaryNode<T> {
   #leadership: Leadership | undefined;
   /** When this node last heard from a primary, or from a node that is about to become one. */
   #heardMs = -Infinity;
+  /** The primary's last entry, as of its last answer. */
+  #primaryLast = 0;
 
   constructor(parts: NodeParts<T>) {
     this.#parts = parts;
@@ -97,6 +99,11 @@ export class PrimaryNode<T> {
     return this.#leadership !== undefined || runtime.monotonic() - this.#heardMs < suspectMs;
   }
 
+  /** How far the first copy of the log has come, from 0 to 1. */
+  get copied(): number {
+    return this.#primaryLast === 0 ? 0 : this.#log.last.seq / this.#primaryLast;
+  }
+
   /** Its own leadership, while it leads. */
   get leadership(): Leadership | undefined {
     return this.#leadership;
@@ -104,11 +111,11 @@ export class PrimaryNode<T> {
 
   /** How many members this node reaches, and how many it takes to choose a primary. */
   describeReach(): string {
-    const { members, transport, quorums } = this.#group;
+    const { members, transport, sets } = this.#group;
     const up = transport.peers().filter((peer) => peer.up && members.includes(peer.id)).length + 1;
     const reached = `it reaches ${String(up)} of ${String(members.length)} members, itself included`;
     if (this.#log.last.seq === 0) return `${reached}, and a new group needs all of them once`;
-    const needed = campaignQuorum(quorums, this.#parts.lease !== undefined);
+    const needed = Math.max(...sets.map((set) => campaignQuorum(set, this.#parts.lease !== undefined)));
     return `${reached}, and ${String(needed)} are needed to choose a primary`;
   }
 
@@ -164,7 +171,7 @@ export class PrimaryNode<T> {
   // Requests of other nodes.
 
   #listen(): void {
-    const { transport, members } = this.#group;
+    const { transport } = this.#group;
     const failure = (error: unknown): Uint8Array =>
       encodeFailure(
         error instanceof ReplicationError
@@ -177,7 +184,7 @@ export class PrimaryNode<T> {
     };
     const subscribe = (channel: string, hear: (from: string, epoch: number) => void): Unsubscribe =>
       transport.subscribe(channel, ({ from, body }) => {
-        if (members.includes(from)) hear(from, announcement.decode(body));
+        if (this.#group.members.includes(from)) hear(from, announcement.decode(body));
       });
     subscribe('primary', (from, epoch) => {
       this.#hearPrimary(from, epoch);
@@ -291,6 +298,7 @@ export class PrimaryNode<T> {
         return;
       }
       this.#heardMs = runtime.monotonic();
+      this.#primaryLast = answer.last;
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => this.#handOver(entries));
       if (agreed >= (owed ??= answer.last)) await log.caughtUp();
       turn.progress();
@@ -326,7 +334,8 @@ export class PrimaryNode<T> {
 
   async #stand(turn: Turn): Promise<number> {
     if (this.stopped.aborted) return Infinity;
-    const { runtime, heartbeatMs } = this.#group;
+    const { runtime, heartbeatMs, membership } = this.#group;
+    if (!membership.roster.serves) return heartbeatMs;
     const { lease = (stop: AbortSignal) => this.#silence(stop) } = this.#parts;
     using stop = linkSignals(this.stopped, turn.signal);
     this.#stillWaiting = turn.progress;

@@ -1,4 +1,4 @@
-import { abortable, type Deadline, DeadlineError, identifierOption } from '@quorate/runtime';
+import { abortable, deadline, type Deadline, DeadlineError, identifierOption } from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
 import { encodeValue, fromStore, limited } from '../call.js';
 import type {
@@ -17,6 +17,8 @@ import { changeAnswer, changeRequest, type Found, foundAnswer, keyRequest } from
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
 import type { NodeOf } from '../history/replicas.js';
+import type { RosterView } from '../core/roster.js';
+import type { MemberStatus } from '../members/contract.js';
 import type { Group } from './group.js';
 import type { Leadership } from './leadership.js';
 import type { PrimaryNode } from './node.js';
@@ -64,7 +66,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     };
   }
 
-  status(): PrimaryStatus {
+  status(): Omit<PrimaryStatus, keyof MemberStatus> {
     const { log, leadership, primary } = this.node;
     return {
       role: leadership === undefined ? 'replica' : 'primary',
@@ -87,6 +89,29 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
         if (leadership.hasUncopiedWrites) throw this.node.incompleteHandOver(leadership);
       }
     });
+  }
+
+  filling(): number | undefined {
+    return this.node.log.complete ? undefined : this.node.copied;
+  }
+
+  async finishStep({ change, stays }: RosterView, signal: AbortSignal): Promise<boolean> {
+    const { log, leadership } = this.node;
+    if (change?.stage === 'copying') return !stays || log.complete;
+    using limit = deadline(this.group.runtime, 5 * this.group.suspectMs, { signal });
+    if (!stays && leadership !== undefined) {
+      if (!(await leadership.handOver(limit.signal))) return false;
+      this.node.resign(leadership);
+    }
+    if (change?.stage !== 'syncing') return true;
+    try {
+      // Any key will do: the answer names the end of the log of a primary that both sets have confirmed.
+      await this.#reach((await this.#readNewest('members', limit)).position, limit.signal);
+      return true;
+    } catch (error) {
+      if (error instanceof ReplicationError || error instanceof DeadlineError) return false;
+      throw error;
+    }
   }
 
   trouble(): Error | undefined {

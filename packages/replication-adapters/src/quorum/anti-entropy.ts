@@ -8,6 +8,7 @@ import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal'
 import { TransportError } from '@quorate/transport';
 import { inBackground } from '../background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
+import type { RosterView } from '../core/roster.js';
 import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
 import type { Copies } from './copies.js';
@@ -31,6 +32,8 @@ interface Announced {
 export class AntiEntropy<T> {
   readonly #loop: Loop;
   readonly #announced = new Map<string, Announced>();
+  /** For each member, the step at which the last complete comparison with it began. */
+  readonly #comparedAt = new Map<string, RosterView>();
   #progress: (() => void) | undefined;
 
   constructor(
@@ -48,6 +51,14 @@ export class AntiEntropy<T> {
     parts.membership.onBehind = () => {
       this.#loop.wake();
     };
+    parts.membership.onRoster(() => {
+      this.#loop.wake();
+    });
+  }
+
+  /** Whether this node has exchanged all differences with every other one since a step began. */
+  hasComparedIn(roster: RosterView): boolean {
+    return roster.others.every((id) => this.#comparedAt.get(id) === roster);
   }
 
   stop(): Promise<void> {
@@ -79,16 +90,20 @@ export class AntiEntropy<T> {
 
   /** Compares data with every other node, and delivers keys that are kept for others. */
   async #round({ progress }: Turn): Promise<number> {
-    const { transport, keys, members, membership } = this.parts;
+    const { transport, keys, membership } = this.parts;
     const { refill } = this;
     this.#progress = progress;
-    if (membership.refusal !== undefined) return this.#nextRoundMs();
+    if (membership.refusal !== undefined || !membership.roster.active.includes(transport.self))
+      return this.#nextRoundMs();
     await this.#attempt(() => keys.resolveDoubts());
     for (const { id, up } of transport.peers()) {
-      if (!up || !members.includes(id)) continue;
+      const { roster } = membership;
+      if (!up || !roster.active.includes(id)) continue;
       const counts = refill.needs(id);
       await this.#attempt(async () => {
-        if ((await this.#compareWith(id)) && counts) refill.compared(id);
+        if (!(await this.#compareWith(id))) return;
+        this.#comparedAt.set(id, roster);
+        if (counts) refill.compared(id);
       });
     }
     if (refill.isNeeded) await this.#attempt(() => refill.finish());
@@ -99,10 +114,9 @@ export class AntiEntropy<T> {
   }
 
   #nextRoundMs(): number {
-    const { antiEntropyMs, runtime } = this.parts;
-    return (
-      (this.refill.isNeeded ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random())
-    );
+    const { antiEntropyMs, runtime, membership } = this.parts;
+    const isUrgent = this.refill.isNeeded || membership.roster.change !== undefined;
+    return (isUrgent ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random());
   }
 
   /**
@@ -156,8 +170,8 @@ export class AntiEntropy<T> {
   }
 
   #askAll(channel: string, names: Names): Promise<Uint8Array[]> {
-    const { members, transport } = this.parts;
-    const others = members.filter((id) => id !== transport.self);
+    const { membership, transport } = this.parts;
+    const { others } = membership.roster;
     return Promise.all(
       others.map((id) => transport.request(id, channel, writeNames(names), { timeoutMs: ANSWER_MS })),
     );
@@ -179,10 +193,13 @@ export class AntiEntropy<T> {
     const { transport, keys } = this.parts;
     const ask = (channel: string, body: Uint8Array): Promise<Uint8Array> =>
       transport.request(node, channel, body, { timeoutMs: ANSWER_MS, signal: this.signal });
-    const tree = keys.tree(node);
-    for (const branch of differences(tree.hashes(), await ask('tree', new Uint8Array(0)))) {
-      for (const at of differences(tree.hashes(branch), await ask('tree', Uint8Array.of(branch)))) {
+    for (const branch of differences(keys.tree(node).hashes(), await ask('tree', new Uint8Array(0)))) {
+      for (const at of differences(
+        keys.tree(node).hashes(branch),
+        await ask('tree', Uint8Array.of(branch)),
+      )) {
         const leaf = branch * FAN_OUT + at;
+        this.refill.passed(leaf / FAN_OUT ** 2);
         const question = Buffer.alloc(2);
         question.writeUInt16BE(leaf);
         const theirs = new ByteReader(await ask('leaf', question));

@@ -3,19 +3,16 @@ import type { Codec } from '../contract.js';
 import type { FailureReporter } from '../failures.js';
 import type { Life } from '../history/supervisor.js';
 import type { KeyStore, Owners } from './key-store.js';
+import type { Layout } from './layout.js';
 
 /** The parts of a node in a group without a centre. */
 export interface QuorumParts<T> extends Life {
   readonly report: FailureReporter;
   readonly runtime: Runtime;
   readonly keys: KeyStore;
-  readonly members: readonly string[];
+  /** The owners and quorums of this moment. It changes with the members: do not keep it. */
+  readonly layout: Layout;
   readonly owners: Owners;
-  /** The nodes that stand in for owners that cannot be reached, in the order of preference. */
-  readonly substitutes: Owners;
-  readonly n: number;
-  readonly r: number;
-  readonly w: number;
   readonly codec: Codec<T>;
   readonly merge: ((values: readonly T[]) => T) | undefined;
   readonly maxValueBytes: number;

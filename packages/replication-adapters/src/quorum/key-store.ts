@@ -149,6 +149,14 @@ export class KeyStore implements Writer {
     await Promise.all([...this.#inDoubt].map((key) => this.update(key, (current) => current)));
   }
 
+  /** Builds the hash trees anew, after the owners of keys have changed. */
+  placeAgain(): void {
+    this.#trees.clear();
+    this.strays.clear();
+    for (const [leaf, keys] of this.#leaves)
+      for (const key of keys) this.#place(key, leaf, undefined, this.#hashes.get(key));
+  }
+
   tree(node: string): HashTree {
     let tree = this.#trees.get(node);
     if (tree === undefined) this.#trees.set(node, (tree = new HashTree()));
@@ -249,6 +257,10 @@ export class KeyStore implements Writer {
       this.#hashes.set(key, after);
       keys.add(key);
     }
+    this.#place(key, leaf, before, after);
+  }
+
+  #place(key: string, leaf: number, before: bigint | undefined, after: bigint | undefined): void {
     const owners = this.owners(key);
     if (!owners.includes(this.self)) {
       if (after === undefined) this.strays.delete(key);

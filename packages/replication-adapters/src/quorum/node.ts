@@ -1,6 +1,5 @@
 import {
   abortable,
-  asError,
   deadline,
   type Deadline,
   DeadlineError,
@@ -36,13 +35,18 @@ import {
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/membership.js';
 import type { NodeOf } from '../history/replicas.js';
+import type { RosterView } from '../core/roster.js';
+import type { MemberStatus } from '../members/contract.js';
 import { AntiEntropy } from './anti-entropy.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
+import { atQuorums, type QuorumSize } from './quorums.js';
 import { Refill } from './refill.js';
 
 /** The pause before owners that are being refilled are asked again, in milliseconds. */
 const REFILL_POLL_MS = 100;
+const READ_QUORUM: QuorumSize = ({ r }) => r;
+const WRITE_QUORUM: QuorumSize = ({ w }) => w;
 
 /**
  * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
@@ -115,7 +119,22 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     }
   }
 
-  status(): QuorumStatus {
+  filling(): number | undefined {
+    return this.#refill.progress;
+  }
+
+  finishStep(roster: RosterView): boolean {
+    if (roster.change?.stage === 'joint') return true;
+    if (!roster.stays) return roster.change?.stage === 'copying' || this.parts.keys.strays.size === 0;
+    if (this.#refill.isNeeded) return false;
+    // Without a placement, only new nodes have keys to copy.
+    return (
+      (roster.change?.stage === 'copying' && this.parts.layout.isFull) ||
+      this.#antiEntropy.hasComparedIn(roster)
+    );
+  }
+
+  status(): Omit<QuorumStatus, keyof MemberStatus> {
     const { conflictCount, conflicts, deletions, strays } = this.parts.keys;
     return {
       conflicts: conflictCount,
@@ -174,7 +193,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * node stands in for one where quorums are sloppy.
    */
   async #writeAtOwner(key: string, change: Version, limit: Deadline): Promise<string> {
-    const { owners, substitutes, transport, keys } = this.parts;
+    const { owners, layout, transport, keys } = this.parts;
     const nodes = owners(key);
     if (nodes.includes(transport.self))
       return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
@@ -190,7 +209,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
         if (!(error instanceof TransportError && error.definite)) throw unknownOutcome(key, error);
       }
     }
-    if (substitutes(key).length > 0)
+    if (layout.substitutes(key).length > 0)
       return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
   }
@@ -201,8 +220,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     make: (known: Versions, number: number) => Version,
     limit: Deadline,
   ): Promise<string> {
-    const { keys, r } = this.parts;
-    const seen = r > 1 ? await this.#ask(key, r, limit) : [];
+    const { keys, layout } = this.parts;
+    const seen = layout.readsBeforeWrite ? await this.#ask(key, READ_QUORUM, limit) : [];
     const stored = keys.write(key, join(seen.map(({ versions }) => versions)), make);
     const written = await abortable(stored, limit.signal).catch((error: unknown) => {
       // `make` refuses before anything is stored; a store that fails may have the write.
@@ -219,22 +238,21 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * be reached. The node `storedAt` has them already.
    */
   async #spread(key: string, versions: Versions, limit: Deadline, storedAt?: string): Promise<void> {
-    const { w } = this.parts;
-    const stored = this.#atOwners(key, async (owner) => {
+    const stored = atQuorums(this.parts, key, WRITE_QUORUM, async (owner) => {
       if (owner !== storedAt) await this.#copies.storeAt(owner, key, versions);
     });
     try {
-      await abortable(atLeast(w, stored), limit.signal);
+      await abortable(stored, limit.signal);
     } catch (error) {
       throw unknownOutcome(key, error);
     }
   }
 
   async #readNewest(key: string, limit: Deadline): Promise<Versions> {
-    const { r, w, owners, substitutes } = this.parts;
-    if (r + w <= owners(key).length || substitutes(key).length > 0)
+    const { layout } = this.parts;
+    if (layout.isStale || layout.substitutes(key).length > 0)
       throw unsupported('finds the newest value only where r + w is above n, and without sloppy quorums');
-    const answers = await this.#ask(key, r, limit);
+    const answers = await this.#ask(key, READ_QUORUM, limit);
     const versions = join(answers.map((one) => one.versions));
     const name = nameOf(versions);
     // Some node has fewer versions, and the next reader might only reach such nodes.
@@ -243,27 +261,33 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   }
 
   async #readAny(key: string, limit: Deadline): Promise<Versions> {
-    const { owners, keys, transport } = this.parts;
-    const isOwner = owners(key).includes(transport.self);
-    if (isOwner && this.#refill.isFilled(key)) return fromStore(keys.get(key), limit.signal);
-    // While this node is refilled, another one knows better. If none answers, the copy is taken as it is.
-    const answers = await this.#ask(key, 1, limit, !isOwner).catch((error: unknown) => {
-      if (isOwner && !limit.signal.aborted) return [];
-      throw error;
-    });
-    const own = isOwner ? await fromStore(keys.get(key), limit.signal) : NO_VERSIONS;
-    return join([own, ...answers.map(({ versions }) => versions)]);
+    const { owners, layout, keys, transport } = this.parts;
+    const { self } = transport;
+    if (!owners(key).includes(self) || !layout.hasOwned(key, self))
+      return join((await this.#ask(key, () => 1, limit)).map(({ versions }) => versions));
+    // A store that went back may have keys that were deleted since. Any one of the others may lag, so all are asked.
+    while (!this.#refill.isFilled(key)) {
+      const others = transport.peers().filter(({ id, up }) => up && owners(key).includes(id));
+      const asked = others.map(({ id }) => this.#copies.versionsAt(id, key).catch(() => undefined));
+      const found = (await fromStore(Promise.all(asked), limit.signal)).filter((one) => one !== undefined);
+      if (found.length > 0) return join([await fromStore(keys.get(key), limit.signal), ...found]);
+      await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch((error: unknown) => {
+        if (!(error instanceof DeadlineError)) throw error;
+        const why = `${self} is being refilled, and reaches no complete copy of ${JSON.stringify(key)}`;
+        throw new ReplicationError('NOT_CAUGHT_UP', why);
+      });
+    }
+    return fromStore(keys.get(key), limit.signal);
   }
 
-  /** The versions that `count` owners have. If `patient`, it waits for owners that are being refilled. */
+  /** The versions that a quorum of owners has. It waits for owners that are being refilled. */
   async #ask(
     key: string,
-    count: number,
+    size: QuorumSize,
     limit: Deadline,
-    patient = true,
   ): Promise<readonly { readonly versions: Versions }[]> {
     const failures: unknown[] = [];
-    const answers = this.#atOwners(key, async (owner) => {
+    const answers = atQuorums(this.parts, key, size, async (owner) => {
       try {
         return { versions: await this.#copies.versionsAt(owner, key) };
       } catch (error) {
@@ -272,38 +296,19 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       }
     });
     try {
-      return await abortable(atLeast(count, answers), limit.signal);
+      return await abortable(answers, limit.signal);
     } catch (error) {
-      if (patient && failures.includes('NOT_CAUGHT_UP')) {
+      if (failures.includes('NOT_CAUGHT_UP')) {
         await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch(() => undefined);
-        if (!limit.signal.aborted) return this.#ask(key, count, limit);
+        if (!limit.signal.aborted) return this.#ask(key, size, limit);
       }
       if (limit.signal.aborted && !(limit.signal.reason instanceof DeadlineError)) throw error;
       throw new ReplicationError(
         'NOT_CONFIRMED',
-        `fewer than ${String(count)} nodes answered for ${JSON.stringify(key)}`,
+        `fewer than ${String(Math.max(...this.parts.layout.sets.map(size)))} nodes answered for ${JSON.stringify(key)}`,
         { cause: error },
       );
     }
-  }
-
-  /** Runs an operation at each owner or, if that cannot be reached, at the next substitute that can. */
-  #atOwners<R>(key: string, work: (node: string) => Promise<R>): Promise<R>[] {
-    const { self } = this.parts.transport;
-    const owners = this.parts.owners(key);
-    const substitutes = this.parts.substitutes(key);
-    // This node is certainly reachable, and may have the write already.
-    const left =
-      substitutes.length === 0 || owners.includes(self)
-        ? [...substitutes]
-        : [...new Set([self, ...substitutes])];
-    const attempt = (node: string): Promise<R> =>
-      work(node).catch((error: unknown) => {
-        const substitute = left.shift();
-        if (substitute === undefined) throw error;
-        return attempt(substitute);
-      });
-    return owners.map(attempt);
   }
 
   #takeWrites(): void {
@@ -320,25 +325,6 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
     return limited(this.parts, this.#closing.signal, options, work);
   }
-}
-
-/** Resolves with the first `count` results; rejects as soon as that many can no longer arrive. */
-function atLeast<R>(count: number, work: readonly Promise<R>[]): Promise<readonly R[]> {
-  return new Promise((resolve, reject) => {
-    const results: R[] = [];
-    let failures = 0;
-    for (const one of work) {
-      one.then(
-        (result) => {
-          results.push(result);
-          if (results.length === count) resolve([...results]);
-        },
-        (error: unknown) => {
-          if (++failures > work.length - count) reject(asError(error));
-        },
-      );
-    }
-  });
 }
 
 const join = (all: readonly Versions[]): Versions =>

@@ -6,11 +6,22 @@ import type { QuorumParts } from './group.js';
  */
 export class Refill<T> {
   readonly #compared = new Set<string>();
+  #progress = 0;
 
   constructor(private readonly parts: QuorumParts<T>) {}
 
   get isNeeded(): boolean {
     return this.parts.log.lineage.behind === true;
+  }
+
+  /** How far the furthest comparison has come, from 0 to 1; undefined if the store is complete. */
+  get progress(): number | undefined {
+    return this.isNeeded ? this.#progress : undefined;
+  }
+
+  /** Notes which share of the keys a comparison has passed. */
+  passed(share: number): void {
+    if (this.isNeeded) this.#progress = Math.max(this.#progress, share);
   }
 
   /** Whether this node's copy of a key may count in a quorum. */
@@ -30,18 +41,20 @@ export class Refill<T> {
 
   /** Ends the refill if it is done. */
   async finish(): Promise<void> {
-    const { members, membership, log, n, r, w } = this.parts;
+    const { membership, log, layout } = this.parts;
     // Where reads may be stale anyway, one member that has all keys is enough.
-    const isOneEnough = r + w <= n && n === members.length;
+    const isOneEnough = layout.isStale && layout.isFull;
     const hasOne = [...this.#compared].some((id) => membership.cardOf(id)?.lineage.behind !== true);
-    if (!this.#hasEnoughOf(members) && !(isOneEnough && hasOne)) return;
+    if (!this.#hasEnoughOf(layout.roster.active) && !(isOneEnough && hasOne)) return;
     this.#compared.clear();
+    this.#progress = 0;
     await log.caughtUp();
   }
 
   #hasEnoughOf(nodes: readonly string[]): boolean {
-    const { transport, w } = this.parts;
+    const { transport, layout } = this.parts;
+    const w = Math.min(...layout.sets.map((set) => set.w));
     const missing = nodes.filter((id) => id !== transport.self && !this.#compared.has(id));
-    return missing.length <= Math.max(0, w - 2);
+    return missing.length <= Math.max(0, w - 2 - (layout.roster.change?.absent.length ?? 0));
   }
 }

@@ -1,0 +1,150 @@
+/** Takes a node through the steps of each change of members. Every node does so, and so a change outlives its caller. */
+import { abortable, deadline, DeadlineError, linkSignals, type Runtime, sleep } from '@quorate/runtime';
+import type { Loop } from '@quorate/runtime/internal';
+import { inBackground } from '../background.js';
+import { compareBallots, isLater, nextStep, type RosterView, targetOf } from '../core/roster.js';
+import type { ReplicationError } from '../errors.js';
+import type { FailureReporter } from '../failures.js';
+import type { ChangeMembersOptions, MemberChange, MemberStatus } from './contract.js';
+import { type ProposalParts, Proposals } from './proposal.js';
+import { type ChangeRequest, notAMember, readRequest, unfinished } from './request.js';
+
+/** The part that the node of a mode plays in a change. */
+export interface ChangingNode {
+  /** How far its copy has come, from 0 to 1; undefined once that is complete. */
+  filling(): number | undefined;
+  /** Does its work for a step. Returns false if it has to be asked again. */
+  finishStep(roster: RosterView, signal: AbortSignal): boolean | Promise<boolean>;
+}
+
+/** The parts of a {@link MemberChanges}. */
+export interface ChangeParts extends Omit<ProposalParts, 'isComplete'> {
+  readonly node: ChangingNode;
+  readonly report: FailureReporter;
+}
+
+const POLL_MS = 50;
+/** The pause before a change that a promise of this node holds up is proposed again. */
+const RESUME_MS = 1_000;
+
+/** The changes of members, for as long as a node's store stays open. */
+export class MemberChanges {
+  readonly #runtime: Runtime;
+  readonly #proposals: Proposals;
+  readonly #loop: Loop;
+  readonly #stopped = new AbortController();
+  /** Proposals of this node come one at a time, so that no two have the same ballot. */
+  #lastProposal: Promise<unknown> = Promise.resolve();
+  #proposing = 0;
+
+  constructor(private readonly parts: ChangeParts) {
+    const { channels, membership, node, report } = parts;
+    const { runtime } = channels;
+    this.#runtime = runtime;
+    this.#proposals = new Proposals({ ...parts, isComplete: () => node.filling() === undefined });
+    this.#loop = inBackground(
+      { runtime, report },
+      { what: 'changing the members', turn: ({ signal }) => this.#step(signal) },
+    );
+    membership.onRoster(() => {
+      this.#loop.wake();
+    });
+  }
+
+  /** See `GroupMember.changeMembers`. */
+  async change(change: MemberChange, options: ChangeMembersOptions = {}): Promise<readonly string[]> {
+    const { membership, channels } = this.parts;
+    const request = readRequest(change, options);
+    using stop = linkSignals(options.signal, this.#stopped.signal);
+    using limit = deadline(this.#runtime, request.timeoutMs, { signal: stop.signal });
+    const { signal } = limit;
+    await membership.admit(signal);
+    const isDone = (): boolean => {
+      const members = targetOf(membership.roster.stored);
+      const { add, remove } = request;
+      return add.every((id) => members.includes(id)) && !remove.some((id) => members.includes(id));
+    };
+    try {
+      // Another change at the same time may win. Then this one follows it.
+      do {
+        const { active } = membership.roster;
+        if (!active.includes(channels.self)) throw notAMember(channels.self, active);
+        if (!(await abortable(this.#propose(request), signal))) {
+          await sleep(this.#runtime, 10 * POLL_MS * this.#runtime.random(), { signal });
+          continue;
+        }
+        while (membership.roster.change !== undefined) await sleep(this.#runtime, POLL_MS, { signal });
+      } while (membership.roster.change !== undefined || !isDone());
+      return await this.#confirmed(signal);
+    } catch (error) {
+      const isCutOff = error instanceof DeadlineError || error === this.#stopped.signal.reason;
+      throw isCutOff ? unfinished(this.#waitingFor(), error) : error;
+    }
+  }
+
+  /** See `GroupMember.status`. `isRunning` is false while the node is stopped. */
+  status(isRunning: boolean): MemberStatus {
+    const { membership, node, channels } = this.parts;
+    const { sets, change, active } = membership.roster;
+    const isUsable = isRunning && membership.refusal === undefined && active.includes(channels.self);
+    const filling = isUsable ? node.filling() : 0;
+    return {
+      complete: filling === undefined && membership.isOpen,
+      progress: filling === undefined && membership.isOpen ? 1 : Math.min(filling ?? 1, 0.99),
+      members: [...(sets[0] ?? [])],
+      ...(change !== undefined && { change: { to: [...change.to], waitingFor: this.#waitingFor() } }),
+    };
+  }
+
+  stop(reason: ReplicationError): Promise<void> {
+    this.#stopped.abort(reason);
+    return this.#loop.stop(0);
+  }
+
+  /** Returns the members once most of them know that the change is over, so that the caller's own node may leave. */
+  async #confirmed(signal: AbortSignal): Promise<readonly string[]> {
+    const { membership } = this.parts;
+    const { stored, active } = membership.roster;
+    for (;;) {
+      await abortable(membership.tell([...active, ...(stored.left ?? [])]), signal);
+      const behind = active.filter((id) => isLater(stored, membership.cardOf(id)?.lineage.roster));
+      if (behind.length < active.length / 2) return [...active];
+      await sleep(this.#runtime, POLL_MS, { signal });
+    }
+  }
+
+  #propose(request: ChangeRequest): Promise<boolean> {
+    this.#proposing++;
+    const proposal = this.#lastProposal.then(() => this.#proposals.propose(request));
+    this.#lastProposal = proposal.catch(() => undefined).finally(() => this.#proposing--);
+    return proposal;
+  }
+
+  async #step(signal: AbortSignal): Promise<number> {
+    const { membership, log, node, channels } = this.parts;
+    const { roster } = membership;
+    const { change, stored } = roster;
+    if (change === undefined || !roster.active.includes(channels.self)) return Infinity;
+    if (!membership.isOpen || log.lineage.origin === undefined) return POLL_MS;
+    const { promised } = log.lineage;
+    if (compareBallots(promised, stored.ballot) > 0) {
+      // A proposal of this node has failed after it got promises.
+      if (promised?.by === channels.self && this.#proposing === 0)
+        await this.#propose({ add: [], remove: [], force: false });
+      return RESUME_MS * (0.5 + this.#runtime.random());
+    }
+    if (membership.finished !== roster.step) {
+      if (!(await node.finishStep(roster, signal))) return POLL_MS;
+      await membership.finish(roster);
+    }
+    if (membership.roster !== roster || this.#waitingFor().length > 0) return POLL_MS;
+    await membership.announce(nextStep(stored, change));
+    return 0;
+  }
+
+  #waitingFor(): readonly string[] {
+    const { membership } = this.parts;
+    const { active, step, change } = membership.roster;
+    return change === undefined ? [] : active.filter((id) => membership.cardOf(id)?.finished !== step);
+  }
+}

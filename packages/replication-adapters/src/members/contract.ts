@@ -1,0 +1,58 @@
+/** Nodes that join a group, and nodes that leave it. Both together replace a node. */
+export interface MemberChange {
+  /** Nodes that run with an empty store and `join: true`. */
+  readonly add?: readonly string[];
+  /** Members to remove. Only these may be out of reach. */
+  readonly remove?: readonly string[];
+}
+
+/** Options of {@link GroupMember.changeMembers}. */
+export interface ChangeMembersOptions {
+  /**
+   * The call settles within this many milliseconds. A change that has begun goes on.
+   * @defaultValue 600_000
+   */
+  readonly timeoutMs?: number;
+  /** Cancels the wait. A change that has begun goes on. */
+  readonly signal?: AbortSignal;
+  /**
+   * Removes members that are out of reach although they may have writes that no other node has, as in the modes causal and
+   * multi-primary. Switch them off first. It never overrides the quorums of `newest` reads.
+   * @defaultValue false
+   */
+  readonly force?: boolean;
+}
+
+/** A change of members that has begun. */
+export interface PendingChange {
+  /** The members once it is over. */
+  readonly to: readonly string[];
+  /** The nodes that have not finished its present step, as far as this node knows. */
+  readonly waitingFor: readonly string[];
+}
+
+/** The state of a node's copy and of its group, in every mode. */
+export interface MemberStatus {
+  /** False while this node's copy is being filled, or is refused, and while the node is no member. */
+  readonly complete: boolean;
+  /** How far the copy has come, from 0 to 1. It is an estimate, and 1 only if the copy is complete. */
+  readonly progress: number;
+  /** The members as this node knows them. After the first change they come from the store, not from the option. */
+  readonly members: readonly string[];
+  /** Present while the members change. */
+  readonly change?: PendingChange;
+}
+
+/** The calls of every node that are about its group. */
+export interface GroupMember {
+  /** Whether this node's copy is complete, and who the members are. */
+  status(): MemberStatus;
+  /**
+   * Adds and removes members while the group works. Resolves with the new members once the added nodes have all data and
+   * the removed ones can be switched off. Call it on any member; in the mode consensus, on the leader. It is safe to repeat.
+   *
+   * Rejects with `CHANGE_REFUSED`, and changes nothing, if a node that stays or joins is out of reach, or the change would
+   * endanger a quorum or remove the last copy; with `MEMBER_TOO_OLD` while a member runs a release without this call.
+   */
+  changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]>;
+}

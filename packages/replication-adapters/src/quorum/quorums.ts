@@ -1,0 +1,74 @@
+/** Runs an operation at the owners of a key until enough of them have answered. */
+import { asError } from '@quorate/runtime';
+import type { QuorumParts } from './group.js';
+import type { Layout, QuorumSet } from './layout.js';
+
+/** How many owners of a set must answer. */
+export type QuorumSize = (set: QuorumSet) => number;
+
+/**
+ * Resolves with the results once each deciding set has given `size` of them; rejects as soon as one no longer can. If
+ * the members change meanwhile, the answers count for nothing and `work` runs again.
+ */
+export async function atQuorums<T, R>(
+  parts: QuorumParts<T>,
+  key: string,
+  size: QuorumSize,
+  work: (node: string) => Promise<R>,
+): Promise<readonly R[]> {
+  for (;;) {
+    const { layout } = parts;
+    try {
+      const results = await gather(layout, parts.transport.self, key, size, work);
+      if (layout === parts.layout) return results;
+    } catch (error) {
+      if (layout === parts.layout) throw error;
+    }
+  }
+}
+
+function gather<R>(
+  layout: Layout,
+  self: string,
+  key: string,
+  size: QuorumSize,
+  work: (node: string) => Promise<R>,
+): Promise<readonly R[]> {
+  const owners = layout.owners(key);
+  const substitutes = layout.substitutes(key);
+  // This node is certainly reachable, and may have the write already.
+  const left =
+    substitutes.length === 0 || owners.includes(self)
+      ? [...substitutes]
+      : [...new Set([self, ...substitutes])];
+  const attempt = (node: string): Promise<R> =>
+    left.length === 0
+      ? work(node)
+      : work(node).catch((error: unknown) => {
+          const substitute = left.shift();
+          if (substitute === undefined) throw error;
+          return attempt(substitute);
+        });
+  const tallies = layout.sets.map((set) => {
+    const nodes =
+      layout.roster.change === undefined ? owners : set.order(key, set.n).filter((id) => owners.includes(id));
+    return { nodes, missing: size(set), spare: nodes.length - size(set) };
+  });
+  return new Promise((resolve, reject) => {
+    const results: R[] = [];
+    for (const owner of owners) {
+      const counted = tallies.filter(({ nodes }) => nodes.includes(owner));
+      attempt(owner).then(
+        (result) => {
+          results.push(result);
+          for (const tally of counted) tally.missing--;
+          if (tallies.every(({ missing }) => missing <= 0)) resolve([...results]);
+        },
+        (error: unknown) => {
+          for (const tally of counted) if (--tally.spare < 0) reject(asError(error));
+        },
+      );
+    }
+    if (tallies.some(({ spare }) => spare < 0)) reject(new Error('too few owners are left'));
+  });
+}
