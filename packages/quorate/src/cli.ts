@@ -61,6 +61,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     summary: 'Recovers a replicated log that has lost its majority.',
     run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
   },
+  replica: {
+    summary: 'Shows, backs up and restores the store of a replicated node.',
+    run: async (args, output) =>
+      (await import('@quorate/replication-adapters/cli')).main(args, as('replica', output)),
+  },
   replay: {
     summary: 'Replays a flight recording.',
     run: async (args) => (await import('@quorate/flight-recorder/cli')).main(args),

@@ -2,6 +2,7 @@ import { createRing } from '@quorate/hash-ring';
 import { type MemberChange, memoryStore } from '@quorate/replication-adapters';
 import { backup } from '@quorate/replication-adapters/backup';
 import { errorCode } from '@quorate/runtime';
+import { type Transport, TransportError } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
 import { memoryStorage } from './simulation/history-backups.js';
@@ -15,6 +16,7 @@ const MODES = {
   'multi-primary': { mode: 'multi-primary' },
   causal: { mode: 'causal' },
 };
+const METHODS = ['start', 'send', 'broadcast', 'writable', 'subscribe', 'peers', 'onPeer', 'close'] as const;
 type Group = Awaited<ReturnType<typeof virtualGroup>>;
 
 const change = (group: Group, id: string, what: MemberChange, options = {}) =>
@@ -161,6 +163,39 @@ it.each([
   await group.start('d');
   await expect(change(group, 'a', what)).rejects.toMatchObject(failure('CHANGE_REFUSED', text));
 });
+
+it.each(['primary', 'quorum', 'causal'])(
+  'refuses a change beside an earlier release, and works on: %s',
+  async (mode) => {
+    const group = await filled({ mode });
+    const isNew = (channel: string) => /\/(?:hello|change-members)$/.test(channel);
+    // Such a release neither sends nor takes cards, and answers whoever asks.
+    await group.start(
+      'c',
+      undefined,
+      (transport) =>
+        Object.assign(Object.fromEntries(METHODS.map((name) => [name, transport[name].bind(transport)])), {
+          ...{ self: transport.self, runtime: transport.runtime, capabilities: transport.capabilities },
+          respond: (channel, handle) =>
+            isNew(channel) ? () => undefined : transport.respond(channel, handle),
+          request: (to, channel, ...rest) =>
+            isNew(channel)
+              ? Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }))
+              : transport.request(to, channel, ...rest),
+        } satisfies Partial<Transport>) as unknown as Transport,
+    );
+    await group.start('d');
+    await group.runtime.advance(3_000);
+    await group.write('c', 'later', 2);
+    await group.runtime.advance(500);
+    const caller = mode === 'primary' ? await group.primary() : 'a';
+    for (const what of [{ add: ['d'] }, { remove: ['c'] }])
+      await expect(change(group, caller, what)).rejects.toMatchObject(failure('MEMBER_TOO_OLD', 'c cannot'));
+    expect(await group.read('b', 'later')).toBe(2);
+    await group.start('c');
+    expect(await change(group, 'a', { add: ['d'] })).toHaveLength(4);
+  },
+);
 
 it('does not remove the only owner of keys while it is down, even by force', async () => {
   const group = await filled({ mode: 'quorum', n: 1, placement: ring });

@@ -56,12 +56,23 @@ export async function virtualGroup(
     }
   };
   /** Starts a node, or restarts it, with `content` in its store. A node that is not among the first members joins. */
-  const start = async (id: string, content?: ReplicaStore): Promise<void> => {
+  const start = async (
+    id: string,
+    content?: ReplicaStore,
+    wrap = (given: Transport) => given,
+  ): Promise<void> => {
     await stop(id);
     disk(id).content = content ?? disk(id).content;
     const transport = createTransport(network.link(id), { runtime });
     const onError = ({ cause }: Error) => void errors.push(`${id}: ${String(errorCode(cause))}`);
-    const all = { mode: 'causal', members, store: disk(id), transport, onError, ...options } as const;
+    const all = {
+      mode: 'causal',
+      members,
+      store: disk(id),
+      transport: wrap(transport),
+      onError,
+      ...options,
+    } as const;
     if (!members.includes(id)) Object.assign(all, { join: true });
     running.set(id, { node: (await settled(replicate(all))) as Node, transport });
   };

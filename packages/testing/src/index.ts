@@ -24,5 +24,6 @@ export {
   startRedisSentinel,
 } from './redis-topologies.js';
 export { type CountingRelay, countingRelay, delayingRelay, type TcpRelay } from './round-trips.js';
+export { S3_CREDENTIALS, startS3 } from './s3-server.js';
 export { ServiceUnavailableError } from './source.js';
 export { startStandby } from './standby.js';

@@ -44,9 +44,14 @@ export interface Instance extends AsyncDisposable {
   restart(): Promise<void>;
 }
 
+/** The part of a descriptor that a private instance needs. */
+export type Startable = Pick<ServiceDescriptor, 'ports' | 'unprivileged' | 'plan' | 'url' | 'probe'> & {
+  readonly name: string;
+};
+
 /** Starts a private instance and waits until it answers. */
 export async function startInstance(
-  descriptor: ServiceDescriptor,
+  descriptor: Startable,
   source: Source,
   options: InstanceOptions = {},
 ): Promise<Instance> {
@@ -76,7 +81,7 @@ class PrivateInstance implements Instance {
   #stopped = false;
 
   private constructor(
-    private readonly descriptor: ServiceDescriptor,
+    private readonly descriptor: Startable,
     source: Source,
     private readonly plan: Plan & Pick<Instance, 'port'>,
     private readonly folder: string,
@@ -88,7 +93,7 @@ class PrivateInstance implements Instance {
   }
 
   static async create(
-    descriptor: ServiceDescriptor,
+    descriptor: Startable,
     source: Source,
     { settings = {} }: InstanceOptions,
   ): Promise<PrivateInstance> {

@@ -125,19 +125,29 @@ export interface VerifiedBackup {
  * store or log that it was made from.
  * @throws BackupError `BACKUP_CORRUPT` with the file or the key that differs
  */
-export async function verifyBackup(storage: BackupStorage, live?: NodeData): Promise<VerifiedBackup> {
+export async function verifyBackup(
+  storage: BackupStorage,
+  live?: NodeData,
+  options: Pick<RestoreOptions, 'signal' | 'onProgress'> = {},
+): Promise<VerifiedBackup> {
+  optionNames('options', options, { signal: true, onProgress: true });
   const isStore = live !== undefined && !isLog(live);
   return verify(
     boundedStorage(storage, systemRuntime),
     isStore ? boundedStore(live, systemRuntime, BACKUP_TIMEOUT_MS) : live,
+    options,
   );
 }
 
-async function verify(storage: BackupStorage, live: NodeData | undefined): Promise<VerifiedBackup> {
+async function verify(
+  storage: BackupStorage,
+  live: NodeData | undefined,
+  options: RestoreOptions,
+): Promise<VerifiedBackup> {
   const scratch = memoryStore();
   const place = await find(storage, undefined);
   if (live !== undefined) checkMode(place, live);
-  const position = formatToken(await copy(storage, place, scratch, {}));
+  const position = formatToken(await copy(storage, place, scratch, options));
   const store = live !== undefined && isLog(live) ? await snapshotOf(live, () => 0) : live;
   const keys = new Set<string>();
   for (let after = 0; ;) {

@@ -19,6 +19,7 @@ import type { BackupStorage } from './storage.js';
  * - `WRONG_GROUP`: the storage has the backups of another group; give each group a storage of its own
  * - `UNSUPPORTED`: without a primary, the token of a write is no place in a backup; pass a position or a time
  * - `STORE_NOT_EMPTY`: data is only restored into an empty store
+ * - `STORAGE_FAILED`: the object store refused a request or did not answer; the message has its reason
  * - `WRONG_MODE`: the backup of a replicated log only fits a log, and that of a store only a store
  */
 export type BackupErrorCode =
@@ -29,6 +30,7 @@ export type BackupErrorCode =
   | 'WRONG_MODE'
   | 'STORE_INCOMPLETE'
   | 'WRONG_GROUP'
+  | 'STORAGE_FAILED'
   | 'UNSUPPORTED';
 
 /** A backup cannot be used. See {@link BackupErrorCode}. */

@@ -9,17 +9,25 @@ const PAGE_BYTES = 4 * 1024 * 1024;
 
 /** Refuses a store that has only a part of the group's data. Its backup would succeed, and replace good ones. */
 export function checkWhole(head: StoredLog): void {
-  const { restoring, completeAt, causal, lineage } = notesOf(head);
-  if (restoring !== undefined)
+  if (notesOf(head).restoring !== undefined)
     throw new BackupError(
       'RESTORE_UNFINISHED',
       'the store has only a part of a backup: call `restore` again',
     );
-  if (lineage?.removed === true) throw incomplete('is of a node that was removed from its group');
+  const why = whyIncomplete(head);
+  if (why !== undefined) throw incomplete(why);
+}
+
+/** The reason why a store lacks data of its group, as far as the store itself tells. */
+export function whyIncomplete(head: StoredLog): string | undefined {
+  const { restoring, completeAt, causal, lineage } = notesOf(head);
+  if (restoring !== undefined) return 'has only a part of a backup';
+  if (lineage?.removed === true) return 'is of a node that was removed from its group';
   const isPartial =
     (head.last?.seq ?? 0) < completeAt || causal?.ready === false || causal?.gap !== undefined;
   if (isPartial || lineage?.behind === true || (lineage !== undefined && isOutdated(lineage, lineage.swept)))
-    throw incomplete('is still being filled from the other members');
+    return 'is still being filled from the other members';
+  return undefined;
 }
 
 /** Refuses a store that is not of the group whose backups a storage has, nor restored from one of them. */

@@ -38,8 +38,8 @@ export const faults = [
   {
     what: 'a store that is being refilled is backed up',
     file: 'backup/source.ts',
-    find: "throw incomplete('is still being filled from the other members');",
-    replace: 'return;',
+    find: "return 'is still being filled from the other members';",
+    replace: 'return undefined;',
     scenario: 'history-backup',
     found: /backup: it has/,
   },

@@ -1,0 +1,3 @@
+import { membersScenario } from './members-world.js';
+
+export const scenarios = (['primary', 'quorum', 'multi-primary', 'causal'] as const).map(membersScenario);

@@ -1,0 +1,14 @@
+import { checkSeeds } from '@quorate/simulator';
+import { describe, expect, it } from 'vitest';
+import { memberCounts } from './members-world.js';
+import { scenarios } from './members.scenario.js';
+
+describe('a group whose members change', () => {
+  it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
+    await checkSeeds(scenario, { from: 1, count: 6 });
+  });
+
+  it('met changes that ended, and changes that were refused', () => {
+    expect(Object.keys(memberCounts)).toEqual(expect.arrayContaining(['changed', 'CHANGE_REFUSED']));
+  });
+});
