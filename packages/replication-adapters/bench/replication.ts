@@ -2,12 +2,10 @@
 //
 // Three nodes in this process, each with a copy of its own on one private server, beside the same writes into the bare
 // server; on Redis also beside its own replication with WAIT. All writers share the process, so the figures are ratios at
-// the cost of one core. Then: how fast a new node copies, and backups beside pg_dump.
-import { execFile } from 'node:child_process';
+// the cost of one core. Then: how fast a new node copies.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { createFileLog } from '@quorate/durable-log/file';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
@@ -20,10 +18,9 @@ import {
   type ReplicaStore,
   replicate,
 } from '@quorate/replication-adapters';
-import { backup, folderStorage } from '@quorate/replication-adapters/backup';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { sqlStore } from '@quorate/replication-adapters/sql';
-import { randomId, sleep, systemRuntime } from '@quorate/runtime';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
 import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
@@ -222,36 +219,6 @@ await first.close();
   reportNote(`A new node copies ${(ENTRIES / seconds).toFixed(0)} entries a second.`);
 }
 
-// Backups, beside pg_dump of the same rows.
-const copied = await sqlStore(db, { name: 'backup' });
-for (let after = 0; ;) {
-  const page = await full.read(after, 1_000_000);
-  const end = page.at(-1);
-  if (end === undefined) break;
-  await copied.append({ epoch: 1, notes: '' }, after, page);
-  after = end.seq;
-}
-const timed = async (work: () => Promise<unknown>): Promise<number> => {
-  const times: number[] = [];
-  for (let round = 0; round < ROUNDS; round++) {
-    const beginMs = systemRuntime.monotonic();
-    await work();
-    times.push(systemRuntime.monotonic() - beginMs);
-  }
-  return median(times);
-};
-await pool.query(`create table dumped as select * from quorate_entry where name = 'backup'`);
-await pool.query('analyze');
-const dumpMs = await timed(() =>
-  promisify(execFile)('pg_dump', ['-t', 'dumped', '-f', join(folder, 'dump.sql'), server.url]),
-);
-const backupMs = await timed(() =>
-  backup(copied, folderStorage(join(folder, randomId(systemRuntime))), { full: true }),
-);
-reportNote(
-  `A backup of ${String(ENTRIES)} entries writes ${(ENTRIES / (backupMs / 1_000)).toFixed(0)} a second, ` +
-    `${readable(dumpMs / backupMs)} of the rate of pg_dump.`,
-);
 await rm(folder, { recursive: true });
 await sleep(systemRuntime, 0);
 process.exit(0);

@@ -109,16 +109,20 @@ async function copy(
   let copied = begun?.end;
   const target = start.last?.seq ?? 0;
   const deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
+  let ahead: Promise<readonly Entry[]> | undefined;
   for (;;) {
     signal?.throwIfAborted();
-    const entries = await store.read(after, CHUNK_BYTES);
+    const entries = await (ahead ?? store.read(after, CHUNK_BYTES));
+    const end = entries.at(-1);
+    // The store reads the next page while this one is encoded and stored.
+    ahead = end !== undefined && end.seq < target ? store.read(end.seq, CHUNK_BYTES) : undefined;
+    ahead?.catch(() => undefined);
     // A fail-over took back what was copied, so these entries do not follow it.
     if (copied !== undefined && !(await isInLog(store, copied))) return undefined;
     // Loaded before the file is written, or a slow storage would chase compaction for ever.
     const head = await store.load();
     if (!isContinuation(before, head)) return undefined;
     checkWhole((before = head));
-    const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
       await storage.put(`${series}/${String(after)}.chunk`, bytes);

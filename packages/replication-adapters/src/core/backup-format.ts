@@ -8,15 +8,22 @@
 import { createHash } from 'node:crypto';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import type { Entry } from '../store.js';
-import { readEntry, writeEntry } from './messages.js';
+import { ENTRY_OVERHEAD_BYTES, readEntry, writeEntry } from './messages.js';
 
 const VERSION = 1;
 const CHECKSUM_BYTES = 32;
+/** A smaller buffer may be a part of a pool, which a storage in memory would keep alive. */
+const SMALL_BYTES = 64 * 1024;
 
 const checksum = (bytes: Uint8Array): Uint8Array => createHash('sha256').update(bytes).digest();
 
-function seal(content: Uint8Array): Uint8Array {
-  return new ByteWriter(content.length + 64).u8(VERSION).raw(checksum(content)).raw(content).finish();
+/** A file whose content `write` appends. With enough `capacity`, no byte is copied twice. */
+function seal(capacity: number, write: (to: ByteWriter) => void): Uint8Array {
+  const to = new ByteWriter(capacity + 1 + CHECKSUM_BYTES).u8(VERSION).raw(new Uint8Array(CHECKSUM_BYTES));
+  write(to);
+  const file = to.length < SMALL_BYTES ? to.finish() : to.view();
+  file.set(checksum(file.subarray(1 + CHECKSUM_BYTES)), 1);
+  return file;
 }
 
 /** Throws `MalformedBytesError` if any bit differs from what was sealed. */
@@ -43,9 +50,11 @@ export interface Chunk {
 export const nameOfChunk = (bytes: Uint8Array): string => Buffer.from(checksum(bytes)).toString('base64url');
 
 export function encodeChunk({ previous, after, entries }: Chunk): Uint8Array {
-  const to = new ByteWriter(entries.length * 128).string(previous).varint(after).varint(entries.length);
-  for (const entry of entries) writeEntry(to, entry);
-  return seal(to.finish());
+  const capacity = entries.reduce((sum, { key, value }) => sum + ENTRY_OVERHEAD_BYTES + key.length + (value?.length ?? 0), 64);
+  return seal(capacity, (to) => {
+    to.string(previous).varint(after).varint(entries.length);
+    for (const entry of entries) writeEntry(to, entry);
+  });
 }
 
 export function decodeChunk(bytes: Uint8Array): Chunk {
@@ -79,7 +88,7 @@ export interface Point {
   readonly deleted: readonly (readonly [key: string, seq: number])[];
 }
 
-export const encodePoint = (point: Point): Uint8Array => seal(Buffer.from(JSON.stringify(point)));
+export const encodePoint = (point: Point): Uint8Array => seal(256, (to) => to.raw(Buffer.from(JSON.stringify(point))));
 
 export function decodePoint(bytes: Uint8Array): Point {
   return JSON.parse(Buffer.from(unseal(bytes)).toString()) as Point;

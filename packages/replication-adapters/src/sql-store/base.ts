@@ -2,7 +2,7 @@ import type { Entry, StoredLog } from '@quorate/replication-adapters';
 import { type Dialect, type SqlDatabase, sqlStateOf, toSafeInteger } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
-import { entryOf, type EntryRow, type HeadRow, storedLogOf } from './entry-row.js';
+import { entriesOf, entryOf, type EntryRow, type HeadRow, type PageRow, storedLogOf } from './entry-row.js';
 
 /** The parts of a store in any dialect. */
 export interface SqlStoreParts<D extends Dialect> {
@@ -15,6 +15,7 @@ export interface SqlStoreParts<D extends Dialect> {
 }
 
 const [FEWEST_ROWS, FIRST_ROWS, MOST_ROWS] = [16, 256, 5_000];
+const MOST_BYTES = 32 * 1024 * 1024;
 /** The SQL states for a table that does not exist, of PostgreSQL and MySQL. SQLite only says it in words. */
 const NO_SUCH_TABLE = /^42P01$|^42S02$|no such table/;
 
@@ -46,13 +47,14 @@ export class SqlStoreBase<D extends Dialect> {
     return { notes: row?.notes ?? '', last: toSafeInteger(row?.last_seq ?? 0) };
   }
 
-  async read(after: number, maxBytes: number): Promise<readonly Entry[]> {
+  async read(after: number, wantedBytes: number): Promise<readonly Entry[]> {
     const { db, name } = this.parts;
     const limit = this.#pageRows;
-    const { rows } = await (db.dialect === 'postgres'
-      ? db.query<EntryRow>(sql['read.postgres'], [name, after, maxBytes, limit])
-      : db.query<EntryRow>(sql['read.plain'], [name, after, name, after, limit, maxBytes]));
-    const entries = rows.map(entryOf);
+    const maxBytes = Math.min(wantedBytes, MOST_BYTES);
+    const entries =
+      db.dialect === 'postgres'
+        ? entriesOf((await db.query<PageRow>(sql['read.postgres'], [name, after, maxBytes, limit])).rows[0])
+        : (await db.query<EntryRow>(sql['read.plain'], [name, after, name, after, limit, maxBytes])).rows.map(entryOf);
     const bytes = entries.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
     if (bytes >= maxBytes) this.#pageRows = Math.min(MOST_ROWS, Math.max(FEWEST_ROWS, 2 * entries.length));
     else if (entries.length === limit) this.#pageRows = Math.min(MOST_ROWS, 8 * limit);

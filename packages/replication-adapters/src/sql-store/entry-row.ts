@@ -39,3 +39,39 @@ export function storedLogOf([row]: readonly HeadRow[]): StoredLog {
     last: row.seq === null ? undefined : entryOf(row),
   };
 }
+
+/** A page of entries from PostgreSQL: JSON with a list for each column, and all values in a row as hexadecimal text. */
+export interface PageRow {
+  readonly columns: string;
+  readonly bytes: string | null;
+}
+
+type Columns = readonly [
+  seqs: number[] | null,
+  epochs: number[],
+  times: number[],
+  hashes: string[],
+  keys: string[],
+  sizes: (number | null)[],
+];
+
+/** The entries of a page, in order. Their values share one buffer. */
+export function entriesOf(row: PageRow | undefined): Entry[] {
+  if (row === undefined) return [];
+  const [seqs, epochs, times, hashes, keys, sizes] = JSON.parse(row.columns) as Columns;
+  const bytes = Buffer.from(row.bytes ?? '', 'hex');
+  let offset = 0;
+  const entries = (seqs ?? []).map((seq, at) => {
+    const size = sizes[at] ?? undefined;
+    return {
+      seq,
+      epoch: epochs[at] ?? 0,
+      atMs: times[at] ?? 0,
+      hash: hashes[at] ?? '',
+      key: keys[at] ?? '',
+      value: size === undefined ? undefined : bytes.subarray(offset, (offset += size)),
+    };
+  });
+  // The lists have the same order, but SQL does not promise which.
+  return entries.sort((a, b) => a.seq - b.seq);
+}
