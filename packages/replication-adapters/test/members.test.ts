@@ -2,11 +2,11 @@ import { createRing } from '@quorate/hash-ring';
 import { type MemberChange, memoryStore } from '@quorate/replication-adapters';
 import { backup } from '@quorate/replication-adapters/backup';
 import { errorCode } from '@quorate/runtime';
-import { type Transport, TransportError } from '@quorate/transport';
+import { TransportError } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
 import { memoryStorage } from './simulation/history-backups.js';
-import { virtualGroup } from './virtual-group.js';
+import { virtualGroup, withMethods } from './virtual-group.js';
 
 const ring = (members: readonly string[]) => createRing(members.map((id) => ({ id })));
 const MODES = {
@@ -16,7 +16,6 @@ const MODES = {
   'multi-primary': { mode: 'multi-primary' },
   causal: { mode: 'causal' },
 };
-const METHODS = ['start', 'send', 'broadcast', 'writable', 'subscribe', 'peers', 'onPeer', 'close'] as const;
 type Group = Awaited<ReturnType<typeof virtualGroup>>;
 
 const change = (group: Group, id: string, what: MemberChange, options = {}) =>
@@ -170,23 +169,21 @@ it.each(['primary', 'quorum', 'causal'])(
     const group = await filled({ mode });
     const isNew = (channel: string) => /\/(?:hello|change-members)$/.test(channel);
     // Such a release neither sends nor takes cards, and answers whoever asks.
-    await group.start(
-      'c',
-      undefined,
-      (transport) =>
-        Object.assign(Object.fromEntries(METHODS.map((name) => [name, transport[name].bind(transport)])), {
-          ...{ self: transport.self, runtime: transport.runtime, capabilities: transport.capabilities },
-          respond: (channel, handle) =>
-            isNew(channel) ? () => undefined : transport.respond(channel, handle),
-          request: (to, channel, ...rest) =>
-            isNew(channel)
-              ? Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }))
-              : transport.request(to, channel, ...rest),
-        } satisfies Partial<Transport>) as unknown as Transport,
+    await group.start('c', undefined, (transport) =>
+      withMethods(transport, {
+        respond: (channel, handle) => (isNew(channel) ? () => undefined : transport.respond(channel, handle)),
+        request: (to, channel, ...rest) =>
+          isNew(channel)
+            ? Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }))
+            : transport.request(to, channel, ...rest),
+      }),
     );
     await group.start('d');
     await group.runtime.advance(3_000);
     await group.write('c', 'later', 2);
+    await group.runtime.advance(500);
+    while (mode === 'primary' && (await group.primary()) === 'c')
+      await group.settled(group.at('c').stepDown());
     await group.runtime.advance(500);
     const caller = mode === 'primary' ? await group.primary() : 'a';
     for (const what of [{ add: ['d'] }, { remove: ['c'] }])
@@ -196,6 +193,13 @@ it.each(['primary', 'quorum', 'causal'])(
     expect(await change(group, 'a', { add: ['d'] })).toHaveLength(4);
   },
 );
+
+it('calls no empty store complete before it has met its group', async () => {
+  const group = await filled({ mode: 'multi-primary' });
+  group.isolate('c');
+  await group.start('c', memoryStore());
+  expect(group.at('c').status()).toMatchObject({ complete: false, progress: 0 });
+});
 
 it('does not remove the only owner of keys while it is down, even by force', async () => {
   const group = await filled({ mode: 'quorum', n: 1, placement: ring });

@@ -208,7 +208,10 @@ describe('conflicts', () => {
       ['x', [[1], [2]]],
     ]);
     await settled(at('b').write('x', [3]));
-    expect(at('b').status()).toEqual({ conflicts: 1, unresolved: 0, deletions: 0, moving: 0 });
+    expect(at('b').status()).toEqual({
+      ...{ conflicts: 1, unresolved: 0, deletions: 0, moving: 0 },
+      ...{ complete: true, progress: 1, members: ['a', 'b', 'c'] },
+    });
     await close();
   });
 });

@@ -16,6 +16,16 @@ type Node = Awaited<ReturnType<typeof replicate>> & {
 
 let seed = 0;
 
+/** A transport with some methods replaced. */
+export function withMethods(transport: Transport, methods: Partial<Transport>): Transport {
+  return new Proxy(transport, {
+    get(target, name: keyof Transport) {
+      const member: unknown = methods[name] ?? target[name];
+      return typeof member === 'function' ? (member.bind(target) as unknown) : member;
+    },
+  });
+}
+
 /** A group of any mode in virtual time, whose stores can change and whose nodes can be restarted. */
 export async function virtualGroup(
   options: object,

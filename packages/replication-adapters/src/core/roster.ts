@@ -82,25 +82,29 @@ export function isSameSet(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((id) => b.includes(id));
 }
 
-/** The first step of a change that continues `base`. Of the nodes in `unreached`, only those that decide are noted. */
+/**
+ * The first step of a change that continues `base`. Of the nodes in `unreached`, only those that decide are noted. The
+ * operator has given up the writes of those in `forcedOut`.
+ */
 export function beginChange(
   base: Roster,
   ballot: Ballot,
   to: readonly string[],
   unreached: readonly string[],
-  forced: boolean,
+  forcedOut: readonly string[],
 ): Roster {
   const sets = decidingSets(base);
   const absent = [...new Set([...(base.change?.absent ?? []), ...unreached])].filter((id) =>
     sets.some((set) => set.includes(id)),
   );
+  const givenUp = [...forcedOut, ...(base.change?.forced === true ? base.change.absent : [])];
   const left = [
     ...new Set([...base.sets.flat(), ...targetOf(base), ...(base.change ? (base.left ?? []) : [])]),
   ];
   return {
     ballot,
     sets,
-    change: { stage: 'copying', to, absent, forced: forced || base.change?.forced === true },
+    change: { stage: 'copying', to, absent, forced: absent.every((id) => givenUp.includes(id)) },
     left: left.filter((id) => !to.includes(id)),
   };
 }

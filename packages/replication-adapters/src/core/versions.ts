@@ -59,8 +59,7 @@ export function nameOf(versions: Versions): string {
 
 /** Merges both. Returns `current` itself if the other adds nothing, so that nothing has to be stored. */
 export function merged(current: Versions, other: Versions): Versions {
-  const both = current.sync(other);
-  return nameOf(both) === nameOf(current) ? current : both;
+  return current.context.descends(other.context) ? current : current.sync(other);
 }
 
 /** Whether the key was deleted, and nobody wrote it at the same time. */

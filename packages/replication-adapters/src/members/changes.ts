@@ -84,13 +84,19 @@ export class MemberChanges {
 
   /** See `GroupMember.status`. `isRunning` is false while the node is stopped. */
   status(isRunning: boolean): MemberStatus {
-    const { membership, node, channels } = this.parts;
-    const { sets, change, active } = membership.roster;
+    const { membership, node, channels, log } = this.parts;
+    const { sets, change, active, others } = membership.roster;
     const isUsable = isRunning && membership.refusal === undefined && active.includes(channels.self);
-    const filling = isUsable ? node.filling() : 0;
+    // An empty store cannot tell whether its group has data.
+    const isInformed =
+      log.lineage.origin !== undefined ||
+      log.lineage.began !== 'empty' ||
+      others.some((id) => membership.runsEarlierRelease(id));
+    const filling = isUsable && isInformed ? node.filling() : 0;
+    const complete = filling === undefined && membership.isOpen;
     return {
-      complete: filling === undefined && membership.isOpen,
-      progress: filling === undefined && membership.isOpen ? 1 : Math.min(filling ?? 1, 0.99),
+      complete,
+      progress: complete ? 1 : Math.min(filling ?? 1, 0.99),
       members: [...(sets[0] ?? [])],
       ...(change !== undefined && { change: { to: [...change.to], waitingFor: this.#waitingFor() } }),
     };

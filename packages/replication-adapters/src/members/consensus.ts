@@ -11,6 +11,8 @@ type Log = ConsensusOptions<unknown>['log'];
 type LogMembers = Parameters<Log['changeMembership']>[0];
 
 const POLL_MS = 50;
+/** The log goes on trying a change whose voters do not answer. After this many milliseconds it is refused. */
+const STEP_MS = 10_000;
 
 /** The status of a node of a log. It is complete once it is a member, and has applied what it knew to be committed. */
 export class LogMember {
@@ -55,7 +57,8 @@ export class LogMember {
     const joining = add.filter((id) => !voters.includes(id));
     const pending = (this.#pending = { to, waitingFor: joining as readonly string[] });
     const apply = async (next: LogMembers): Promise<void> => {
-      await this.log.changeMembership(next, { timeoutMs: limit.remainingMs(), signal: limit.signal });
+      const timeoutMs = Math.min(STEP_MS, limit.remainingMs());
+      await this.log.changeMembership(next, { timeoutMs, signal: limit.signal });
     };
     try {
       if (joining.some((id) => !learners.includes(id)))

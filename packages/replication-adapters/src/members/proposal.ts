@@ -71,12 +71,13 @@ export class Proposals {
     if (stranger !== undefined)
       throw new InvalidOptionError('remove', stranger, `one of the members: ${targetOf(base).join(', ')}`);
     const to = membersAfter(targetOf(base), request);
+    const forcedOut = request.force ? request.remove : [];
     // A promise holds up the change before it, so it is only asked for a change that can begin.
-    const asked = await this.#poll(base, to, request.force);
+    const asked = await this.#poll(base, to, forcedOut);
     if (asked === undefined) return false;
     const rounds = [...asked.answers.values()].map(({ promised }) => promised?.round ?? 0);
     const ballot = { round: Math.max(base.ballot.round, ...rounds) + 1, by: channels.self };
-    const promised = await this.#poll(base, to, request.force, ballot);
+    const promised = await this.#poll(base, to, forcedOut, ballot);
     if (promised === undefined) return false;
     await membership.announce(promised.next);
     return true;
@@ -86,7 +87,7 @@ export class Proposals {
   async #poll(
     base: Roster,
     to: readonly string[],
-    force: boolean,
+    forcedOut: readonly string[],
     ballot?: Ballot,
   ): Promise<{ readonly next: Roster; readonly answers: ReadonlyMap<string, Answer> } | undefined> {
     const { channels, log, membership } = this.parts;
@@ -123,7 +124,7 @@ export class Proposals {
       if (ballot !== undefined && compareBallots(promised, ballot) !== 0) return undefined;
     }
     const unreached = others.filter((id) => !answers.has(id));
-    const next = beginChange(base, ballot ?? base.ballot, to, unreached, force);
+    const next = beginChange(base, ballot ?? base.ballot, to, unreached, forcedOut);
     this.#judge(base, next, answers);
     return { next, answers };
   }
@@ -156,7 +157,7 @@ export class Proposals {
       if (!set.some((id) => absent.includes(id)) || missing.length <= rules.spare(set, forced)) continue;
       const advice =
         missing.length <= rules.spare(set, true)
-          ? 'Bring them back or, to give up the writes that only they have, pass force: true'
+          ? 'Bring them back or, to give up the writes that only they have, remove them with force: true'
           : 'Bring them back first, with an empty store if theirs is lost';
       throw refused(
         `of ${set.join(', ')}, too many are out of reach or incomplete (${missing.join(', ')}): the others are no ` +

@@ -10,6 +10,7 @@ import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { TransportError } from '@quorate/transport';
 import { decodeVersions, encodeVersions, merged, type Versions } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
+import { batchedChannel } from './batches.js';
 import { ANSWER_MS, type QuorumParts } from './group.js';
 
 /** Room for the key and the numbers in a message. */
@@ -25,6 +26,7 @@ export class Copies<T> {
   /** Sets that are too large to send, while their receivers fetch them. */
   readonly #offers = new Map<string, Uint8Array>();
   #offered = 0;
+  readonly #ask: Readonly<Record<'part' | 'merge' | 'move', ReturnType<typeof batchedChannel>>>;
 
   constructor(
     private readonly parts: QuorumParts<T>,
@@ -35,12 +37,17 @@ export class Copies<T> {
     transport.respond('get', async ({ body }) =>
       encodeVersions(await this.versionsAt(transport.self, Buffer.from(body).toString())),
     );
-    transport.respond('part', ({ body }) => this.#answerPart(new ByteReader(body)));
-    for (const channel of ['merge', 'move'] as const) {
-      transport.respond(channel, ({ body }) => {
+    const taking = (channel: 'merge' | 'move'): ReturnType<typeof batchedChannel> =>
+      batchedChannel(transport, channel, async (body) => {
         const from = new ByteReader(body);
         return this.#take(channel, from.string(), decodeVersions(from.bytes()));
       });
+    this.#ask = {
+      part: batchedChannel(transport, 'part', (body) => this.#answerPart(new ByteReader(body))),
+      merge: taking('merge'),
+      move: taking('move'),
+    };
+    for (const channel of ['merge', 'move'] as const) {
       transport.respond(`${channel}-offered`, async ({ from: sender, body }) => {
         const from = new ByteReader(body);
         return this.#take(channel, from.string(), await this.#fetch(sender, OFFERED, from.string()));
@@ -87,8 +94,7 @@ export class Copies<T> {
     const { transport } = this.parts;
     const bytes = encodeVersions(versions);
     const question = new ByteWriter().string(key);
-    if (bytes.length <= this.#partBytes)
-      return transport.request(node, channel, question.bytes(bytes).finish(), { timeoutMs: ANSWER_MS });
+    if (bytes.length <= this.#partBytes) return this.#ask[channel](node, question.bytes(bytes).finish());
     const offer = String(++this.#offered);
     const timeoutMs = ANSWER_MS * (1 + Math.ceil(bytes.length / this.#partBytes));
     this.#offers.set(offer, bytes);
@@ -106,9 +112,7 @@ export class Copies<T> {
     let [offset, digest] = [0, ''];
     for (let asked = 0; asked < MAX_PARTS; asked++) {
       const question = new ByteWriter().u8(source).string(name).varint(offset).finish();
-      const answer = new ByteReader(
-        await this.parts.transport.request(node, 'part', question, { timeoutMs: ANSWER_MS }),
-      );
+      const answer = new ByteReader(await this.#ask.part(node, question));
       if (answer.u8() === 0) throw unfilled(node);
       const [total, whole] = [answer.varint(), answer.string()];
       if (offset > 0 && whole !== digest) {

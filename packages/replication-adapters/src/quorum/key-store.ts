@@ -16,6 +16,7 @@ import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
 import type { Writer } from '../history/membership.js';
 import type { ReplicaLog } from '../replica-log.js';
+import { RecentReads } from './recent-reads.js';
 
 interface Update {
   readonly key: string;
@@ -58,6 +59,7 @@ export class KeyStore implements Writer {
   readonly #sizes = new Map<string, number>();
   /** Keys whose last write failed. The store may have it all the same, while the hash trees do not. */
   readonly #inDoubt = new Set<string>();
+  readonly #recent = new RecentReads();
   readonly #clock: HlcClock;
 
   private constructor(
@@ -109,8 +111,13 @@ export class KeyStore implements Writer {
   }
 
   async get(key: string): Promise<Versions> {
+    const hash = this.#hashes.get(key);
     const value = (await this.log.get(key))?.value;
-    return value === undefined ? NO_VERSIONS : decodeVersions(value);
+    const versions = value === undefined ? NO_VERSIONS : decodeVersions(value);
+    // A write may have come between.
+    const isIndexed = hash === this.#hashes.get(key) && (hash === undefined) === (value === undefined);
+    if (isIndexed && !this.#inDoubt.has(key)) this.#recent.keep(key, hash, versions, value?.length ?? 0);
+    return versions;
   }
 
   /** Changes the versions of a key. Resolves with the new ones when they are stored. */
@@ -190,8 +197,11 @@ export class KeyStore implements Writer {
   async #write(batch: readonly Update[]): Promise<void> {
     const changed = new Map<string, Versions>();
     const done: (() => void)[] = [];
+    const recent = batch.map(({ key }) =>
+      this.#inDoubt.has(key) ? undefined : this.#recent.take(key, this.#hashes.get(key)),
+    );
     const found = await Promise.all(
-      batch.map(async (update) => ({ ...update, before: await this.get(update.key) })),
+      batch.map(async (update, at) => ({ ...update, before: recent[at] ?? (await this.get(update.key)) })),
     );
     for (const { key, change, stored, before } of found) {
       const current = changed.get(key) ?? before;
@@ -206,6 +216,8 @@ export class KeyStore implements Writer {
         stored.reject(error);
       }
     }
+    // Every answer needs a read or a write that has found the store unchanged.
+    if (changed.size === 0 && recent.some((one) => one !== undefined)) await this.log.check();
     const changes = [...changed].map(([key, versions]) => ({
       atMs: this.runtime.now(),
       key,
