@@ -50,7 +50,10 @@ export interface Chunk {
 export const nameOfChunk = (bytes: Uint8Array): string => Buffer.from(checksum(bytes)).toString('base64url');
 
 export function encodeChunk({ previous, after, entries }: Chunk): Uint8Array {
-  const capacity = entries.reduce((sum, { key, value }) => sum + ENTRY_OVERHEAD_BYTES + key.length + (value?.length ?? 0), 64);
+  const capacity = entries.reduce(
+    (sum, { key, value }) => sum + ENTRY_OVERHEAD_BYTES + key.length + (value?.length ?? 0),
+    64,
+  );
   return seal(capacity, (to) => {
     to.string(previous).varint(after).varint(entries.length);
     for (const entry of entries) writeEntry(to, entry);
@@ -88,7 +91,8 @@ export interface Point {
   readonly deleted: readonly (readonly [key: string, seq: number])[];
 }
 
-export const encodePoint = (point: Point): Uint8Array => seal(256, (to) => to.raw(Buffer.from(JSON.stringify(point))));
+export const encodePoint = (point: Point): Uint8Array =>
+  seal(256, (to) => to.raw(Buffer.from(JSON.stringify(point))));
 
 export function decodePoint(bytes: Uint8Array): Point {
   return JSON.parse(Buffer.from(unseal(bytes)).toString()) as Point;

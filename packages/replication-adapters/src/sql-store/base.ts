@@ -54,7 +54,9 @@ export class SqlStoreBase<D extends Dialect> {
     const entries =
       db.dialect === 'postgres'
         ? entriesOf((await db.query<PageRow>(sql['read.postgres'], [name, after, maxBytes, limit])).rows[0])
-        : (await db.query<EntryRow>(sql['read.plain'], [name, after, name, after, limit, maxBytes])).rows.map(entryOf);
+        : (await db.query<EntryRow>(sql['read.plain'], [name, after, limit, name, maxBytes])).rows.map(
+            entryOf,
+          );
     const bytes = entries.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
     if (bytes >= maxBytes) this.#pageRows = Math.min(MOST_ROWS, Math.max(FEWEST_ROWS, 2 * entries.length));
     else if (entries.length === limit) this.#pageRows = Math.min(MOST_ROWS, 8 * limit);
