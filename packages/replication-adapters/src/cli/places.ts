@@ -4,9 +4,8 @@ import type { ReplicaStore } from '@quorate/replication-adapters';
 import { type BackupStorage, folderStorage } from '@quorate/replication-adapters/backup';
 import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import type { CliOption } from '@quorate/runtime/internal/cli';
-import { sqlStateOf } from '@quorate/sql';
-import { boundedDatabase } from '@quorate/sql/internal';
-import { openDatabase } from '@quorate/sql/internal/open-database';
+import { boundedDatabase, textOf } from '@quorate/sql/internal';
+import { withDatabase } from '@quorate/sql/internal/open-database';
 import { STORE_TIMEOUT_MS } from '../bounded-store.js';
 
 type Flags = Readonly<Record<string, string>>;
@@ -38,7 +37,7 @@ export async function withStore<T>(
   work: (store: ReplicaStore) => Promise<T>,
   { mayBeNew = false } = {},
 ): Promise<T> {
-  const { database: url = '', name = 'default', schema, prefix } = flags;
+  const { database: url = '', name = 'default', prefix } = flags;
   if (/^rediss?:/i.test(url)) {
     const { Redis } = await library('ioredis', import('ioredis'));
     const { redisStore } = await import('@quorate/replication-adapters/redis');
@@ -58,22 +57,19 @@ export async function withStore<T>(
     }
   }
   if (mayBeNew && url.startsWith('sqlite:')) closeSync(openSync(url.replace(/^sqlite:(?:\/\/)?/, ''), 'a'));
-  await using opened = await openDatabase(url, { schema });
-  if (!mayBeNew) {
-    // `sqlStore` would create the tables and the copy.
-    const limits = { statementTimeoutMs: STORE_TIMEOUT_MS, idleTimeoutMs: STORE_TIMEOUT_MS };
-    const { rows } = await boundedDatabase(opened.database, limits)
-      .query<{ name: string | Uint8Array }>('select name from quorate_replica order by name')
-      .catch((error: unknown) => {
-        if (/^42[PS]0[12] |no such table/.test(`${sqlStateOf(error) ?? ''} ${String(error)}`))
-          return { rows: [] };
-        throw error;
-      });
-    const names = rows.map((row) => Buffer.from(row.name).toString());
-    if (!names.includes(name)) throw noSuchStore(name, names);
-  }
-  const { sqlStore } = await import('@quorate/replication-adapters/sql');
-  return await work(await sqlStore(opened.database, { name }));
+  return withDatabase(flags, async (db) => {
+    if (!mayBeNew) {
+      // `sqlStore` would create the tables and the copy.
+      const limits = { statementTimeoutMs: STORE_TIMEOUT_MS, idleTimeoutMs: STORE_TIMEOUT_MS };
+      const { rows } = await boundedDatabase(db, limits).query<{ name: string | Uint8Array }>(
+        'select name from quorate_replica order by name',
+      );
+      const names = rows.map((row) => textOf(row.name));
+      if (!names.includes(name)) throw noSuchStore(name, names);
+    }
+    const { sqlStore } = await import('@quorate/replication-adapters/sql');
+    return work(await sqlStore(db, { name }));
+  });
 }
 
 /** Runs `work` on a storage of backups. */
