@@ -89,6 +89,7 @@ export class MemberChanges {
     const isUsable = isRunning && membership.refusal === undefined && active.includes(channels.self);
     // An empty store cannot tell whether its group has data.
     const isInformed =
+      membership.isProven ||
       log.lineage.origin !== undefined ||
       log.lineage.began !== 'empty' ||
       others.some((id) => membership.runsEarlierRelease(id));
