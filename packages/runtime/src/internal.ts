@@ -22,3 +22,4 @@ export {
   type Validator,
 } from './standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
+export { compareUtf8, countBelow, SortedSet } from './sorted-set.js';
