@@ -1,10 +1,12 @@
-export type { KvCondition, KvItem, KvResult } from './core/kv-format.js';
+export type { KvCondition, KvItem, KvResult, KvStep } from './core/kv-format.js';
 export {
   createKvClient,
   type KvClient,
   type KvListOptions,
   type KvPutOptions,
   type KvReadOptions,
+  kvTransaction,
 } from './kv/client.js';
 export type { KvEvent } from './kv/feed.js';
-export { type KvAnswer, KvMachine, type KvQuery } from './kv/machine.js';
+export type { KvChange, KvPlace, KvRecent } from './kv/history.js';
+export { type KvAnswer, type KvChangesAnswer, KvMachine, type KvQuery } from './kv/machine.js';

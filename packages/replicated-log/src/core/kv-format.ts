@@ -16,6 +16,9 @@ export type KvCommand =
     } & KvCondition)
   | ({ readonly type: 'delete'; readonly key: string } & KvCondition);
 
+/** One step of a transaction: a write, or only a condition. */
+export type KvStep = KvCommand | { readonly type: 'check'; readonly key: string; readonly ifVersion: number };
+
 /** The outcome of a write. */
 export interface KvResult {
   /** Whether the condition held. A `delete` without one always applies. */
@@ -75,6 +78,34 @@ export function decodeKvCommand(bytes: Uint8Array): KvCommand {
   // A fast path: most puts have neither, and this runs for every command on every node.
   if (ifVersion === undefined && ttlMs === undefined) return put;
   return { ...put, ...(ifVersion !== undefined && { ifVersion }), ...(ttlMs !== undefined && { ttlMs }) };
+}
+
+/** A transaction has a version of its own, which nodes of releases without transactions refuse. */
+const TRANSACTION = 2;
+
+export const isKvTransaction = (bytes: Uint8Array): boolean => bytes[0] === TRANSACTION;
+
+export function encodeKvTransaction(steps: readonly KvStep[]): Uint8Array {
+  const writer = new ByteWriter().u8(TRANSACTION);
+  for (const step of steps) {
+    if (step.type === 'check') writer.u8(0).string(step.key).varint(step.ifVersion);
+    else writer.u8(1).bytes(encodeKvCommand(step));
+  }
+  return writer.finish();
+}
+
+/** Throws `MalformedBytesError` for anything that {@link encodeKvTransaction} does not write. */
+export function decodeKvTransaction(bytes: Uint8Array): KvStep[] {
+  const reader = new ByteReader(bytes);
+  reader.u8();
+  const steps: KvStep[] = [];
+  do {
+    const writes = reader.u8();
+    if (writes > 1) reader.fail('a step of an unknown type');
+    if (writes === 1) steps.push(decodeKvCommand(reader.bytes()));
+    else steps.push({ type: 'check', key: reader.string(MAX_KEY_BYTES), ifVersion: reader.varint() });
+  } while (reader.remaining > 0);
+  return steps;
 }
 
 export function encodeKvResult({ applied, version }: KvResult): Uint8Array {

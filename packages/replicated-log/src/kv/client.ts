@@ -2,10 +2,12 @@ import type { CallOptions, ReadLevel, ReplicatedLog, Session } from '@quorate/re
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
 import {
   encodeKvCommand,
+  encodeKvTransaction,
   type KvCommand,
   type KvCondition,
   type KvItem,
   type KvResult,
+  type KvStep,
   MAX_KEY_BYTES,
 } from '../core/kv-format.js';
 import type { KvAnswer, KvQuery } from './machine.js';
@@ -79,6 +81,22 @@ export function createKvClient(
       return log.read({ type: 'list', prefix, limit, ...(after !== undefined && { after }) }, level, options);
     },
   };
+}
+
+/**
+ * The command for several steps that take effect together, or not at all if a condition fails: pass it to `propose`. The
+ * `version` of the result is that of all written keys or, if it was not applied, the number of the failed step, from 0.
+ *
+ * A node of a release without transactions stops at such a command. Update every member first.
+ */
+export function kvTransaction(steps: readonly KvStep[]): Uint8Array {
+  if (steps.length === 0) throw new InvalidOptionError('steps', steps, 'at least one step');
+  for (const step of steps) {
+    checkKey(step.key);
+    conditionOf(step);
+    if (step.type === 'put' && step.ttlMs !== undefined) integerOption('ttlMs', step.ttlMs, { min: 1 });
+  }
+  return encodeKvTransaction(steps);
 }
 
 function conditionOf({ ifVersion }: KvCondition): KvCondition {

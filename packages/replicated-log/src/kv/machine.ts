@@ -1,17 +1,22 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import { compareUtf8, SortedSet } from '@quorate/runtime/internal';
 import { ChunkReader } from '../chunks.js';
 import {
   decodeKvCommand,
   decodeKvItems,
   decodeKvResult,
+  decodeKvTransaction,
   encodeKvItems,
   encodeKvResult,
+  isKvTransaction,
+  type KvCommand,
   type KvItem,
   type KvResult,
 } from '../core/kv-format.js';
 import { later } from '../core/replicated-time.js';
 import { type KvEvent, KvFeed } from './feed.js';
+import { KvHistory, type KvPlace, type KvRecent } from './history.js';
 
 /** A query to a {@link KvMachine}. */
 export type KvQuery =
@@ -22,10 +27,22 @@ export type KvQuery =
       /** Only keys after this one. */
       readonly after?: string;
       readonly limit: number;
-    };
+    }
+  /** Those of the keys that exist, in the given order. */
+  | { readonly type: 'get-many'; readonly keys: readonly string[] }
+  /** The first keys from `from` on, in the order of their bytes in UTF-8. The cost does not grow with the store. */
+  | { readonly type: 'range'; readonly from: string; readonly limit: number }
+  /** About `limit` changes behind a place, as a {@link KvChangesAnswer}. */
+  | { readonly type: 'changes'; readonly after?: KvPlace; readonly limit: number };
 
-/** The answer: the keys that were asked for, in the order of their UTF-16 code units. */
+/** The answer: the keys that were asked for, of a `list` in the order of their UTF-16 code units. */
 export type KvAnswer = readonly (readonly [key: string, item: KvItem])[];
+
+/** The answer to the query `changes`, which has no keys. */
+export interface KvChangesAnswer extends KvAnswer {
+  /** The changes that were asked for. */
+  readonly recent?: KvRecent;
+}
 
 const VERSION = 1;
 const BLOCK_ITEMS = 256;
@@ -42,28 +59,40 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
   /** Times at which keys expire, the next one first; entries of keys that were written again are skipped. */
   #expiring: { readonly atMs: number; readonly key: string }[] = [];
   readonly #feed = new KvFeed();
+  readonly #history = new KvHistory();
+  /** The keys in order, from the first query of a range on. */
+  #sorted: SortedSet<string> | undefined;
 
   /** Throws `MalformedBytesError` for bytes that are not a key-value write. */
   check(command: Uint8Array): void {
-    decodeKvCommand(command);
+    if (isKvTransaction(command)) decodeKvTransaction(command);
+    else decodeKvCommand(command);
   }
 
   apply(commands: readonly AppliedCommand[]): readonly KvResult[] {
-    return commands.map((command) => {
+    const results = commands.map((command) => {
       this.advance(command.timeMs);
-      return this.#write(command);
+      this.#history.reach(command.index, command.timeMs);
+      return isKvTransaction(command.data)
+        ? this.#transact(command)
+        : this.#write(decodeKvCommand(command.data), command);
     });
+    this.#history.notify();
+    return results;
   }
 
   advance(timeMs: number): void {
     let due = 0;
     for (; (this.#expiring[due]?.atMs ?? Number.POSITIVE_INFINITY) <= timeMs; due++) {
       const { atMs, key } = this.#expiring[due] as { atMs: number; key: string };
-      if (this.#items.get(key)?.expiresAtMs !== atMs) continue;
-      this.#items.delete(key);
-      this.#feed.publish({ type: 'delete', key });
+      const item = this.#items.get(key);
+      if (item?.expiresAtMs !== atMs) continue;
+      this.#remove(key);
+      this.#history.expired(key, item, atMs);
     }
-    if (due > 0) this.#expiring.splice(0, due);
+    if (due === 0) return;
+    this.#expiring.splice(0, due);
+    this.#history.notify();
   }
 
   nextTimeMs(): number | undefined {
@@ -75,6 +104,10 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
       const item = this.#items.get(query.key);
       return item === undefined ? [] : [[query.key, item]];
     }
+    if (query.type === 'get-many') return this.#itemsOf(query.keys);
+    if (query.type === 'range') return this.#itemsOf(this.#sortedKeys().from(query.from, query.limit));
+    if (query.type === 'changes')
+      return Object.assign([], { recent: this.#history.after(query.after, query.limit) });
     const { prefix, after, limit } = query;
     return [...this.#items]
       .filter(([key]) => key.startsWith(prefix) && (after === undefined || key > after))
@@ -117,6 +150,8 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
       for (const [key, item] of decodeKvItems(await reader.take(bytes))) items.set(key, item);
     }
     this.#items = items;
+    this.#sorted = undefined;
+    this.#history.clear();
     this.#expiring = [];
     for (const [key, { expiresAtMs }] of items) {
       if (expiresAtMs !== undefined) this.#expiring.push({ atMs: expiresAtMs, key });
@@ -125,13 +160,49 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
     this.#feed.publish({ type: 'reset' });
   }
 
-  #write({ data, index, timeMs }: AppliedCommand): KvResult {
-    const command = decodeKvCommand(data);
+  #itemsOf(keys: readonly string[]): KvAnswer {
+    return keys.flatMap((key) => {
+      const item = this.#items.get(key);
+      return item === undefined ? [] : [[key, item] as const];
+    });
+  }
+
+  #sortedKeys(): SortedSet<string> {
+    if (this.#sorted !== undefined) return this.#sorted;
+    const sorted = new SortedSet(compareUtf8);
+    for (const key of this.#items.keys()) sorted.add(key);
+    return (this.#sorted = sorted);
+  }
+
+  #remove(key: string): void {
+    this.#items.delete(key);
+    this.#sorted?.delete(key);
+    this.#feed.publish({ type: 'delete', key });
+  }
+
+  /** All conditions are about the state before the transaction. */
+  #transact(command: AppliedCommand): KvResult {
+    const steps = decodeKvTransaction(command.data);
+    const failed = steps.findIndex(
+      ({ key, ifVersion }) => ifVersion !== undefined && ifVersion !== (this.#items.get(key)?.version ?? 0),
+    );
+    if (failed !== -1) return { applied: false, version: failed };
+    for (const step of steps) {
+      if (step.type !== 'check')
+        this.#write({ ...step, ifVersion: this.#items.get(step.key)?.version ?? 0 }, command);
+    }
+    return { applied: true, version: command.index };
+  }
+
+  #write(command: KvCommand, { index, timeMs }: AppliedCommand): KvResult {
     const { key } = command;
     const version = this.#items.get(key)?.version ?? 0;
     if (command.ifVersion !== undefined && command.ifVersion !== version) return { applied: false, version };
     if (command.type === 'delete') {
-      if (this.#items.delete(key)) this.#feed.publish({ type: 'delete', key });
+      if (version !== 0) {
+        this.#remove(key);
+        this.#history.written(key, undefined);
+      }
       return { applied: true, version: 0 };
     }
     const { value, ttlMs } = command;
@@ -140,6 +211,8 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
         ? { value, version: index }
         : { value, version: index, expiresAtMs: later(timeMs, ttlMs) };
     this.#items.set(key, item);
+    if (version === 0) this.#sorted?.add(key);
+    this.#history.written(key, item);
     if (item.expiresAtMs !== undefined) this.#expire(item.expiresAtMs, key);
     this.#feed.publish({ type: 'put', key, item });
     return { applied: true, version: index };
