@@ -6,12 +6,11 @@ export const STORE_TIMEOUT_MS = 10_000;
 /** A compaction removes thousands of entries, and may take this many times as long as another call. */
 export const COMPACTION_FACTOR = 6;
 
+/** A store that can always `peek`. */
+export type BoundedStore = ReplicaStore & Required<Pick<ReplicaStore, 'peek'>>;
+
 /** The same store, whose calls reject with `DeadlineError` when it is silent. A write may still take effect then. */
-export function boundedStore(
-  store: ReplicaStore,
-  runtime: Runtime,
-  timeoutMs: number,
-): Required<ReplicaStore> {
+export function boundedStore(store: ReplicaStore, runtime: Runtime, timeoutMs: number): BoundedStore {
   // A store takes no signal, and making one for `withDeadline` costs more than a call to a store in memory.
   const within = <T>(what: string, call: () => Promise<T>, limitMs = timeoutMs): Promise<T> =>
     new Promise((resolve, reject) => {
@@ -35,7 +34,9 @@ export function boundedStore(
     return { notes, last: last?.seq ?? 0 };
   };
   const [reading, writing] = ['reading from the store', 'writing to the store'];
+  const keys = store.keys?.bind(store);
   return {
+    ...(keys && { keys: (range, limit) => within(reading, () => keys(range, limit)) }),
     load: () => within(reading, () => store.load()),
     peek: () => within(reading, peek),
     get: (key) => within(reading, () => store.get(key)),

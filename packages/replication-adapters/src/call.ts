@@ -10,7 +10,8 @@ import type { CallOptions, Codec } from './contract.js';
 import { ReplicationError } from './errors.js';
 import type { Membership } from './history/membership.js';
 
-const DEFAULT_TIMEOUT_MS = 5_000;
+/** The deadline of a call without `timeoutMs`. */
+export const DEFAULT_TIMEOUT_MS = 5_000;
 
 /** Runs a user's call once the store is trusted. Its deadline also ends when the node stops. */
 export async function limited<R>(

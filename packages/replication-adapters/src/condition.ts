@@ -23,6 +23,7 @@ export class Condition {
   }
 
   notifyAll(): void {
+    if (this.#waiting.size === 0) return;
     for (const wake of [...this.#waiting]) wake();
   }
 }

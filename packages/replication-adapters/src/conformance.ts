@@ -1,5 +1,8 @@
 import { strict as assert } from 'node:assert';
 import { type Entry, type ReplicaStore, StaleWriterError } from '@quorate/replication-adapters';
+import { rangeAfter, rangeOf } from './core/key-range.js';
+import { KeyIndex } from './data/key-index.js';
+import type { KeyRange } from './store.js';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface StoreConformanceRunner {
@@ -211,6 +214,42 @@ export function storeConformance(options: StoreConformanceOptions): void {
       same(await store.get('b'), entry(6, 'b', 'again'));
     });
 
+    it('keeps a hash of 64 characters, which may tell when a value expires', async () => {
+      const store = await setup();
+      const one = { ...entry(1, 'a', 'one'), hash: `${'Az09-_'.repeat(9)}~mf3k2a1b+` };
+      await store.append(head(1), 0, [one]);
+      same(await (await again(store)).get('a'), one);
+    });
+
+    it('lists the keys of a range once each, in the order of their bytes', async () => {
+      const store = await setup();
+      const keys = [' ', 'A', 'a', 'a ', 'a%', 'a/1', 'a/2', 'a_', 'b', 'é', '\uff5e', '😀', '😀!'];
+      const written = ['', ...[...keys].reverse(), 'a/1', 'a/1'].map((key, at) => entry(at + 1, key, 'one'));
+      await store.append(head(1), 0, written);
+      const list = keysOf(await again(store), written.length);
+      assert.deepEqual(await list(rangeOf(), 100), keys);
+      assert.deepEqual(await list(rangeOf('a'), 5), ['a', 'a ', 'a%', 'a/1', 'a/2']);
+      assert.deepEqual(await list(rangeAfter(rangeOf('a'), 'a'), 1), ['a ']);
+      assert.deepEqual(await list(rangeOf('a%'), 100), ['a%']);
+      assert.deepEqual(await list(rangeOf('', 'a/2', 'é'), 100), ['a/2', 'a_', 'b']);
+      assert.deepEqual(await list(rangeOf('😀'), 100), ['😀', '😀!']);
+      assert.deepEqual(await list(rangeOf('c'), 100), []);
+    });
+
+    it('lists a key again whose deletion was taken back, and none that is forgotten', async () => {
+      const store = await setup();
+      const entries = [
+        entry(1, 'a', 'one'),
+        entry(2, 'a', undefined),
+        entry(3, 'b', 'one'),
+        entry(4, 'c', 'one'),
+      ];
+      await store.append(head(1), 0, [...entries, entry(5, 'b', undefined), entry(6, 'd', 'one')]);
+      await store.truncate(head(1), 6, 4);
+      await store.compact(3, 3, NOTHING_DONE);
+      assert.deepEqual(await keysOf(store, 4)(rangeOf(), 100), ['b', 'c']);
+    });
+
     const { history } = options;
     if (history === undefined) return;
     for (const fault of ['emptied', 'set back', 'swapped'] as const) {
@@ -220,6 +259,18 @@ export function storeConformance(options: StoreConformanceOptions): void {
         checkHistory(fault, history, setup, again));
     }
   });
+}
+
+/** Lists keys as a node does: by the store's own function, or from an index over its log. */
+function keysOf(
+  store: ReplicaStore,
+  last: number,
+): (range: KeyRange, limit: number) => Promise<readonly string[]> {
+  const index = new KeyIndex(
+    (...call) => store.read(...call),
+    () => last,
+  );
+  return (range, limit) => store.keys?.(range, limit) ?? index.keys(range, limit);
 }
 
 async function checkHistory(

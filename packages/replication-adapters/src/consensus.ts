@@ -1,7 +1,9 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
-import { createKvClient, type KvClient, type KvItem } from '@quorate/replicated-log/kv';
+import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
+import { DEFAULT_TIMEOUT_MS } from './call.js';
+import { checkAck, ConsensusData, type NextStep } from './consensus-data.js';
 import type {
   CallOptions,
   Codec,
@@ -12,32 +14,26 @@ import type {
   WriteOptions,
   WriteResult,
 } from './contract.js';
-import { foreignToken, foreignVersion, splitToken, withOrigin } from './core/group-token.js';
+import { foreignVersion, splitToken, withOrigin } from './core/group-token.js';
+import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
+import { DataCalls } from './data/calls.js';
+import { expiryOfWrite, refuseContext } from './data/input.js';
+import { versionConflict } from './data/source.js';
 import { ReplicationError, type ReplicationErrorCode } from './errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
 import { LogMember } from './members/consensus.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from './members/contract.js';
 
-const DEFAULT_TIMEOUT_MS = 5_000;
-/**
- * A deletion is written as this single byte, so that it has its own version to wait for; a value begins with the other
- * byte. The deletion marker expires after an hour of the log's own time.
- */
-const DELETED = Uint8Array.of(0);
-const VALUE = Uint8Array.of(1);
-const TOMBSTONE_MS = 3_600_000;
-
 interface Settings<T> {
   readonly codec: Codec<T>;
   readonly originInTokens: boolean;
+  readonly transactions: boolean;
   readonly runtime: Runtime;
 }
 
-/** The options for the next step of a call: all steps share its time. */
-type NextStep = () => CallOptions;
-
 /** Keys and values over a replicated log: every write is one entry, in the same order on all nodes. */
-export class ConsensusReplica<T> implements Replicated<T> {
+export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
+  readonly #data: ConsensusData<T>;
   readonly #kv: KvClient;
   readonly #health: HealthTracker;
   readonly #member: LogMember;
@@ -47,16 +43,28 @@ export class ConsensusReplica<T> implements Replicated<T> {
     private readonly log: ConsensusOptions<T>['log'],
     private readonly settings: Settings<T>,
   ) {
+    super(settings.runtime, () => this.#data);
     this.#kv = createKvClient(log);
+    this.#data = new ConsensusData(log, {
+      ...settings,
+      kv: this.#kv,
+      call: (...call) => this.#call(...call),
+      indexOf: (...call) => this.#indexOf(...call),
+      expected: (...call) => this.#expected(...call),
+      put: (...call) => this.#put(...call),
+    });
     this.#health = new HealthTracker(settings.runtime);
     this.#member = new LogMember(log, settings.runtime);
   }
 
-  write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
-    return this.#put(key, Buffer.concat([VALUE, this.settings.codec.encode(value)]), undefined, options);
+  async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
+    const { codec, runtime } = this.settings;
+    const ttlMs = this.#data.ttlOf(expiryOfWrite(options, false, runtime));
+    return this.#put(key, encodeLogValue(codec.encode(value)), ttlMs, options);
   }
 
-  delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
+  async delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
+    expiryOfWrite(options, true, this.settings.runtime);
     return this.#put(key, DELETED, TOMBSTONE_MS, options);
   }
 
@@ -64,26 +72,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
     key: string,
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
-    const { level = 'eventual' } = options;
-    const { codec, originInTokens } = this.settings;
-    const { item, atLeast, origin } = await this.#call(key, options, async (step) => {
-      const atLeast = typeof level === 'object' ? await this.#indexOf(level.atLeast, foreignToken, step) : 0;
-      const plain = level === 'newest' ? 'linearizable' : 'stale';
-      const item = await this.#kv.get(key, {
-        ...step(),
-        level: typeof level === 'object' ? { atLeast } : plain,
-      });
-      const origin = originInTokens ? await readOrigin(this.log, { ...step(), level: 'stale' }) : undefined;
-      return { item, atLeast, origin };
-    });
-    const value = valueOf(item);
-    const version = item?.version ?? 0;
-    return {
-      value: value === undefined ? undefined : codec.decode(value),
-      version: value === undefined ? null : withOrigin(String(version), origin),
-      // The key may be older than the token, which must go on covering the other keys.
-      token: withOrigin(String(Math.max(version, atLeast)), origin),
-    };
+    return this.#data.read(identifierOption('key', key), options);
   }
 
   status(): MemberStatus {
@@ -122,14 +111,11 @@ export class ConsensusReplica<T> implements Replicated<T> {
     options: WriteOptions,
   ): Promise<WriteResult> {
     const { ack, ifVersion } = options;
-    if (ack !== undefined && ack !== 'sync') {
-      throw new ReplicationError(
-        'UNSUPPORTED',
-        `the mode consensus acknowledges when a majority has a write, never ${ack}`,
-      );
-    }
+    identifierOption('key', key);
+    checkAck(ack);
+    refuseContext(options, 'consensus');
     const { originInTokens, runtime } = this.settings;
-    return this.#call(key, options, async (step) => {
+    return this.#call(options, async (step) => {
       const origin = originInTokens ? await ensureOrigin(this.log, runtime, step) : undefined;
       const expected =
         ifVersion === undefined ? {} : { ifVersion: await this.#expected(key, ifVersion, step) };
@@ -138,7 +124,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
         ...expected,
         ...(ttlMs !== undefined && { ttlMs }),
       });
-      if (!applied) throw conflict(key);
+      if (!applied) throw versionConflict(key);
       const token = withOrigin(String(version), origin);
       return { token, version: token, degraded: false };
     });
@@ -148,7 +134,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
   async #expected(key: string, ifVersion: string | null, step: NextStep): Promise<number> {
     if (ifVersion !== null) return this.#indexOf(ifVersion, foreignVersion, step);
     const item = await this.#kv.get(key, step());
-    if (valueOf(item) !== undefined) throw conflict(key);
+    if (valueOf(item) !== undefined) throw versionConflict(key);
     return item?.version ?? 0;
   }
 
@@ -174,8 +160,7 @@ export class ConsensusReplica<T> implements Replicated<T> {
     return cause && new ReplicationError('STORE_DIVERGED', cause.message, { cause });
   }
 
-  async #call<R>(key: string, options: CallOptions, work: (step: NextStep) => Promise<R>): Promise<R> {
-    identifierOption('key', key);
+  async #call<R>(options: CallOptions, work: (step: NextStep) => Promise<R>): Promise<R> {
     if (this.#closed) throw new ReplicationError('CLOSED', 'this replica is closed');
     const lost = this.#lostLog();
     if (lost !== undefined) throw lost;
@@ -206,12 +191,4 @@ function indexOf(token: string): number {
     'INVALID_TOKEN',
     `${JSON.stringify(token)} is not a token of the mode consensus: expected a number`,
   );
-}
-
-function valueOf(item: KvItem | undefined): Uint8Array | undefined {
-  return item?.value[0] === VALUE[0] ? item?.value.subarray(1) : undefined;
-}
-
-function conflict(key: string): ReplicationError {
-  return new ReplicationError('VERSION_CONFLICT', `${JSON.stringify(key)} was written since; read it again`);
 }

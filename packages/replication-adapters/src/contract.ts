@@ -4,64 +4,18 @@ import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
 import type { Ack } from './core/messages.js';
 import type { Lag } from './core/progress.js';
+import type {
+  CallOptions,
+  ReadLevel,
+  ReadResult,
+  ReplicatedData,
+  WriteOptions,
+  WriteResult,
+} from './data-contract.js';
 import type { GroupMember, MemberStatus } from './members/contract.js';
 import type { ReplicaStore } from './store.js';
 
-export type { Ack, Lag };
-
-/** How fresh the answer of a read must be. */
-export type ReadLevel =
-  /** From this node's copy, as it is. */
-  | 'eventual'
-  /** The latest write that was acknowledged before the call, or a later one. */
-  | 'newest'
-  /** At least as new as the write or read that returned the token, so that users see their own writes. */
-  | { readonly atLeast: string };
-
-/** How long a call may take. */
-export interface CallOptions {
-  /**
-   * The call settles within this many milliseconds.
-   * @defaultValue 5_000
-   */
-  readonly timeoutMs?: number;
-  /** Cancels the wait. A write that is under way may still take effect. */
-  readonly signal?: AbortSignal;
-}
-
-/** Options of one write. */
-export interface WriteOptions extends CallOptions {
-  /**
-   * When this write is acknowledged.
-   * @defaultValue the group's `ack`
-   */
-  readonly ack?: Ack;
-  /**
-   * Writes only if the key still has this version, as a read returned it; `null`: only if it has no value. Otherwise
-   * rejects with `VERSION_CONFLICT`. Use it to change a value based on its old one.
-   */
-  readonly ifVersion?: string | null;
-}
-
-/** An acknowledged write. */
-export interface WriteResult {
-  /** Pass it to a read as `atLeast`, on any node of the group; it fits into a header, a cookie or a message. */
-  readonly token: string;
-  /** The version that the key has now. */
-  readonly version: string;
-  /** True for a semi-synchronous write that too few replicas have so far. A fail-over now would take it back. */
-  readonly degraded: boolean;
-}
-
-/** The answer of a read. */
-export interface ReadResult<T> {
-  /** Undefined if the key was never written or was deleted. */
-  readonly value: T | undefined;
-  /** Identifies this value, for `ifVersion`. `null` if there is none. */
-  readonly version: string | null;
-  /** Covers everything that this read saw. Pass it to the next read, and the user never sees an older state. */
-  readonly token: string;
-}
+export type { Ack, CallOptions, Lag, ReadLevel, ReadResult, WriteOptions, WriteResult };
 
 /** Turns values into bytes and back. `decode` must restore the value from the bytes of `encode`. */
 export interface Codec<T> {
@@ -70,7 +24,7 @@ export interface Codec<T> {
 }
 
 /** Keys and values that are replicated on several nodes. */
-export interface Replicated<T> extends AsyncDisposable, GroupMember {
+export interface Replicated<T> extends AsyncDisposable, GroupMember, ReplicatedData<T> {
   write(key: string, value: T, options?: WriteOptions): Promise<WriteResult>;
   /** Deletes a key, even if it has no value. */
   delete(key: string, options?: WriteOptions): Promise<WriteResult>;
@@ -106,6 +60,8 @@ export interface LostWrite<T> {
   readonly version: string;
   /** The wall clock of the primary that took it, in milliseconds since the Unix epoch. */
   readonly atMs: number;
+  /** When the value was to expire. Absent if it was not. */
+  readonly expiresAt?: Date;
 }
 
 /** The right to try to become the primary. A `Lease` of `@quorate/distributed-lock` is one. */
@@ -299,6 +255,8 @@ export interface MultiPrimaryOptions<T> extends WithoutPrimary<T> {
 export interface QuorumReadResult<T> extends ReadResult<T> {
   /** The values that were written concurrently. More than one means a conflict. */
   readonly siblings: readonly T[];
+  /** Pass it to the next write of this key, which then replaces only what this read saw. */
+  readonly context: string;
 }
 
 /** A key with several values that were written at the same time. */
@@ -386,6 +344,12 @@ export interface ConsensusOptions<T> {
    * @defaultValue false
    */
   readonly originInTokens?: boolean;
+  /**
+   * Allows `transact`. Turn it on once every member of the log runs a release that has this option: one that does not
+   * would stop at the first transaction.
+   * @defaultValue false
+   */
+  readonly transactions?: boolean;
   /** The source of time and randomness. @defaultValue the system's */
   readonly runtime?: Runtime;
 }

@@ -8,9 +8,9 @@ import { QuorateError } from '@quorate/runtime';
  * - `NOT_CONFIRMED`: too few nodes answered in time to know that a value is the newest
  * - `NOT_CAUGHT_UP`: this node did not reach the token in time; ask again, or another node
  * - `TOKEN_LOST`: a fail-over took back the write that returned the token, or it is of another group; go on without the token
- * - `INVALID_TOKEN`: this is not a token of this mode
+ * - `INVALID_TOKEN`: this is not a token of this mode, or it belongs to another scan, watch or key; pass it as it was returned
  * - `VERSION_CONFLICT`: another write changed the key first; read it again
- * - `TOO_LARGE`: the value is above `maxValueBytes`
+ * - `TOO_LARGE`: the value is above `maxValueBytes`, or a transaction does not fit into a message; split it
  * - `OVERLOADED`: more bytes wait to be acknowledged than `maxQueueBytes`; slow down
  * - `UNSUPPORTED`: the mode cannot promise this
  * - `STORE_DIVERGED`: the store's history is not that of the group; the message says what to do

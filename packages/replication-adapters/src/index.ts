@@ -29,6 +29,22 @@ export type {
   WriteOptions,
   WriteResult,
 } from './contract.js';
+export type {
+  ExpiryOptions,
+  Item,
+  ReadOptions,
+  ReplicatedData,
+  ScanOptions,
+  ScanPage,
+  TransactionOptions,
+  TransactionResult,
+  TransactionStep,
+  UpdateOptions,
+  Updater,
+  UpdateResult,
+  WatchEvent,
+  WatchOptions,
+} from './data-contract.js';
 export { ReplicationError, type ReplicationErrorCode, StaleWriterError } from './errors.js';
 export {
   type DegradedEvent,
@@ -48,4 +64,4 @@ export type {
 export { memoryStore } from './memory.js';
 export { type ModeGuarantees, modes } from './modes.js';
 export { replicate } from './replicate.js';
-export type { Entry, ReplicaStore, StoredHead, StoredLog } from './store.js';
+export type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from './store.js';

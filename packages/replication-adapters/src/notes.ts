@@ -21,6 +21,10 @@ export interface LogNotes {
   readonly completeAt: number;
   /** Only in the modes quorum and multi-primary: this node's later writes have numbers above this one. */
   readonly writesBefore?: number;
+  /** Whether the log has had a transaction or a value that expires, which earlier releases cannot read. */
+  readonly extended?: boolean;
+  /** Only without a primary: deletions up to this entry may be forgotten. */
+  readonly forgotten?: number;
   /** Only in a causal group. */
   readonly causal?: CausalNotes;
   /** The backup that is being restored into the store, until that is done. */
@@ -44,6 +48,8 @@ export interface CausalNotes {
 
 /** The version of the stored data. Earlier releases ignore the notes that they do not know. */
 export const FORMAT = 1;
+/** The version of a store that is `extended`, so that earlier releases refuse it. */
+export const EXTENDED_FORMAT = 2;
 /** The notes of an empty store. */
 export const NEW: LogNotes = { commit: 0, compacted: 0, reaped: 0, completeAt: 0 };
 
@@ -57,10 +63,10 @@ export function notesOf({ notes }: Pick<StoredHead, 'notes'>): LogNotes {
     throw corrupt('its notes are not JSON');
   }
   const { format = FORMAT, commit, compacted, reaped, completeAt } = parsed;
-  if (format !== FORMAT) {
+  if (format !== FORMAT && !(format === EXTENDED_FORMAT && parsed.extended === true)) {
     throw new ReplicationError(
       'STORE_TOO_NEW',
-      `the store has format ${String(format)}, and this version reads ${String(FORMAT)}: update @quorate/replication-adapters`,
+      `the store has format ${String(format)}, and this version reads up to ${String(EXTENDED_FORMAT)}: update @quorate/replication-adapters`,
     );
   }
   if (![commit, compacted, reaped, completeAt].every(Number.isSafeInteger))

@@ -1,13 +1,15 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
+import { type BoundedStore, boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
+import { Condition } from './condition.js';
+import { KeyIndex } from './data/key-index.js';
 import { type Lineage, mergeSweeps } from './core/lineage.js';
-import { chain, follows, START, type Position } from './core/position.js';
+import { type Attributes, chain, follows, hasAttributes, START, type Position } from './core/position.js';
 import { randomName } from './random-name.js';
 import { ReplicationError, StaleWriterError } from './errors.js';
 import { storeChanged, storeReplaced } from './history/complaints.js';
-import { corrupt, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
+import { corrupt, EXTENDED_FORMAT, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
 import { sharedCall } from './shared-call.js';
-import type { Entry, ReplicaStore, StoredHead, StoredLog } from './store.js';
+import type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from './store.js';
 
 /** How many of the last entries are checked when a node starts. */
 const CHECKED_ENTRIES = 10_000;
@@ -44,6 +46,10 @@ export class ReplicaLog {
   #wentBack = false;
   #ended: ReplicationError | undefined;
   readonly #changed = new AbortController();
+  /** Only for a store that cannot list its keys, from the first scan on. */
+  #index: KeyIndex | undefined;
+  /** Notified when entries were appended. */
+  readonly grown: Condition;
   /** Reads that end together share one check of the head. */
   readonly #verify = sharedCall(async () => {
     const confirmed = this.#confirmed;
@@ -52,13 +58,15 @@ export class ReplicaLog {
   });
 
   private constructor(
-    private readonly store: Required<ReplicaStore>,
+    private readonly store: BoundedStore,
     private readonly group: string,
     /** Names the time since the store was opened. */
     readonly life: string,
     head: StoredLog,
     first: Entry | undefined,
+    runtime: Runtime,
   ) {
+    this.grown = new Condition(runtime);
     this.#confirmed = this.#take(head);
     this.#attempted = this.#confirmed.count;
     this.#lineage = lineageOf(head, first, () => life);
@@ -73,7 +81,14 @@ export class ReplicaLog {
   ): Promise<ReplicaLog> {
     const store = boundedStore(unbounded, runtime, timeoutMs);
     const head = await store.load();
-    const log = new ReplicaLog(store, group, randomName(runtime), head, head.last && (await store.at(1)));
+    const log = new ReplicaLog(
+      store,
+      group,
+      randomName(runtime),
+      head,
+      head.last && (await store.at(1)),
+      runtime,
+    );
     if (log.#notes.restoring !== undefined) {
       throw new ReplicationError(
         'RESTORE_UNFINISHED',
@@ -196,6 +211,7 @@ export class ReplicaLog {
   /** Makes every later call fail. */
   close(reason: ReplicationError): void {
     this.#ended ??= reason;
+    this.grown.notifyAll();
   }
 
   /** Resolves when earlier writes are done and their outcome is known, even if they failed. */
@@ -218,7 +234,7 @@ export class ReplicaLog {
   /** Appends changes after the last entry. Returns the new entries. */
   extend(
     epoch: number,
-    changes: readonly Pick<Entry, 'atMs' | 'key' | 'value'>[],
+    changes: readonly (Pick<Entry, 'atMs' | 'key' | 'value'> & Attributes)[],
     notes: Partial<LogNotes> = {},
   ): Promise<readonly Entry[]> {
     return this.#inTurn(async () => {
@@ -247,7 +263,9 @@ export class ReplicaLog {
       this.#expect(epoch, last);
       this.#cuts.begun++;
       const changed = { ...this.#notes, ...notes };
-      await this.#attempt(() => this.store.truncate(this.#headOf(epoch, changed), last.seq, keep));
+      await this.#attempt(() => this.store.truncate(this.#headOf(epoch, changed), last.seq, keep)).finally(
+        () => (this.#index = undefined),
+      );
       this.#known = false;
       await this.#load();
     });
@@ -283,6 +301,28 @@ export class ReplicaLog {
     return this.#verified(() => this.store.read(after, maxBytes));
   }
 
+  /** As `ReplicaStore.keys`, for every store. */
+  keys(range: KeyRange, limit: number): Promise<readonly string[]> {
+    return this.#verified(() => this.store.keys?.(range, limit) ?? this.#keyIndex().keys(range, limit));
+  }
+
+  /** Prepares `keys`, which may take as long as reading the whole log. */
+  async indexKeys(): Promise<void> {
+    if (this.store.keys === undefined) await this.#keyIndex().catchUp();
+  }
+
+  /** Runs reads that must all see the same state. Writes wait meanwhile. */
+  betweenWrites<T>(read: () => Promise<T>): Promise<T> {
+    return this.#inTurn(read);
+  }
+
+  #keyIndex(): KeyIndex {
+    return (this.#index ??= new KeyIndex(
+      (...call) => this.read(...call),
+      () => this.#last.seq,
+    ));
+  }
+
   /** The last entry at or below `seq`. */
   at(seq: number): Promise<Entry | undefined> {
     return this.#verified(() => this.store.at(seq));
@@ -303,15 +343,19 @@ export class ReplicaLog {
     throw new StaleWriterError(epoch, seq, { epoch: this.#epoch, last: this.#last.seq });
   }
 
-  async #append(epoch: number, entries: readonly Entry[], notes: LogNotes): Promise<void> {
+  async #append(epoch: number, entries: readonly Entry[], given: LogNotes): Promise<void> {
+    const isExtended = this.#notes.extended === true || entries.some(hasAttributes);
+    const notes = isExtended ? { ...given, extended: true } : given;
     const head = this.#headOf(epoch, notes);
     const count = this.#attempted;
     if (entries[0]?.seq === 1) this.#root = entries[0].hash;
     await this.#attempt(() => this.store.append(head, this.#last.seq, entries));
     this.#epoch = epoch;
     this.#notes = notes;
+    this.#index?.appended(this.#last.seq, entries);
     this.#last = entries.at(-1) ?? this.#last;
     this.#confirmed = { notes: head.notes, count, last: this.#last };
+    if (entries.length > 0) this.grown.notifyAll();
   }
 
   async #attempt(write: () => Promise<void>): Promise<void> {
@@ -383,7 +427,8 @@ export class ReplicaLog {
 
   #headOf(epoch: number, notes: LogNotes): StoredHead {
     const stamp = { life: this.life, count: ++this.#attempted };
-    const all: LogNotes = { ...notes, format: FORMAT, group: this.group, lineage: this.#lineage, stamp };
+    const format = notes.extended === true ? EXTENDED_FORMAT : FORMAT;
+    const all: LogNotes = { ...notes, format, group: this.group, lineage: this.#lineage, stamp };
     return { epoch, notes: JSON.stringify(all), replaces: this.#confirmed.notes };
   }
 

@@ -90,11 +90,13 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
       log: true,
       codec: true,
       originInTokens: true,
+      transactions: true,
       runtime: true,
     });
     return new ConsensusReplica(options.log, {
       codec: options.codec ?? (json as Codec<T>),
       originInTokens: originInTokensOption(options),
+      transactions: booleanOption('transactions', options.transactions ?? false),
       runtime: options.runtime ?? systemRuntime,
     });
   }

@@ -31,6 +31,16 @@ select entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.key, encode(entry.
 from unnest($2::text[]) as wanted (key), lateral (
   select * from quorate_entry where name = $1 and key = wanted.key collate "C" order by seq desc limit 1
 ) as entry`,
+  'keys.postgres': `-- Parameters: name, the lowest key, the key before which to end (null: none), the most keys.
+-- One step in the index for each key, however many entries it has.
+with recursive found (key, number) as (
+  select (select min(key) from quorate_entry where name = $1 and key >= $2), 1
+  union all
+  select (select min(entry.key) from quorate_entry as entry where entry.name = $1 and entry.key > found.key), number + 1
+  from found
+  where found.key is not null and number < $4 and ($3::text is null or found.key < $3)
+)
+select key as entry_key from found where key is not null and ($3::text is null or key < $3) order by number`,
   'load.plain': `-- Parameters: name.
 select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms, entry.hash, entry.entry_key, entry.value
 from quorate_replica as head

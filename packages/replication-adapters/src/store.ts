@@ -9,12 +9,23 @@ export interface Entry {
    * ordering.
    */
   readonly atMs: number;
-  /** Covers this entry and the previous hash, so that logs that differ once differ from then on. */
+  /**
+   * Covers this entry and the previous hash, so that logs that differ once differ from then on. At most 64 characters of
+   * ASCII, which the store must return unchanged: it also tells when the value expires.
+   */
   readonly hash: string;
   /** The empty key marks the beginning of an epoch. */
   readonly key: string;
   /** Undefined for a deletion (a tombstone). */
   readonly value: Uint8Array | undefined;
+}
+
+/** Keys in the order of their bytes in UTF-8. */
+export interface KeyRange {
+  /** The lowest key. Never empty. */
+  readonly from: string;
+  /** Only keys below this one; undefined: there is no end. */
+  readonly before: string | undefined;
 }
 
 /** Data that a store keeps besides the entries, and replaces as a whole. */
@@ -62,6 +73,11 @@ export interface ReplicaStore {
   truncate(head: StoredHead, after: number, keep: number): Promise<void>;
   /** The newest entry of a key, a tombstone included. */
   get(key: string): Promise<Entry | undefined>;
+  /**
+   * The first `limit` keys of a range that have an entry, each once and in order. Keys whose newest entry is a tombstone
+   * may be left out. Without this function, a node reads the whole log at its first scan, and keeps all keys in memory.
+   */
+  keys?(range: KeyRange, limit: number): Promise<readonly string[]>;
   /** The last entry at or below `seq`. */
   at(seq: number): Promise<Entry | undefined>;
   /**

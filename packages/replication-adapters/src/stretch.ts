@@ -1,9 +1,10 @@
 import { ANSWER_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, type PullAnswer } from './core/messages.js';
+import { continues } from './core/position.js';
 import type { ReplicaLog } from './replica-log.js';
 import type { Entry } from './store.js';
 
 /**
- * Entries after `after` in a log, as many as fit into one message. If they are among the `recent` batches, the store is
+ * Entries after `after` in a log, as many as fit into one message, and never a part of a transaction. If they are among the `recent` batches, the store is
  * not asked: with two replicas, that saves two of the five calls to stores for each batch.
  */
 export async function stretchOf(
@@ -17,11 +18,22 @@ export async function stretchOf(
   const entries: Entry[] = [];
   let bytes = 0;
   const first = after < log.notes.compacted ? -1 : recent.findIndex(([entry]) => entry?.seq === after + 1);
-  for (const entry of first === -1 ? await log.read(after, most) : recent.slice(first).flat()) {
-    bytes += ENTRY_OVERHEAD_BYTES + Buffer.byteLength(entry.key) + (entry.value?.length ?? 0);
-    if (entry.seq > last || (bytes > most && entries.length > 0)) break;
-    entries.push(entry);
+  let page = first === -1 ? await log.read(after, most) : recent.slice(first).flat();
+  /** How many of the entries may be sent. Where the log is compacted, the receiver does not count as complete anyway. */
+  let whole = 0;
+  while (page.length > 0) {
+    const before = entries.length;
+    for (const entry of page) {
+      bytes += ENTRY_OVERHEAD_BYTES + Buffer.byteLength(entry.key) + (entry.value?.length ?? 0);
+      if (entry.seq > last || (bytes > most && whole > 0)) break;
+      entries.push(entry);
+      if (!continues(entry) || entry.seq < log.notes.compacted) whole = entries.length;
+    }
+    // A store may return fewer entries than fit.
+    const end = whole === 0 && entries.length > before ? entries.at(-1) : undefined;
+    page = end === undefined ? [] : await log.read(end.seq, most);
   }
+  entries.length = whole;
   // Read after the entries, so that any gap in them is noted by now.
   const { compacted, reaped } = log.notes;
   return { last, compacted, reaped, entries };

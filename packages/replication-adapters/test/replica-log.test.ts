@@ -28,7 +28,7 @@ describe.each(['primary', 'quorum', 'causal'] as const)('a node of the mode %s',
     ],
     [
       'of a later version',
-      () => storeOf(own, (text) => text.replace('"format":1', '"format":2')),
+      () => storeOf(own, (text) => text.replace('"format":1', '"format":3')),
       /STORE_TOO_NEW.*update/,
     ],
     ['with notes that are cut', () => storeOf(own, (text) => text.slice(0, 9)), /STORE_CORRUPT.*Empty it/],

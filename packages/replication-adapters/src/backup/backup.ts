@@ -2,7 +2,7 @@ import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorat
 import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { boundedStore } from '../bounded-store.js';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
-import { formatToken } from '../core/position.js';
+import { continues, formatToken } from '../core/position.js';
 import { notesOf } from '../notes.js';
 import { isLog, type NodeData, snapshotOf } from './consensus.js';
 import { listSeries, readChunk, readPoint, type Series } from './series.js';
@@ -133,6 +133,8 @@ async function copy(
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
     const notes = notesOf(head);
     if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
+    // A page of the store may end inside a transaction.
+    if (continues(copied) && after < (head.last?.seq ?? 0)) continue;
     const epoch = copied?.epoch ?? 0;
     const atMs = runtime.now();
     const point = {

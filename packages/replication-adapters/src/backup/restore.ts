@@ -5,11 +5,12 @@ import { boundedStore } from '../bounded-store.js';
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
 import { splitToken } from '../core/group-token.js';
-import { chain, formatToken, parseToken, type Position } from '../core/position.js';
+import { chain, continues, formatToken, hasAttributes, parseToken, type Position } from '../core/position.js';
+import { decodeVersions } from '../core/versions.js';
 import { randomName } from '../random-name.js';
-import { type LogNotes, notesOf } from '../notes.js';
+import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../notes.js';
 import type { BackupPoint } from './backup.js';
-import { fillLog, isLog, type NodeData, snapshotOf } from './consensus.js';
+import { fillLog, isLog, keyCountOf, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
 
@@ -83,7 +84,7 @@ async function restoreLog(
   checkMode(place, log);
   const scratch = memoryStore();
   await copy(storage, place, scratch, options);
-  await fillLog(log, scratch, nameOf(place), (seq) => {
+  await fillLog(log, scratch, nameOf(place), clockOf(options), (seq) => {
     onProgress?.({ seq, last: place.seq });
     options.signal?.throwIfAborted();
   });
@@ -177,7 +178,9 @@ async function verify(
       );
     after = page.at(-1)?.seq ?? place.seq;
   }
-  return { series: place.series.id, position, keys: keys.size };
+  let count = 0;
+  for (const key of keys) count += keyCountOf(await scratch.get(key));
+  return { series: place.series.id, position, keys: count };
 }
 
 interface Place {
@@ -220,15 +223,16 @@ async function find(storage: BackupStorage, to: string | Date | undefined): Prom
       if (wanted !== undefined && point.seq < wanted.seq) continue;
       if (to instanceof Date && point.atMs < to.getTime()) continue;
       let end: Pick<Entry, 'epoch' | 'seq'> = { epoch: 0, seq: 0 };
-      let later = false;
+      let [later, isInTransaction] = [false, false];
       for await (const { entries } of chunksTo(storage, series, point)) {
         for (const entry of entries) {
           later ||= to instanceof Date && entry.atMs > to.getTime();
-          if (!later && entry.seq <= (wanted?.seq ?? point.seq)) end = entry;
+          if (!later && entry.seq <= (wanted?.seq ?? point.seq))
+            [end, isInTransaction] = [entry, continues(entry)];
         }
       }
       const exact = (wanted ?? end).seq >= point.exactFrom || end.seq === point.seq;
-      if (exact && (wanted === undefined || wanted.epoch === end.epoch))
+      if (exact && !isInTransaction && (wanted === undefined || wanted.epoch === end.epoch))
         found = { series, point, seq: wanted?.seq ?? end.seq };
       // A backup lacks the writes that came while it stored its files. Only a later entry shows that it has all of a time.
       if (found !== undefined && (later || !(to instanceof Date))) break;
@@ -253,7 +257,7 @@ async function copy(
   const { signal, onProgress, runtime = systemRuntime } = options;
   const { series, point, seq } = place;
   let { last, epoch } = await store.load();
-  let namesDisk = false;
+  let [namesDisk, extended] = [false, false];
   let applied = VersionVector.empty;
   const append = async (entries: readonly Entry[], done: boolean): Promise<void> => {
     const end = entries.at(-1) ?? last;
@@ -265,6 +269,7 @@ async function copy(
       reaped: seq,
       completeAt: 0,
       lineage: { disk: randomName(runtime), began: 'restored', parent: point.origin ?? '' },
+      ...(extended && { extended, format: EXTENDED_FORMAT }),
       ...(point.causal && { causal }),
       ...(!done && { restoring: nameOf(place) }),
     };
@@ -277,12 +282,16 @@ async function copy(
   for await (const chunk of chunksTo(storage, series, point)) {
     signal?.throwIfAborted();
     const entries = chunk.entries.filter((entry) => entry.seq <= seq);
+    extended ||= entries.some(hasAttributes);
     for (const { key, value } of entries) {
       if (value === undefined) continue;
       if (key === '') namesDisk = true;
       else if (point.causal) {
-        const { at, counter } = decodeChange(value);
+        const { at, counter, expiresAtMs, expired } = decodeChange(value);
+        extended ||= (expiresAtMs ?? expired) !== undefined;
         if (counter > applied.get(at.node)) applied = applied.with(at.node, counter);
+      } else if (namesDisk) {
+        extended ||= decodeVersions(value).values.some(({ expiresAtMs }) => expiresAtMs !== undefined);
       }
     }
     const after = last?.seq ?? 0;

@@ -1,5 +1,6 @@
 import type { Dot, VersionVector } from '@quorate/logical-clocks';
 import { type CausalChange, dotOf } from '../core/causal.js';
+import { forgetting } from '../data/own-log.js';
 import { EPOCH } from '../disk.js';
 import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../notes.js';
@@ -101,7 +102,8 @@ export class Compaction {
         .filter(([key, dot]) => this.#deletions.get(key) === dot)
         .map(([key]) => key);
       const forgotten = keys.map((key) => ({ atMs: 0, key, value: undefined }));
-      if (keys.length > 0) await log.extend(EPOCH, forgotten, { causal: this.node.notes() });
+      if (keys.length > 0)
+        await log.extend(EPOCH, forgotten, { causal: this.node.notes(), ...(await forgetting(log, keys)) });
       for (const key of keys) this.#deletions.delete(key);
     });
     this.#announced = undefined;

@@ -1,6 +1,5 @@
 import {
   abortable,
-  type Deadline,
   DeadlineError,
   type Deferred,
   deferred,
@@ -9,11 +8,10 @@ import {
 } from '@quorate/runtime';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import { setMaxListeners } from 'node:events';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue } from '../call.js';
 import { Condition } from '../condition.js';
 import type {
   CallOptions,
-  Codec,
   ReadLevel,
   ReadResult,
   Replicated,
@@ -31,32 +29,26 @@ import {
   replaces,
 } from '../core/causal.js';
 import type { RosterView } from '../core/roster.js';
+import { ExpiryQueue } from '../data/expiry-queue.js';
+import { expiryOfWrite, refuseContext } from '../data/input.js';
+import { versionConflict } from '../data/source.js';
 import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
-import type { Writer } from '../history/membership.js';
+import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
-import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../notes.js';
 import { stretchOf } from '../stretch.js';
 import { Compaction } from './compaction.js';
+import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
+import type { CausalParts } from './parts.js';
 import { Refill } from './refill.js';
-import { formatApplied, parseApplied, parseToken } from './tokens.js';
-
-/** The parts of a node in a causal group. */
-export interface CausalParts<T> extends Life {
-  readonly report: FailureReporter;
-  readonly runtime: Runtime;
-  readonly codec: Codec<T>;
-  readonly maxValueBytes: number;
-  readonly keepEntries: number;
-}
+import { formatApplied, parseApplied } from './tokens.js';
 
 interface QueuedChange {
-  readonly key: string;
-  readonly value: Uint8Array | undefined;
-  readonly stored: Deferred<CausalChange>;
+  readonly own: OwnChange;
+  /** Undefined if its condition failed. */
+  readonly stored: Deferred<CausalChange | undefined>;
 }
 
 /** How long a node holds back its answer while it has nothing new. */
@@ -85,6 +77,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   readonly #alsoNew = new Set<string>();
   #stopFollowing: (() => Promise<void>) | undefined;
   #clock: HlcClock;
+  readonly #expiring = new ExpiryQueue((key) => expiryDelay(key, this.parts));
+  readonly data: CausalData<T>;
 
   private constructor(
     private readonly parts: CausalParts<T>,
@@ -101,6 +95,15 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       notes: () => this.#notes,
       inTurn: (work) => this.#inTurn(work),
     });
+    this.data = new CausalData(parts, {
+      stopped: this.#closing.signal,
+      expiring: this.#expiring,
+      writer: () => this.disk,
+      reach: (wanted, signal) => this.#until(signal, () => this.#isWhole() && this.#applied.descends(wanted)),
+      get: (key) => this.#get(key),
+      store: (...call) => this.#enqueue(...call),
+      tokenWith: (changes) => this.#tokenWith(changes),
+    });
   }
 
   static async open<T>(parts: CausalParts<T>): Promise<CausalNode<T>> {
@@ -112,10 +115,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
         if (key === '') continue;
         const change = value && decodeChange(value);
         if (change !== undefined) node.#observe(change);
-        node.#compaction.stored(key, change);
+        node.#stored(key, change);
       }
       after = page.at(-1)?.seq ?? log.last.seq;
     }
+    node.data.start();
     transport.respond('pull', ({ from, body, signal }) => node.#answer(from, body, signal));
     node.#stopFollowing = followMembers(parts, (member) => node.#follow(member));
     return node;
@@ -174,26 +178,12 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     key: string,
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
-    identifierOption('key', key);
-    const { level = 'eventual' } = options;
-    if (level === 'newest')
-      throw unsupported('knows no newest value; pass the token of the write as `atLeast`');
-    const wanted = level === 'eventual' ? VersionVector.empty : parseToken(level.atLeast);
-    const change = await this.#within(options, async ({ signal }) => {
-      await this.#until(signal, () => this.#isWhole() && this.#applied.descends(wanted));
-      return fromStore(this.#get(key), signal);
-    });
-    const { codec } = this.parts;
-    return {
-      value: change?.value && codec.decode(change.value),
-      version: change?.value === undefined ? null : formatHlc(change.at),
-      token: this.#tokenWith(change),
-    };
+    return this.data.read(identifierOption('key', key), options);
   }
 
   async stop(reason: ReplicationError): Promise<void> {
     this.#closing.abort(reason);
-    await this.#stopFollowing?.();
+    await Promise.all([this.#stopFollowing?.(), this.#expiring.stop()]);
     await this.#lastTurn;
   }
 
@@ -205,45 +195,54 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       throw unsupported('acknowledges when this node has a write, without `ack`');
     if (options.ifVersion !== undefined)
       throw unsupported('has no order of writes for `ifVersion`; use the mode primary');
-    const change = await this.#within(options, async ({ signal }) => {
-      await this.#until(signal, () => this.#notes.ready);
-      this.parts.membership.checkServing();
-      const stored = deferred<CausalChange>();
-      this.#queue.push({ key, value, stored });
-      void this.#inTurn(() => this.#store());
-      return abortable(stored.promise, signal).catch((error: unknown) => {
-        throw new ReplicationError(
-          'UNKNOWN_OUTCOME',
-          `the store did not say whether it has ${JSON.stringify(key)}`,
-          {
-            cause: error,
-          },
-        );
-      });
+    refuseContext(options, 'causal');
+    return this.data.write(
+      key,
+      value,
+      expiryOfWrite(options, value === undefined, this.parts.runtime),
+      options,
+    );
+  }
+
+  async #enqueue(own: OwnChange, signal: AbortSignal): Promise<WriteResult> {
+    await this.#until(signal, () => this.#notes.ready);
+    this.parts.membership.checkServing();
+    const stored = deferred<CausalChange | undefined>();
+    this.#queue.push({ own, stored });
+    void this.#inTurn(() => this.#store());
+    const change = await abortable(stored.promise, signal).catch((cause: unknown) => {
+      const what = `the store did not say whether it has ${JSON.stringify(own.key)}`;
+      throw new ReplicationError('UNKNOWN_OUTCOME', what, { cause });
     });
-    return { token: this.#tokenWith(change), version: formatHlc(change.at), degraded: false };
+    if (change === undefined) throw versionConflict(own.key);
+    return { token: this.#tokenWith([change]), version: formatHlc(change.at), degraded: false };
   }
 
   /** Stores all queued changes in one step. */
   async #store(): Promise<void> {
     const batch = this.#queue.splice(0);
     if (batch.length === 0) return;
-    let counter = this.#highestOf(this.disk);
-    const changes = batch.map(({ key, value }) => ({
-      key,
-      change: { at: this.#clock.now(), counter: ++counter, value },
-    }));
-    this.#highest.set(this.disk, counter);
     try {
+      const refused = await this.data.conflictsAmong(batch.map(({ own }) => own));
+      let counter = this.#highestOf(this.disk);
+      const changes = batch.flatMap(({ own, stored }) => {
+        const { key, value, expiresAtMs, expired } = own;
+        if (!refused.has(own))
+          return {
+            key,
+            stored,
+            change: { at: this.#clock.now(), counter: ++counter, value, expiresAtMs, expired },
+          };
+        stored.resolve(undefined);
+        return [];
+      });
+      if (changes.length === 0) return;
+      this.#highest.set(this.disk, counter);
       await this.#extend(changes, this.#applied.with(this.disk, counter));
+      for (const { stored, change } of changes) stored.resolve(change);
     } catch (error) {
       for (const { stored } of batch) stored.reject(error);
-      return;
     }
-    batch.forEach(({ stored }, at) => {
-      const one = changes[at];
-      if (one !== undefined) stored.resolve(one.change);
-    });
   }
 
   async #extend(
@@ -262,11 +261,12 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       entries.length > 0 || causal.ready !== this.#notes.ready || causal.gap !== this.#notes.gap;
     const isNews = mustStore || causal.applied !== this.#notes.applied;
     if (mustStore) {
-      await this.parts.log.extend(EPOCH, entries, { causal });
+      const extended = changes.some(({ change }) => (change.expiresAtMs ?? change.expired) !== undefined);
+      await this.parts.log.extend(EPOCH, entries, { causal, ...(extended && { extended }) });
     }
     this.#notes = causal;
     this.#applied = applied;
-    for (const { key, change } of changes) this.#compaction.stored(key, change);
+    for (const { key, change } of changes) this.#stored(key, change);
     // An empty answer must not end the members' waits for news, or idle nodes would poll each other without a pause.
     if (isNews) this.#changed.notifyAll();
   }
@@ -388,6 +388,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   // Shared helpers.
 
+  #stored(key: string, change: CausalChange | undefined): void {
+    this.#compaction.stored(key, change);
+    this.#expiring.set(key, change?.expiresAtMs);
+  }
+
   #observe({ at, counter }: CausalChange): void {
     this.#clock.observe(at);
     this.#highest.set(at.node, Math.max(counter, this.#highestOf(at.node)));
@@ -418,11 +423,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   /** Covers everything that this node has applied. A change may be in the store before that is noted. */
-  #tokenWith(change: CausalChange | undefined): string {
-    const seen =
-      change === undefined
-        ? this.#applied
-        : this.#applied.merge(VersionVector.from([[change.at.node, change.counter]]));
+  #tokenWith(changes: readonly (CausalChange | undefined)[]): string {
+    let seen = this.#applied;
+    for (const change of changes)
+      if (change !== undefined && !seen.covers(dotOf(change)))
+        seen = seen.with(change.at.node, change.counter);
     return formatApplied(seen);
   }
 
@@ -441,17 +446,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#lastTurn = turn.catch(() => undefined);
     return turn;
   }
-
-  #within<R>(options: CallOptions, work: (limit: Deadline) => Promise<R>): Promise<R> {
-    return limited(this.parts, this.#closing.signal, options, work);
-  }
 }
 
 /** A member with a wrong clock must not hold up the others: its times are accepted however far ahead they are. */
 function clockOf(disk: string, runtime: Runtime): HlcClock {
   return createHlc({ node: disk, runtime, maxDriftMs: Number.MAX_SAFE_INTEGER });
-}
-
-function unsupported(what: string): ReplicationError {
-  return new ReplicationError('UNSUPPORTED', `a causal group ${what}`);
 }

@@ -20,12 +20,19 @@ export interface CausalChange {
   readonly counter: number;
   /** Undefined for a deletion. */
   readonly value: Uint8Array | undefined;
+  /** When the value expires, in milliseconds since the Unix epoch. */
+  readonly expiresAtMs?: number | undefined;
+  /** In a deletion: the time of the write that has expired. It replaces that write, but none that wins against it. */
+  readonly expired?: Hlc | undefined;
 }
 
 export const dotOf = ({ at, counter }: CausalChange): Dot => ({ node: at.node, counter });
 
-export function encodeChange({ at, counter, value }: CausalChange): Uint8Array {
+export function encodeChange({ at, counter, value, expiresAtMs, expired }: CausalChange): Uint8Array {
   const to = new ByteWriter((value?.length ?? 0) + 64).bytes(encodeHlc(at)).varint(counter);
+  if (expired !== undefined) return to.u8(3).bytes(encodeHlc(expired)).finish();
+  if (value !== undefined && expiresAtMs !== undefined)
+    return to.u8(2).varint(expiresAtMs).raw(value).finish();
   return (value === undefined ? to.u8(0) : to.u8(1).raw(value)).finish();
 }
 
@@ -33,14 +40,20 @@ export function encodeChange({ at, counter, value }: CausalChange): Uint8Array {
 export function decodeChange(bytes: Uint8Array): CausalChange {
   const from = new ByteReader(bytes);
   const [at, counter, kind] = [decodeHlc(from.bytes()), from.varint(), from.u8()];
-  if (counter === 0 || kind > 1 || (kind === 0 && from.remaining > 0))
+  if (counter === 0 || kind > 3 || (kind === 0 && from.remaining > 0))
     from.fail('no change of a causal group');
+  if (kind === 3) return { at, counter, value: undefined, expired: decodeHlc(from.bytes()) };
+  if (kind === 2) return { at, counter, expiresAtMs: from.varint(), value: from.raw(from.remaining).slice() };
   return { at, counter, value: kind === 0 ? undefined : from.raw(from.remaining).slice() };
 }
 
 /** Whether a change that a node has not applied yet replaces its newest one of the key. */
 export function replaces(change: CausalChange, current: CausalChange | undefined): boolean {
-  return current === undefined || compareHlc(change.at, current.at) > 0;
+  if (current === undefined) return true;
+  return (
+    (compareHlc(change.expired ?? change.at, current.expired ?? current.at) ||
+      compareHlc(change.at, current.at)) > 0
+  );
 }
 
 /** A node asks for the changes behind a place in another node's log. */

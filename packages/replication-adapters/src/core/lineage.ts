@@ -43,12 +43,17 @@ export interface Lineage {
    */
   readonly announced?: Sweeps | undefined;
   readonly swept?: Sweeps | undefined;
+  /** Every member has shown that it reads this {@link LEVEL}. */
+  readonly level?: number | undefined;
   /** The members, once they have changed at run time, and the highest ballot that was promised for a change. */
   readonly roster?: Roster | undefined;
   readonly promised?: Ballot | undefined;
   /** The node was removed from its group, so the store gets no more writes. */
   readonly removed?: boolean | undefined;
 }
+
+/** The records and messages that this release reads. 2 adds expiry, transactions, lists of keys and updates. */
+export const LEVEL = 2;
 
 /** A node's introduction of itself. */
 export interface Card {
@@ -64,6 +69,8 @@ export interface Card {
   readonly doubted: boolean;
   /** Its log is whole as far as it goes, but shorter than it was. */
   readonly setBack: boolean;
+  /** The {@link LEVEL} of the node's release; absent for 1. */
+  readonly reads?: number;
   /** A sweep that the node announces. */
   readonly sweep?: number | undefined;
   /** The step of a change of members whose work the node has finished. */
@@ -114,6 +121,12 @@ export function adoption(own: Lineage, { origin, announced, swept }: Lineage): P
   const isLate = own.began === 'empty' && origin?.founders.includes(own.disk) === false;
   // A late store has no key from before the sweeps, but may replace one that had acknowledged writes.
   return isLate ? { origin, announced, swept, behind: true } : { origin };
+}
+
+/** Whether the members read this release's level: all their cards say so, or a peer of the group has seen them say so. */
+export function hasLevel(peer: Card, members: readonly (Card | undefined)[]): boolean {
+  const isVouched = members.includes(peer) && (peer.lineage.level ?? 1) >= LEVEL;
+  return isVouched || members.every((card) => (card?.reads ?? 1) >= LEVEL);
 }
 
 /** The number of a member's last sweep. */

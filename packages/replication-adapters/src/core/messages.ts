@@ -146,7 +146,7 @@ export const pullAnswer = {
     }),
 };
 
-const ACKS = ['async', 'semi-sync', 'sync'] as const;
+export const ACKS = ['async', 'semi-sync', 'sync'] as const;
 
 /** When a write is acknowledged. */
 export type Ack = (typeof ACKS)[number];

@@ -19,24 +19,65 @@ export function comparePositions(a: Position, b: Position): number {
 
 const HASH_CHARACTERS = 22;
 
+/**
+ * Facts about an entry of a primary for which stores have no field. They follow the digest in its `hash`, so every store,
+ * message and backup carries them with the value.
+ */
+export interface Attributes {
+  /** When the value expires, in milliseconds since the Unix epoch. In a deletion: the expiry that caused it. */
+  readonly expiresAtMs?: number | undefined;
+  /** Whether the next entry belongs to the same transaction. */
+  readonly continues?: boolean;
+}
+
+const [EXPIRES, CONTINUES] = ['~', '+'];
+
+export const hasAttributes = ({ hash }: Entry): boolean => hash.length > HASH_CHARACTERS;
+
+/** Whether an entry is not the last one of its transaction. */
+export const continues = (entry: Entry | undefined): boolean => entry?.hash.endsWith(CONTINUES) === true;
+
+function timeIn({ hash }: Entry): number | undefined {
+  return hash[HASH_CHARACTERS] === EXPIRES ? Number.parseInt(hash.slice(HASH_CHARACTERS + 1), 36) : undefined;
+}
+
+/** When the value of an entry expires, if it has one and that does. */
+export const expiryOf = (entry: Entry | undefined): number | undefined => entry?.value && timeIn(entry);
+
+/** Whether an entry deletes a value that has expired. */
+export const isExpiry = (entry: Entry): boolean => entry.value === undefined && timeIn(entry) !== undefined;
+
 /** The entry that follows `previous`, with its place and its hash. */
 export function chain(
   previous: { readonly seq: number; readonly hash: string },
-  change: Pick<Entry, 'epoch' | 'atMs' | 'key' | 'value'>,
+  change: Pick<Entry, 'epoch' | 'atMs' | 'key' | 'value'> & Attributes,
 ): Entry {
-  const { epoch, atMs, key, value } = change;
+  const { epoch, atMs, key, value, expiresAtMs } = change;
+  const attributes =
+    (expiresAtMs === undefined ? '' : EXPIRES + expiresAtMs.toString(36)) +
+    (change.continues === true ? CONTINUES : '');
   const seq = previous.seq + 1;
   // Keys have no control characters, so no two changes produce the same text.
   const hash = createHash('sha256').update(
-    `${previous.hash}\n${String(epoch)}\n${String(seq)}\n${String(atMs)}\n${value === undefined ? '-' : '+'}${key}\n`,
+    `${previous.hash}\n${String(epoch)}\n${String(seq)}\n${String(atMs)}${attributes}\n${value === undefined ? '-' : '+'}${key}\n`,
   );
   if (value !== undefined) hash.update(value);
-  return { seq, epoch, atMs, hash: hash.digest('base64url').slice(0, HASH_CHARACTERS), key, value };
+  return {
+    seq,
+    epoch,
+    atMs,
+    hash: hash.digest('base64url').slice(0, HASH_CHARACTERS) + attributes,
+    key,
+    value,
+  };
 }
 
 /** Whether `entry` is what {@link chain} produces for its content after `previous`. */
 export function follows(previous: { readonly seq: number; readonly hash: string }, entry: Entry): boolean {
-  return entry.seq === previous.seq + 1 && chain(previous, entry).hash === entry.hash;
+  const change = hasAttributes(entry)
+    ? { ...entry, expiresAtMs: timeIn(entry), continues: continues(entry) }
+    : entry;
+  return entry.seq === previous.seq + 1 && chain(previous, change).hash === entry.hash;
 }
 
 /** A position as text for a header, a cookie or a message, such as `7.1042`. */

@@ -1,5 +1,5 @@
 /** The versions of a key when several nodes accept writes: those that no later write has replaced. */
-import { DottedVersionVectorSet, MAX_HLC_LOGICAL, MAX_HLC_WALL, type Sibling } from '@quorate/logical-clocks';
+import { DottedVersionVectorSet, MAX_HLC_LOGICAL, MAX_HLC_WALL } from '@quorate/logical-clocks';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 
 /** A time of a hybrid logical clock: above that of every write that its node had seen, whatever the wall clocks say. */
@@ -21,14 +21,18 @@ export interface Version extends WriteTime {
   readonly value: Uint8Array | undefined;
   /** Whether the value is a counter, a set or a map, which merges by itself; see merging.ts. */
   readonly merging?: boolean;
+  /** When a plain value expires, in milliseconds since the Unix epoch. */
+  readonly expiresAtMs?: number;
 }
 
 export type Versions = DottedVersionVectorSet<Version>;
 
 export const NO_VERSIONS: Versions = DottedVersionVectorSet.empty<Version>();
 
-export function encodeVersion({ atMs, logical, value, merging }: Version): Uint8Array {
+export function encodeVersion({ atMs, logical, value, merging, expiresAtMs }: Version): Uint8Array {
   const to = new ByteWriter((value?.length ?? 0) + 16).varint(atMs).varint(logical);
+  if (value !== undefined && expiresAtMs !== undefined)
+    return to.u8(3).varint(expiresAtMs).raw(value).finish();
   return (value === undefined ? to.u8(0) : to.u8(merging === true ? 2 : 1).raw(value)).finish();
 }
 
@@ -38,8 +42,9 @@ export function decodeVersion(bytes: Uint8Array): Version {
   const [atMs, logical] = [from.varint(), from.varint()];
   if (atMs > MAX_AT_MS || logical > MAX_HLC_LOGICAL) from.fail('an impossible time');
   const kind = from.u8();
-  if (kind > 2 || (kind === 0 && from.remaining > 0)) from.fail('neither a value nor a deletion');
+  if (kind > 3 || (kind === 0 && from.remaining > 0)) from.fail('neither a value nor a deletion');
   if (kind === 0) return { atMs, logical, value: undefined };
+  if (kind === 3) return { atMs, logical, expiresAtMs: from.varint(), value: from.raw(from.remaining) };
   return { atMs, logical, value: from.raw(from.remaining), ...(kind === 2 && { merging: true }) };
 }
 
@@ -73,10 +78,9 @@ export function isConflict({ values }: Versions): boolean {
 }
 
 /** The winner among concurrent versions: the latest one and, among equal times, the one of the greatest node. */
-export function latest(versions: Versions): Version | undefined {
-  let last: Sibling<Version> | undefined;
+export function latest({ values }: Pick<Versions, 'values'>): Version | undefined {
+  let last: Version | undefined;
   // Siblings are sorted by node, so every node makes the same choice among equal times.
-  for (const one of versions.siblings)
-    if (last === undefined || compareTimes(one.value, last.value) >= 0) last = one;
-  return last?.value;
+  for (const one of values) if (last === undefined || compareTimes(one, last) >= 0) last = one;
+  return last;
 }

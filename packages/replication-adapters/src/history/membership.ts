@@ -13,8 +13,10 @@ import {
   decodeCard,
   encodeCard,
   foundOrigin,
+  hasLevel,
   isBeyond,
   isOutdated,
+  LEVEL,
   mergeSweeps,
   type Relation,
   relationOf,
@@ -36,15 +38,7 @@ import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
 import type { ReplicaLog } from '../replica-log.js';
 import { foreignStore, outdatedStore, strangerAmongMembers, storeWentBack } from './complaints.js';
-
-/** A node that numbers its own writes. */
-export interface Writer {
-  readonly name: string;
-  /** How far this node has seen a writer, which runs on `member`. */
-  traceOf(member: string, name: string): Omit<Trace, 'count'>;
-  /** Goes on under a new name, whose numbers nobody has seen. */
-  rename(): Promise<void>;
-}
+import type { Writer } from './writer.js';
 
 /** The parts of a {@link Membership}. */
 export interface MembershipParts {
@@ -367,6 +361,8 @@ export class Membership {
     const { log, report } = this.parts;
     const wasStranger = this.#relation(peer) === 'stranger';
     this.#remember(peer, card);
+    const cards = this.#others.map((id) => this.cardOf(id));
+    if (hasLevel(card, cards)) log.amendLater({ level: LEVEL });
     const writes: Promise<void>[] = [];
     const hadOrigin = log.lineage.origin !== undefined;
     if (!hadOrigin && this.#relation(peer) === 'pending') writes.push(this.#join(peer, card));
@@ -493,6 +489,7 @@ export class Membership {
       life,
       count,
       writer: this.#found.writer,
+      reads: LEVEL,
       doubted:
         this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
       setBack: lineage.behind === true && log.isWhole,

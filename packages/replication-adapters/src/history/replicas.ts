@@ -18,13 +18,19 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
+import type { ReplicatedData } from '../data-contract.js';
+import { DataCalls } from '../data/calls.js';
+import type { DataSource } from '../data/source.js';
 import type { ChangeMembersOptions, GroupMember, MemberChange, MemberStatus } from '../members/contract.js';
 import type { SupervisedNode, Supervisor } from './supervisor.js';
 
 /** The node behind an interface of users. */
-export type NodeOf<R> = Omit<R, 'close' | 'health' | keyof GroupMember | typeof Symbol.asyncDispose> &
+export type NodeOf<R> = Omit<
+  R,
+  'close' | 'health' | keyof GroupMember | keyof ReplicatedData<unknown> | typeof Symbol.asyncDispose
+> &
   SupervisedNode &
-  OwnStatus<R>;
+  OwnStatus<R> & { readonly data: R extends ReplicatedData<infer T> ? DataSource<T> : never };
 
 /** The part of `status()` that only the node of a mode knows. */
 type OwnStatus<R> = R extends { status(): infer S extends PrimaryStatus | QuorumStatus }
@@ -32,8 +38,10 @@ type OwnStatus<R> = R extends { status(): infer S extends PrimaryStatus | Quorum
   : unknown;
 
 /** The calls of every mode. */
-export class Replica<T, N extends NodeOf<Replicated<T>>> {
-  constructor(protected readonly supervisor: Supervisor<N>) {}
+export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
+  constructor(protected readonly supervisor: Supervisor<N>) {
+    super(supervisor.runtime, () => supervisor.node.data);
+  }
 
   async write(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
     return this.supervisor.node.write(key, value, options);

@@ -32,7 +32,8 @@ import { notAMember } from '../members/request.js';
 import { ReplicaLog } from '../replica-log.js';
 import type { ReplicaStore } from '../store.js';
 import { onlyStoreLost } from './complaints.js';
-import { Membership, type Writer } from './membership.js';
+import { Membership } from './membership.js';
+import type { Writer } from './writer.js';
 import { type Peers, peersOf } from './peers.js';
 
 /** The resources of a node while its store stays open. */
@@ -114,6 +115,10 @@ export class Supervisor<N extends SupervisedNode> {
   get node(): N {
     if (this.#refusal !== undefined) throw this.#refusal;
     return this.running.node;
+  }
+
+  get runtime(): Runtime {
+    return this.#runtime;
   }
 
   /** The node that ran last. */

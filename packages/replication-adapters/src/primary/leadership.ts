@@ -1,19 +1,22 @@
 import { DeadlineEntry, Deadlines } from '@quorate/runtime/internal';
 import { Condition } from '../condition.js';
 import {
+  type Ack,
   announcement,
   type Change,
   type ChangeResult,
-  ENTRY_OVERHEAD_BYTES,
   type Found,
   type PullAnswer,
   type PullRequest,
 } from '../core/messages.js';
 import { type Lag, Progress } from '../core/progress.js';
+import { sizeOf, type Step, type Transaction } from '../core/transactions.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
+import { changesOf, stepsOf, withoutConflicts } from './batch.js';
 import { confirmPrimary } from './confirmation.js';
+import { PrimaryExpiry } from './expiry.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../replica-log.js';
 import { sharedCall } from '../shared-call.js';
@@ -22,9 +25,12 @@ import { stretchOf } from '../stretch.js';
 /** The most bytes that are stored in one step. */
 const BATCH_BYTES = 1024 * 1024;
 const RECENT_BATCHES = 4;
+/** How soon a replica learns of a commit if no write follows, in milliseconds. Its watches and scans wait for that. */
+const COMMIT_NEWS_MS = 5;
 
 interface QueuedWrite {
-  readonly change: Change;
+  readonly steps: readonly Step[];
+  readonly ack: Ack;
   readonly bytes: number;
   readonly resolve: (result: ChangeResult) => void;
   readonly reject: (error: unknown) => void;
@@ -64,6 +70,9 @@ export class Leadership {
   readonly #moved: Condition;
   readonly #progress: Progress;
   readonly #pause: Condition;
+  readonly #expiry: PrimaryExpiry;
+  /** The commit in the last answer to each replica. */
+  readonly #told = new Map<string, number>();
   readonly #stopped = new AbortController();
   /**
    * Set while semi-synchronous writes do not wait for replicas: one of these writes. If it is copied in time, the
@@ -85,6 +94,7 @@ export class Leadership {
     this.#pause = new Condition(group.runtime);
     this.#progress = new Progress(group, begin, log.notes.commit, nowMs);
     this.#progress.advance(log.last.seq);
+    this.#expiry = new PrimaryExpiry(group, log, (transaction) => this.write(transaction));
   }
 
   /** Marks the epoch in the log: from then on this node leads, unless the store has promised a later epoch. */
@@ -101,6 +111,11 @@ export class Leadership {
   /** No fail-over takes back entries up to here. */
   get commit(): number {
     return this.#progress.commit;
+  }
+
+  /** Resolves when the log or its commit has moved, or after `timeoutMs`. */
+  moved(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    return this.#moved.wait(timeoutMs, signal);
   }
 
   get degraded(): boolean {
@@ -145,14 +160,16 @@ export class Leadership {
     const gone = new ReplicationError('NO_PRIMARY', `${this.group.self} is no longer the primary: ${reason}`);
     this.#stopped.abort(gone);
     this.#deadlines.clear();
+    this.#expiry.stop();
     for (const { write } of this.#uncopied.splice(0)) write.reject(unknown);
     for (const { reject } of this.#queue.splice(0)) reject(gone);
     this.#moved.notifyAll();
   }
 
   /** Stores a change, and settles with the acknowledgement that it asked for. */
-  write(change: Change): Promise<ChangeResult> {
-    const bytes = ENTRY_OVERHEAD_BYTES + change.key.length + (change.value?.length ?? 0);
+  write(change: Change | Transaction): Promise<ChangeResult> {
+    const steps = stepsOf(change);
+    const bytes = sizeOf(steps);
     return new Promise((resolve, reject) => {
       this.stopped.throwIfAborted();
       const { maxQueueBytes, self } = this.group;
@@ -170,7 +187,7 @@ export class Leadership {
           this.#waitingBytes -= bytes;
           settle(value);
         };
-      this.#queue.push({ change, bytes, resolve: settled(resolve), reject: settled(reject) });
+      this.#queue.push({ steps, ack: change.ack, bytes, resolve: settled(resolve), reject: settled(reject) });
       if (!this.#storing) void this.#storeAll();
     });
   }
@@ -208,52 +225,22 @@ export class Leadership {
   }
 
   async #store(batch: readonly QueuedWrite[]): Promise<void> {
-    const writes = await this.#withoutConflicts(batch);
+    const writes = await withoutConflicts(this.log, batch);
     if (writes.length === 0) return;
-    const atMs = this.group.runtime.now();
-    // The values are copied, because they are kept after their writers have an answer.
-    const changes = writes.map(({ change: { key, value } }) => ({
-      atMs,
-      key,
-      value: value && Buffer.from(value),
-    }));
+    const { changes, ends } = changesOf(writes, this.group.runtime.now());
     const entries = await this.log.extend(this.epoch, changes, { commit: this.#progress.commit });
+    this.#expiry.stored(entries);
     if (this.#recent.push(entries) > RECENT_BATCHES) this.#recent.shift();
     if (this.#progress.advance(this.log.last.seq)) this.#copied();
     writes.forEach((write, at) => {
-      const entry = entries[at];
+      const entry = entries[ends[at] ?? -1];
       if (entry !== undefined) this.#stored(entry, write);
     });
     this.#moved.notifyAll();
   }
 
-  /** Refuses writes whose key does not have the version that they expect, counting earlier writes of the same batch. */
-  async #withoutConflicts(batch: readonly QueuedWrite[]): Promise<readonly QueuedWrite[]> {
-    const accepted: QueuedWrite[] = [];
-    const written = new Set<string>();
-    for (const write of batch) {
-      const { key, ifVersion } = write.change;
-      if (ifVersion !== undefined) {
-        const entry = written.has(key) ? undefined : await this.log.get(key);
-        const same = ifVersion === null ? entry?.value === undefined : entry?.seq === ifVersion.seq;
-        if (written.has(key) || !same || (ifVersion !== null && entry?.epoch !== ifVersion.epoch)) {
-          write.reject(
-            new ReplicationError(
-              'VERSION_CONFLICT',
-              `${JSON.stringify(key)} was written since; read it again`,
-            ),
-          );
-          continue;
-        }
-      }
-      written.add(key);
-      accepted.push(write);
-    }
-    return accepted;
-  }
-
   #stored(entry: Entry, write: QueuedWrite): void {
-    const { ack } = write.change;
+    const { ack } = write;
     const nowMs = this.group.runtime.monotonic();
     if (this.stopped.aborted) {
       write.reject(new ReplicationError('UNKNOWN_OUTCOME', 'another node became the primary meanwhile'));
@@ -275,7 +262,7 @@ export class Leadership {
     this.#probe = { seq, atMs: this.group.runtime.monotonic() };
     this.#publishDegraded(true);
     this.#uncopied = this.#uncopied.filter((waiting) => {
-      if (waiting.write.change.ack === 'sync') return true;
+      if (waiting.write.ack === 'sync') return true;
       this.#deadlines.remove(waiting);
       waiting.acknowledge(true);
       return false;
@@ -321,10 +308,14 @@ export class Leadership {
       this.#copied();
       this.#moved.notifyAll();
     }
-    if (after >= log.last.seq) await this.#moved.wait(heartbeatMs, signal);
+    const hasNews = this.#progress.commit > (this.#told.get(from) ?? 0);
+    if (after >= log.last.seq)
+      await this.#moved.wait(Math.min(heartbeatMs, hasNews ? COMMIT_NEWS_MS : Infinity), signal);
     if (this.stopped.aborted) return undefined;
     const { maxPayload } = this.group.transport.capabilities;
-    return { ...(await stretchOf(log, after, maxPayload, this.#recent)), commit: this.#progress.commit };
+    const stretch = await stretchOf(log, after, maxPayload, this.#recent);
+    this.#told.set(from, this.#progress.commit);
+    return { ...stretch, commit: this.#progress.commit };
   }
 
   /**
@@ -333,7 +324,8 @@ export class Leadership {
    */
   async readNewest(key: string, signal: AbortSignal): Promise<Found> {
     await this.#confirm();
-    const entry = await this.log.get(key);
+    let entry = await this.log.get(key);
+    while (this.#expiry.isDue(entry) && (await this.#expiry.expire(entry))) entry = await this.log.get(key);
     while (entry !== undefined && entry.seq > this.#progress.commit) {
       signal.throwIfAborted();
       this.stopped.throwIfAborted();

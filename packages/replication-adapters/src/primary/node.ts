@@ -19,7 +19,9 @@ import {
 } from '../core/messages.js';
 import { campaignQuorum } from '../core/election.js';
 import { withOrigin } from '../core/group-token.js';
-import { formatToken, type Position } from '../core/position.js';
+import { expiryOf, formatToken, isExpiry, type Position } from '../core/position.js';
+import { transactionRequest } from '../core/transactions.js';
+import { expiring } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
@@ -64,6 +66,8 @@ export class PrimaryNode<T> {
   #heardMs = -Infinity;
   /** The primary's last entry, as of its last answer. */
   #primaryLast = 0;
+  /** The commit of a primary, as far as this log agrees with it. The notes only get it with the next entries. */
+  #heardCommit = 0;
 
   constructor(parts: NodeParts<T>) {
     this.#parts = parts;
@@ -129,6 +133,17 @@ export class PrimaryNode<T> {
     return this.#news.wait(timeoutMs, signal);
   }
 
+  /** No fail-over takes back the entries of this copy up to here. */
+  get commit(): number {
+    const { notes, last } = this.#log;
+    return Math.min(last.seq, Math.max(notes.commit, this.#heardCommit, this.#leadership?.commit ?? 0));
+  }
+
+  /** Like `news`, but on the primary too it resolves when the log or its commit has moved. */
+  moved(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    return this.#leadership?.moved(timeoutMs, signal) ?? this.#news.wait(timeoutMs, signal);
+  }
+
   /** A place in the log as the token or version that users get. */
   tokenOf(position: Position): string {
     const origin = this.#group.originInTokens ? this.#log.lineage.origin : undefined;
@@ -165,6 +180,7 @@ export class PrimaryNode<T> {
   async stop(reason: ReplicationError): Promise<void> {
     if (this.#leadership !== undefined) this.resign(this.#leadership);
     this.#closing.abort(reason);
+    this.#news.notifyAll();
     await Promise.all([this.#following.stop(CLOSE_GRACE_MS), this.#standing.stop(CLOSE_GRACE_MS)]);
   }
 
@@ -219,6 +235,11 @@ export class PrimaryNode<T> {
     transport.respond('write', ({ body }) =>
       Promise.resolve(changeRequest.decode(body))
         .then((change) => leading().write(change))
+        .then((result) => changeAnswer.encode(result), failure),
+    );
+    transport.respond('transact', ({ body }) =>
+      Promise.resolve(transactionRequest.decode(body))
+        .then((transaction) => leading().write(transaction))
         .then((result) => changeAnswer.encode(result), failure),
     );
     transport.respond('read', ({ body, signal }) =>
@@ -300,6 +321,7 @@ export class PrimaryNode<T> {
       this.#heardMs = runtime.monotonic();
       this.#primaryLast = answer.last;
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => this.#handOver(entries));
+      this.#heardCommit = Math.min(answer.commit, agreed);
       if (agreed >= (owed ??= answer.last)) await log.caughtUp();
       turn.progress();
       this.#stillWaiting?.();
@@ -316,7 +338,9 @@ export class PrimaryNode<T> {
     if (to > notes.compacted) await this.#log.compact(to, Math.min(to, reapable));
   }
 
-  async #handOver(entries: readonly Entry[]): Promise<void> {
+  async #handOver(takenBack: readonly Entry[]): Promise<void> {
+    // The next primary expires these keys again.
+    const entries = takenBack.filter((entry) => !isExpiry(entry));
     if (entries.length === 0) return;
     const { name: group, self: node } = this.#group;
     const { codec, onLostWrites } = this.#parts;
@@ -325,6 +349,7 @@ export class PrimaryNode<T> {
       value: entry.value === undefined ? undefined : codec.decode(entry.value),
       version: this.tokenOf(entry),
       atMs: entry.atMs,
+      ...expiring(expiryOf(entry)),
     }));
     await onLostWrites?.(writes);
     replicationEvents.lostWrites.publish({ group, node, count: writes.length });

@@ -13,8 +13,19 @@ import type {
   WriteResult,
 } from '../contract.js';
 import { foreignToken, foreignVersion, splitToken } from '../core/group-token.js';
-import { changeAnswer, changeRequest, type Found, foundAnswer, keyRequest } from '../core/messages.js';
+import {
+  changeAnswer,
+  changeRequest,
+  type ChangeResult,
+  type Found,
+  foundAnswer,
+  keyRequest,
+} from '../core/messages.js';
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
+import { type Transaction, transactionRequest } from '../core/transactions.js';
+import { expiryOfWrite, refuseContext } from '../data/input.js';
+import { requireLevel } from '../data/level.js';
+import { PrimaryData } from './data.js';
 import { ReplicationError } from '../errors.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { RosterView } from '../core/roster.js';
@@ -27,6 +38,8 @@ const TRY_AGAIN: readonly string[] = ['NO_PRIMARY', 'NOT_CONFIRMED', 'STORE_CHAN
 
 /** Handles the calls of users on a node of a group with one primary, either here or at the primary. */
 export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
+  readonly data: PrimaryData<T>;
+
   constructor(
     private readonly node: PrimaryNode<T>,
     private readonly group: Group,
@@ -35,7 +48,16 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
       readonly ack: Ack;
       readonly maxValueBytes: number;
     },
-  ) {}
+  ) {
+    this.data = new PrimaryData(node, group, {
+      ...settings,
+      read: (...call) => this.read(...call),
+      readNewest: (...call) => this.#readNewest(...call),
+      placeOf: (...call) => this.#placeOf(...call),
+      reach: (...call) => this.#reach(...call),
+      write: (...call) => this.#transact(...call),
+    });
+  }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
     const { codec, maxValueBytes } = this.settings;
@@ -56,14 +78,11 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
       if (level === 'newest') return this.#readNewest(key, limit);
       const token =
         level === 'eventual' ? undefined : await this.#placeOf(level.atLeast, foreignToken, limit);
-      return this.node.log.withoutCut(() => this.#readCopy(key, token, limit));
+      const found = await this.node.log.withoutCut(() => this.#readCopy(key, token, limit));
+      if (!this.data.isDue(found.entry)) return found;
+      return (await this.data.askPrimary(key, token === undefined, limit)) ?? { ...found, entry: undefined };
     });
-    const value = entry?.value;
-    return {
-      value: value === undefined ? undefined : this.settings.codec.decode(value),
-      version: entry === undefined || value === undefined ? null : this.node.tokenOf(entry),
-      token: this.node.tokenOf(position),
-    };
+    return this.data.resultOf(entry, this.node.tokenOf(position));
   }
 
   status(): Omit<PrimaryStatus, keyof MemberStatus> {
@@ -135,10 +154,13 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
     identifierOption('key', key);
     const { ack = this.settings.ack, ifVersion } = options;
+    const expiry = expiryOfWrite(options, value === undefined, this.group.runtime);
+    refuseContext(options, 'primary');
     const { position, degraded } = await this.#within(options, async (limit) => {
       const expected =
         typeof ifVersion === 'string' ? await this.#placeOf(ifVersion, foreignVersion, limit) : ifVersion;
       const change = { key, value, ack, ifVersion: expected };
+      if (expiry !== undefined) return this.#transact({ steps: [{ ...change, expiry }], ack }, limit);
       return this.#atPrimary(limit, false, {
         here: (leadership) => leadership.write(change),
         there: async (primary) =>
@@ -147,6 +169,23 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     });
     const token = this.node.tokenOf(position);
     return { token, version: token, degraded };
+  }
+
+  /** An update without an expiry is a plain write, which every release takes. */
+  async #transact(transaction: Transaction, limit: Deadline): Promise<ChangeResult> {
+    const { steps, ack } = transaction;
+    const plain = steps.length === 1 && steps[0]?.expiry === undefined ? steps[0] : undefined;
+    if (plain === undefined)
+      await requireLevel(this.group, steps.length > 1 ? 'a transaction' : 'a key that expires', limit.signal);
+    return this.#atPrimary(limit, false, {
+      here: (leadership) => leadership.write(transaction),
+      there: async (primary) =>
+        changeAnswer.decode(
+          await (plain === undefined
+            ? this.#ask(primary, 'transact', transactionRequest.encode(transaction), limit)
+            : this.#ask(primary, 'write', changeRequest.encode({ ...plain, ack }), limit)),
+        ),
+    });
   }
 
   /** Reads a token or a version. A restored group continues the log of its backup, so there the epochs decide. */

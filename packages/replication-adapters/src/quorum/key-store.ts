@@ -12,9 +12,13 @@ import {
   type Versions,
   type WriteTime,
 } from '../core/versions.js';
+import { expiryWrite, nextExpiry, writeInContext, writerOf } from '../core/siblings.js';
+import { ExpiryQueue } from '../data/expiry-queue.js';
+import { forgetting } from '../data/own-log.js';
+import { ReplicationError } from '../errors.js';
 import { EPOCH, nameDisk, renameDisk } from '../disk.js';
 import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
-import type { Writer } from '../history/membership.js';
+import type { Writer } from '../history/writer.js';
 import type { ReplicaLog } from '../replica-log.js';
 import { RecentReads } from './recent-reads.js';
 
@@ -29,6 +33,10 @@ const PAGE_BYTES = 1024 * 1024;
 const COMPACT_EVERY = 10_000;
 /** They are removed earlier if they have more bytes than this, and more than the current values. */
 const COMPACT_BYTES = 1024 * 1024;
+/** Writers that keep passing an old context would add siblings without end. */
+const MAX_SIBLINGS = 100;
+/** Each owner of a key leaves its expiry to the one before it for this many milliseconds. */
+const EXPIRY_TURN_MS = 500;
 
 /** The nodes that keep a key. */
 export type Owners = (key: string) => readonly string[];
@@ -61,6 +69,10 @@ export class KeyStore implements Writer {
   readonly #inDoubt = new Set<string>();
   readonly #recent = new RecentReads();
   readonly #clock: HlcClock;
+  /** Keys with a value that expires. */
+  readonly expiring = new ExpiryQueue(
+    (key) => EXPIRY_TURN_MS * Math.max(0, this.owners(key).indexOf(this.self)),
+  );
 
   private constructor(
     private readonly log: ReplicaLog,
@@ -145,6 +157,43 @@ export class KeyStore implements Writer {
     });
   }
 
+  /** Like `write`, but replaces only the versions in `context`. */
+  writeInContext(
+    key: string,
+    seen: Versions,
+    context: VersionVector,
+    make: () => Version,
+  ): Promise<Versions> {
+    return this.update(key, (current) => {
+      const known = merged(current, seen);
+      this.observe(known.values);
+      const next = writeInContext(known, context, make(), this.#numbering);
+      if (next.values.length <= Math.max(MAX_SIBLINGS, known.values.length)) return next;
+      throw new ReplicationError(
+        'VERSION_CONFLICT',
+        `${JSON.stringify(key)} has ${String(MAX_SIBLINGS)} values that this write has not seen; read it again`,
+      );
+    });
+  }
+
+  /** Replaces the versions of a key that have expired with a deletion. */
+  async expire(
+    key: string,
+    merges: boolean,
+  ): Promise<{ readonly versions: Versions; readonly isChanged: boolean }> {
+    let isChanged = false;
+    const versions = await this.update(key, (current) => {
+      const due = expiryWrite(current, this.runtime.now(), merges);
+      isChanged = due !== undefined;
+      return due === undefined ? current : writeInContext(current, due.context, due.version, this.#numbering);
+    });
+    return { versions, isChanged };
+  }
+
+  get #numbering(): { readonly writer: string; readonly highest: number } {
+    return { writer: this.writer, highest: this.#highest.get(this.writer) ?? 0 };
+  }
+
   /** Removes a key, unless its versions have another name by now. */
   async drop(key: string, name: string): Promise<void> {
     // Queued with the writes, so that a write that arrives meanwhile is not removed too.
@@ -226,7 +275,17 @@ export class KeyStore implements Writer {
     }));
     for (const { key } of changes) this.#inDoubt.add(key);
     const writesBefore = this.#highest.get(this.writer) ?? 0;
-    if (changes.length > 0) await this.log.extend(EPOCH, changes, { writesBefore });
+    const dropped = changes.filter(({ value }) => value === undefined).map(({ key }) => key);
+    const forgotten = dropped.length > 0 && (await forgetting(this.log, dropped));
+    const expires = changes.some(({ versions }) =>
+      versions.values.some((one) => one.expiresAtMs !== undefined),
+    );
+    if (changes.length > 0)
+      await this.log.extend(EPOCH, changes, {
+        writesBefore,
+        ...forgotten,
+        ...(expires && { extended: true }),
+      });
     for (const { key, versions, value } of changes) this.#index(key, versions, value);
     for (const settle of done) settle();
     const { last, notes } = this.log;
@@ -237,8 +296,10 @@ export class KeyStore implements Writer {
   }
 
   #count({ context }: Versions): void {
-    for (const [writer, number] of context)
+    for (const [name, number] of context) {
+      const writer = writerOf(name);
       if (number > (this.#highest.get(writer) ?? 0)) this.#highest.set(writer, number);
+    }
   }
 
   #index(key: string, versions: Versions, value: Uint8Array | undefined): void {
@@ -250,6 +311,7 @@ export class KeyStore implements Writer {
     if (value === undefined) this.#sizes.delete(key);
     else this.#sizes.set(key, value.length);
     this.observe(versions.values);
+    if (this.log.notes.extended === true) this.expiring.set(key, nextExpiry(versions));
     if (!isDeleted(versions)) this.deletions.delete(key);
     else if (!this.deletions.has(key)) this.deletions.set(key, this.runtime.monotonic());
     if (!isConflict(versions)) this.conflicts.delete(key);

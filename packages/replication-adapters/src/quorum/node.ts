@@ -24,7 +24,6 @@ import type {
 import {
   decodeVersion,
   encodeVersion,
-  latest,
   merged,
   nameOf,
   NO_VERSIONS,
@@ -32,12 +31,16 @@ import {
   type Versions,
   type WriteTime,
 } from '../core/versions.js';
+import { expiryOfWrite } from '../data/input.js';
+import { versionConflict } from '../data/source.js';
+import { requireLevel } from '../data/level.js';
 import { ReplicationError } from '../errors.js';
-import type { Writer } from '../history/membership.js';
+import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { RosterView } from '../core/roster.js';
 import type { MemberStatus } from '../members/contract.js';
 import { AntiEntropy } from './anti-entropy.js';
+import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
 import { atQuorums, type QuorumSize } from './quorums.js';
@@ -59,6 +62,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #refill: Refill<T>;
   readonly #copies: Copies<T>;
   readonly #antiEntropy: AntiEntropy<T>;
+  readonly data: QuorumData<T>;
 
   constructor(protected readonly parts: QuorumParts<T>) {
     setMaxListeners(0, this.#closing.signal);
@@ -66,6 +70,15 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
     this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);
     this.#takeWrites();
+    this.data = new QuorumData(parts, {
+      stopped: this.#closing.signal,
+      isRefilling: () => this.#refill.isNeeded,
+      readNewest: (...call) => this.#readNewest(...call),
+      readAny: (...call) => this.#readAny(...call),
+      write: (...call) => this.#writeAtOwner(...call),
+      coordinate: (...call) => this.#writeHere(...call),
+      spread: (...call) => this.#spread(...call, parts.transport.self),
+    });
   }
 
   get writer(): Writer {
@@ -88,20 +101,10 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     identifierOption('key', key);
     const { level = 'eventual' } = options;
     if (typeof level === 'object') throw unsupported('waits for no token; read the newest value instead');
-    const versions = await this.#within(options, (limit) =>
-      level === 'newest' ? this.#readNewest(key, limit) : this.#readAny(key, limit),
-    );
-    const { codec, merge, keys } = this.parts;
-    keys.observe(versions.values);
-    if (versions.values.some(({ merging }) => merging === true))
+    const seen = await this.#within(options, (limit) => this.data.read(key, level === 'newest', limit));
+    if (seen.versions.values.some(({ merging }) => merging === true))
       throw unsupported(`reads ${JSON.stringify(key)} as what it is: a counter, a set or a map`);
-    const siblings = versions.values.flatMap(({ value }) =>
-      value === undefined ? [] : [codec.decode(value)],
-    );
-    const last = latest(versions)?.value;
-    const version = nameOf(versions);
-    const value = merge !== undefined && siblings.length > 1 ? merge(siblings) : last && codec.decode(last);
-    return { value, siblings, version: siblings.length === 0 ? null : version, token: version };
+    return this.data.resultOf(key, seen);
   }
 
   async *conflicts(): AsyncIterable<Conflict<T>> {
@@ -144,9 +147,9 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     };
   }
 
-  stop(reason: ReplicationError): Promise<void> {
+  async stop(reason: ReplicationError): Promise<void> {
     this.#closing.abort(reason);
-    return this.#antiEntropy.stop();
+    await Promise.all([this.#antiEntropy.stop(), this.parts.keys.expiring.stop()]);
   }
 
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
@@ -155,8 +158,12 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     if (ack !== undefined) throw unsupported('acknowledges by `w`, not by `ack`');
     if (ifVersion !== undefined)
       throw unsupported('has no order of writes for `ifVersion`; use the mode primary');
+    const expiry = expiryOfWrite(options, value === undefined, this.parts.runtime);
+    const { context } = options;
     return this.#acknowledged(options, (limit) =>
-      this.#writeAtOwner(key, { ...this.parts.keys.now(), value }, limit),
+      expiry === undefined && context === undefined
+        ? this.#writeAtOwner(key, { ...this.parts.keys.now(), value }, limit)
+        : this.data.write(key, value, { expiry, context }, limit),
     );
   }
 
@@ -170,7 +177,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     return this.#acknowledged(options, (limit) =>
       this.#coordinate(
         identifierOption('key', key),
-        (known, number) => make(known, { by: keys.name, number, ...keys.now() }),
+        (seen) =>
+          keys.write(key, seen, (known, number) => make(known, { by: keys.name, number, ...keys.now() })),
         limit,
       ),
     );
@@ -192,39 +200,60 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * The writer must store its writes, so it is an owner: this node, or the first owner that accepts. If there is none, this
    * node stands in for one where quorums are sloppy.
    */
-  async #writeAtOwner(key: string, change: Version, limit: Deadline): Promise<string> {
-    const { owners, layout, transport, keys } = this.parts;
+  async #writeAtOwner(key: string, change: Version | ContextWrite, limit: Deadline): Promise<string> {
+    const { owners, layout, transport } = this.parts;
     const nodes = owners(key);
-    if (nodes.includes(transport.self))
-      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
-    const question = new ByteWriter().string(key).bytes(encodeVersion(change)).finish();
+    if (nodes.includes(transport.self)) return this.#writeHere(key, change, limit);
+    if ('context' in change)
+      await requireLevel(
+        this.parts,
+        'a write with a context on a node that does not own the key',
+        limit.signal,
+      );
+    const [channel, question] =
+      'context' in change
+        ? ['write-in-context', encodeContextWrite(key, change)]
+        : ['write', new ByteWriter().string(key).bytes(encodeVersion(change)).finish()];
     for (const owner of nodes) {
       try {
-        const answer = await transport.request(owner, 'write', question, {
+        const answer = await transport.request(owner, channel, question, {
           timeoutMs: limit.remainingMs(),
           signal: limit.signal,
         });
+        if (answer.length === 0) throw versionConflict(key);
         return Buffer.from(answer).toString();
       } catch (error) {
+        if (error instanceof ReplicationError && error.code === 'VERSION_CONFLICT') throw error;
         if (!(error instanceof TransportError && error.definite)) throw unknownOutcome(key, error);
       }
     }
-    if (layout.substitutes(key).length > 0)
-      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
+    if (layout.substitutes(key).length > 0) return this.#writeHere(key, change, limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
+  }
+
+  #writeHere(key: string, change: Version | ContextWrite, limit: Deadline): Promise<string> {
+    const { keys } = this.parts;
+    if (!('context' in change))
+      return this.#coordinate(
+        key,
+        (seen) => keys.write(key, seen, () => ({ ...change, ...keys.now() })),
+        limit,
+      );
+    const { version, context, isDated } = change;
+    const make = (): Version => (isDated ? version : { ...version, ...keys.now() });
+    return this.#coordinate(key, (seen) => keys.writeInContext(key, seen, context, make), limit);
   }
 
   /** Makes the write newer than everything acknowledged before. Stores it here first, then at the other owners. */
   async #coordinate(
     key: string,
-    make: (known: Versions, number: number) => Version,
+    store: (seen: Versions) => Promise<Versions>,
     limit: Deadline,
   ): Promise<string> {
-    const { keys, layout } = this.parts;
-    const seen = layout.readsBeforeWrite ? await this.#ask(key, READ_QUORUM, limit) : [];
-    const stored = keys.write(key, join(seen.map(({ versions }) => versions)), make);
+    const seen = this.parts.layout.readsBeforeWrite ? await this.#ask(key, READ_QUORUM, limit) : [];
+    const stored = store(join(seen.map(({ versions }) => versions)));
     const written = await abortable(stored, limit.signal).catch((error: unknown) => {
-      // `make` refuses before anything is stored; a store that fails may have the write.
+      // A refusal comes before anything is stored; a store that fails may have the write.
       throw error instanceof ReplicationError && error !== limit.signal.reason
         ? error
         : unknownOutcome(key, error);
@@ -318,7 +347,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       const [key, change] = [identifierOption('key', from.string()), decodeVersion(from.bytes())];
       using limit = deadline(runtime, request.remainingMs(), { signal: request.signal });
       keys.observe([change]);
-      return Buffer.from(await this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit));
+      return Buffer.from(await this.#writeHere(key, change, limit));
     });
   }
 
@@ -329,10 +358,6 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
 
 const join = (all: readonly Versions[]): Versions =>
   all.reduce((one, other) => merged(one, other), NO_VERSIONS);
-
-function unsupported(what: string): ReplicationError {
-  return new ReplicationError('UNSUPPORTED', `a group without a primary ${what}`);
-}
 
 function unknownOutcome(key: string, cause: unknown): ReplicationError {
   return new ReplicationError('UNKNOWN_OUTCOME', `too few nodes said that they have ${JSON.stringify(key)}`, {

@@ -1,6 +1,6 @@
-import type { Entry, StoredLog } from '@quorate/replication-adapters';
+import type { Entry, KeyRange, StoredLog } from '@quorate/replication-adapters';
 import { type Dialect, type SqlDatabase, sqlStateOf, toSafeInteger } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
+import { textOf, withPlaceholders } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
 import { entriesOf, entryOf, type EntryRow, type HeadRow, type PageRow, storedLogOf } from './entry-row.js';
 
@@ -12,6 +12,10 @@ export interface SqlStoreParts<D extends Dialect> {
   readonly compactionMs: number;
   /** Creates the tables and the row of this copy, if they are missing. */
   readonly prepare: () => Promise<void>;
+}
+
+interface KeyRow {
+  readonly entry_key: string | Uint8Array;
 }
 
 const [FEWEST_ROWS, FIRST_ROWS, MOST_ROWS] = [16, 256, 5_000];
@@ -45,6 +49,21 @@ export class SqlStoreBase<D extends Dialect> {
     const text = withPlaceholders(db.dialect, sql.peek);
     const [row] = (await db.query<{ notes: string; last_seq: unknown }>(text, [name])).rows;
     return { notes: row?.notes ?? '', last: toSafeInteger(row?.last_seq ?? 0) };
+  }
+
+  async keys({ from, before }: KeyRange, limit: number): Promise<readonly string[]> {
+    const { db, name } = this.parts;
+    // Without statistics, the planners of MySQL and SQLite may prefer the primary key, and sort the whole log.
+    const index =
+      db.dialect === 'sqlite' ? 'indexed by quorate_entry_key' : 'force index (quorate_entry_key)';
+    const { rows } = await (db.dialect === 'postgres'
+      ? db.query<KeyRow>(sql['keys.postgres'], [name, from, before ?? null, limit])
+      : db.query<KeyRow>(
+          `select distinct entry_key from quorate_entry ${index} where name = ? and entry_key >= ? ` +
+            `${before === undefined ? '' : 'and entry_key < ?'} order by entry_key limit ?`,
+          [name, from, ...(before === undefined ? [] : [before]), limit],
+        ));
+    return rows.map((row) => textOf(row.entry_key));
   }
 
   async read(after: number, wantedBytes: number): Promise<readonly Entry[]> {

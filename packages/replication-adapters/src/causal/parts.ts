@@ -1,0 +1,13 @@
+import type { Runtime } from '@quorate/runtime';
+import type { Codec } from '../contract.js';
+import type { FailureReporter } from '../failures.js';
+import type { Life } from '../history/supervisor.js';
+
+/** The parts of a node in a causal group. */
+export interface CausalParts<T> extends Life {
+  readonly report: FailureReporter;
+  readonly runtime: Runtime;
+  readonly codec: Codec<T>;
+  readonly maxValueBytes: number;
+  readonly keepEntries: number;
+}

@@ -1,0 +1,69 @@
+/** Turns the writes that wait at a primary into entries. */
+import type { Change } from '../core/messages.js';
+import type { Attributes } from '../core/position.js';
+import { expiryTime, type Step, type Transaction } from '../core/transactions.js';
+import { versionConflict } from '../data/source.js';
+import type { ReplicaLog } from '../replica-log.js';
+import type { Entry } from '../store.js';
+
+interface Write {
+  readonly steps: readonly Step[];
+  readonly reject: (error: unknown) => void;
+}
+
+/** A plain write is a transaction of one step. */
+export const stepsOf = (change: Change | Transaction): readonly Step[] =>
+  'steps' in change ? change.steps : [change];
+
+/** Refuses writes with a key that does not have the version that they expect, counting earlier writes of the same batch. */
+export async function withoutConflicts<W extends Write>(
+  log: ReplicaLog,
+  batch: readonly W[],
+): Promise<readonly W[]> {
+  const asked = batch.flatMap(({ steps }) => steps.filter(({ ifVersion }) => ifVersion !== undefined));
+  if (asked.length === 0) return batch;
+  const found = new Map(await Promise.all(asked.map(async ({ key }) => [key, await log.get(key)] as const)));
+  const written = new Set<string>();
+  const fails = ({ key, ifVersion }: Step): boolean => {
+    if (ifVersion === undefined) return false;
+    if (written.has(key)) return true;
+    const entry = found.get(key);
+    if (ifVersion === null) return entry?.value !== undefined;
+    return entry?.seq !== ifVersion.seq || entry.epoch !== ifVersion.epoch;
+  };
+  return batch.filter(({ steps, reject }) => {
+    const failed = steps.find(fails);
+    if (failed !== undefined) reject(versionConflict(failed.key));
+    else for (const { key, checks } of steps) if (checks !== true) written.add(key);
+    return failed === undefined;
+  });
+}
+
+/** The content of the entries for writes, and for each write the index of its last entry. */
+export function changesOf(
+  writes: readonly Write[],
+  atMs: number,
+): {
+  readonly changes: readonly (Pick<Entry, 'atMs' | 'key' | 'value'> & Attributes)[];
+  readonly ends: readonly number[];
+} {
+  const changes: (Pick<Entry, 'atMs' | 'key' | 'value'> & Attributes)[] = [];
+  const ends = writes.map(({ steps }) => {
+    const last = steps.findLast(({ checks }) => checks !== true);
+    for (const step of steps) {
+      const { key, value, expiry, checks } = step;
+      if (checks === true) continue;
+      // The values are copied, because they are kept after their writers have an answer.
+      const copy = value && Buffer.from(value);
+      changes.push({
+        atMs,
+        key,
+        value: copy,
+        expiresAtMs: expiryTime(expiry, atMs),
+        continues: step !== last,
+      });
+    }
+    return changes.length - 1;
+  });
+  return { changes, ends };
+}

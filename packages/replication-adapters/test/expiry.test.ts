@@ -1,0 +1,201 @@
+import { memoryStore } from '@quorate/replication-adapters';
+import { backup, restore, verifyBackup } from '@quorate/replication-adapters/backup';
+import { describe, expect, it } from 'vitest';
+import { copyOf } from './changing-disk.js';
+import { countingStore, dataGroup, MODES, storageInMemory } from './data-group.js';
+
+const GONE = [undefined, undefined, undefined];
+const HOUR = 3_600_000;
+const WITH_STORES = MODES.filter((mode) => mode !== 'consensus');
+
+describe.each(MODES)('a key that expires in the mode %s', (mode) => {
+  it('is there until its time, and then gone from reads, scans and watches', async () => {
+    const { at, settled, values, runtime, watching, errors } = await dataGroup(mode);
+    const watch = watching('c');
+    await runtime.advance(100);
+    const expiresAt = new Date(runtime.now() + 3_000);
+    await settled(at('a').write('dated', 1, { expiresAt }));
+    for (const key of ['short', 'renewed', 'kept']) await settled(at('b').write(key, 1, { ttlMs: 2_000 }));
+    await settled(at('b').write('renewed', 2, { ttlMs: 60_000 }));
+    await settled(at('b').write('kept', 2));
+    await runtime.advance(1_500);
+    expect(await values('short')).toEqual([1, 1, 1]);
+    expect(Number((await settled(at('c').read('dated'))).expiresAt) - Number(expiresAt)).toBeCloseTo(0, -2);
+    await runtime.advance(2_500);
+    // Nobody has read them since, so the group has deleted them by itself.
+    expect(watch.lines().filter((line) => line.startsWith('-'))).toEqual(['-short', '-dated']);
+    expect(await values('short')).toEqual(GONE);
+    expect((await settled(at('a').scan())).items.map(({ key }) => key)).toEqual(['kept', 'renewed']);
+    expect(errors).toEqual([]);
+  });
+
+  it('stays gone for every node once one has seen that, whatever their clocks do', async () => {
+    const { at, settled, values, runtime, skews, members } = await dataGroup(mode);
+    await settled(at('a').write('session', 1, { ttlMs: 5_000 }));
+    await runtime.advance(300);
+    for (const id of members) skews.set(id, 6_000);
+    expect((await settled(at('c').read('session'))).value).toBeUndefined();
+    for (const id of members) skews.set(id, 0);
+    await runtime.advance(300);
+    expect(await values('session')).toEqual(GONE);
+  });
+
+  it('is gone on a node that is cut off', async () => {
+    const { at, settled, runtime, isolate, values } = await dataGroup(mode);
+    await settled(at('a').write('session', 1, { ttlMs: 1_000 }));
+    await runtime.advance(300);
+    isolate('c');
+    await runtime.advance(800);
+    expect((await settled(at('c').read('session'))).value).toBeUndefined();
+    expect((await settled(at('c').scan())).items).toEqual([]);
+    await runtime.advance(8_000);
+    isolate('c', 'restore');
+    await runtime.advance(3_000);
+    expect(await values('session')).toEqual(GONE);
+  });
+
+  it('keeps its time through a backup, and does not return with one', async () => {
+    const old = await dataGroup(mode);
+    await old.settled(old.at('a').write('past', 1, { ttlMs: HOUR / 2 }));
+    await old.settled(old.at('a').write('soon', 2, { ttlMs: HOUR + 20_000 }));
+    await old.settled(old.at('a').write('lasting', 3));
+    await old.runtime.advance(300);
+    const storage = storageInMemory();
+    await old.settled(backup(old.dataOf('a'), storage, { runtime: old.runtime }));
+    expect((await old.settled(verifyBackup(storage, old.dataOf('a')))).keys).toBe(3);
+    const restored = memoryStore();
+    if (mode !== 'consensus') await old.settled(restore(storage, restored, { runtime: old.runtime }));
+    const store = (id: string) => (id === 'a' ? restored : memoryStore());
+    const { settled, dataOf, clockOf, values, runtime, watching } = await dataGroup(mode, {
+      startMs: HOUR,
+      store,
+    });
+    if (mode === 'consensus') await settled(restore(storage, dataOf('a'), { runtime: clockOf('a') }));
+    await runtime.advance(3_000);
+    expect([await values('past'), await values('soon')]).toEqual([GONE, [2, 2, 2]]);
+    const watch = watching('b');
+    await runtime.advance(20_000);
+    expect(watch.lines().filter((line) => line.includes('soon'))).toEqual(['-soon']);
+    expect([await values('soon'), await values('lasting')]).toEqual([GONE, [3, 3, 3]]);
+  });
+
+  it('refuses a time in the past or in a thousand years, and writes nothing', async () => {
+    const { at, settled, runtime, values } = await dataGroup(mode);
+    const years = 365 * 24 * HOUR;
+    for (const options of [
+      { expiresAt: new Date(runtime.now() - 1) },
+      { expiresAt: new Date(runtime.now() + 1_000 * years) },
+      { expiresAt: new Date(Number.NaN) },
+      { expiresAt: runtime.now() + 5 },
+      { ttlMs: 0 },
+      { ttlMs: -5 },
+      { ttlMs: 1_000 * years },
+      { ttlMs: '60' },
+      { ttlMs: 5, expiresAt: new Date(runtime.now() + 5) },
+    ] as object[])
+      await expect(settled(at('a').write('x', 1, options))).rejects.toThrow(
+        /INVALID_OPTION: (ttlMs|expiresAt)/,
+      );
+    await expect(settled(at('a').delete('x', { ttlMs: 5 }))).rejects.toThrow(/left out in a deletion/);
+    expect(await values('x')).toEqual(GONE);
+  });
+});
+
+describe.each(WITH_STORES)('the stores of the mode %s', (mode) => {
+  it('keep an expiry through a refill, and do not bring the key back with an old disk', async () => {
+    const { at, settled, runtime, restart, stop, stores, values, skews, watching } = await dataGroup(mode);
+    await settled(at('a').write('session', 1, { ttlMs: 40_000 }));
+    await runtime.advance(300);
+    const oldDisk = await copyOf(stores.get('c') ?? memoryStore());
+    for (const id of ['b', 'a']) {
+      await restart(id, memoryStore());
+      await runtime.advance(12_000);
+    }
+    await stop('c');
+    await runtime.advance(8_000);
+    const watch = watching('a');
+    expect(await values('session')).toEqual([1, 1]);
+    await runtime.advance(12_000);
+    expect(watch.lines()).toEqual(['-session']);
+    skews.set('c', -HOUR);
+    await restart('c', oldDisk);
+    await runtime.advance(20_000);
+    expect(await values('session')).toEqual(GONE);
+  });
+
+  it('do as much for an expiry at ten times the keys', async () => {
+    const costOf = async (size: number) => {
+      const counts = { calls: 0, entries: 0 };
+      const { at, settled, runtime } = await dataGroup(mode, {
+        members: ['a'],
+        store: () => countingStore(counts),
+      });
+      await settled(
+        Promise.all(Array.from({ length: size }, (_, key) => at('a').write(String(key), 1, { ttlMs: HOUR }))),
+      );
+      await settled(at('a').write('first', 1, { ttlMs: 100 }));
+      Object.assign(counts, { calls: 0, entries: 0 });
+      await runtime.advance(3_000);
+      return counts.entries;
+    };
+    const small = await costOf(100);
+    expect(small).toBeGreaterThan(0);
+    expect(small).toBeLessThanOrEqual(4);
+    expect(await costOf(1_000)).toBe(small);
+  });
+
+  it('are marked, so that an earlier release refuses them, only once a key expires', async () => {
+    const { at, settled, stores, runtime } = await dataGroup(mode);
+    const formats = () =>
+      Promise.all(
+        [...stores.values()].map(
+          async (store) => (JSON.parse((await store.load()).notes) as { format: number }).format,
+        ),
+      );
+    await settled(at('a').write('plain', 1));
+    await settled(at('a').scan());
+    expect(await formats()).toEqual([1, 1, 1]);
+    await settled(at('a').write('session', 1, { ttlMs: 1_000 }));
+    await settled(at('a').write('plain', 2));
+    await runtime.advance(300);
+    expect(await formats()).toEqual([2, 2, 2]);
+  });
+});
+
+it('lets the clock of the primary decide, not that of a replica', async () => {
+  const { at, settled, runtime, skews, primary, members } = await dataGroup('primary');
+  const replica = members.find((id) => id !== primary()) ?? '';
+  skews.set(replica, HOUR);
+  await settled(at(replica).write('session', 1, { ttlMs: 5_000 }));
+  await runtime.advance(4_000);
+  expect((await settled(at(replica).read('session'))).value).toBe(1);
+  expect((await settled(at(replica).scan())).items).toHaveLength(1);
+  await runtime.advance(1_100);
+  expect((await settled(at(replica).read('session'))).value).toBeUndefined();
+});
+
+it.each(['multi-primary', 'causal'] as const)(
+  'keeps a renewal that the expiring node did not see: %s',
+  async (mode) => {
+    const { at, settled, runtime, isolate, values } = await dataGroup(mode);
+    await settled(at('a').write('session', 1, { ttlMs: 1_000 }));
+    await runtime.advance(300);
+    isolate('c');
+    await settled(at('c').write('session', 2, { ttlMs: HOUR }));
+    await runtime.advance(3_000);
+    expect(await values('session')).toEqual([undefined, undefined, 2]);
+    isolate('c', 'restore');
+    await runtime.advance(20_000);
+    expect(await values('session')).toEqual([2, 2, 2]);
+  },
+);
+
+it('does not show the loser of a conflict when the winner has expired', async () => {
+  const { at, settled, runtime, values } = await dataGroup('multi-primary');
+  const { context } = (await settled(at('a').read('session'))) as { context?: string };
+  await settled(at('a').write('session', 'loser', { context }));
+  await runtime.advance(10);
+  await settled(at('b').write('session', 'winner', { context, ttlMs: 1_000 }));
+  await runtime.advance(3_000);
+  expect(await values('session')).toEqual(GONE);
+});

@@ -1,0 +1,48 @@
+import type { Replicated } from '@quorate/replication-adapters';
+import { checkSeeds, runSeeds } from '@quorate/simulator';
+import { describe, expect, it } from 'vitest';
+import { dataCounts, dataScenario } from './data-world.js';
+import { scenarios } from './data.scenario.js';
+
+type Node = Replicated<string[]>;
+
+describe('transactions, scans, updates, expiry and watches, while nodes, clocks and the network fail', () => {
+  it.each(scenarios)('keep what they promised: $name', async (scenario) => {
+    await checkSeeds(scenario, { from: 1, count: 4 });
+  });
+
+  it('met every hard case', () => {
+    for (const [name, count] of Object.entries(dataCounts)) expect(count, name).toBeGreaterThan(0);
+  });
+});
+
+describe('the judges of these simulations', () => {
+  const stalePages = (node: Node): Partial<Node> => {
+    const scan = node.scan.bind(node);
+    return { scan: (options) => scan({ ...options, level: 'eventual' }) };
+  };
+  const writeSkew = (node: Node): Partial<Node> => {
+    const transact = node.transact.bind(node);
+    const unchecked: Node['transact'] = (steps, options) =>
+      transact(
+        steps.flatMap((step) =>
+          step.type === 'check'
+            ? []
+            : step.type === 'delete'
+              ? { type: 'delete', key: step.key }
+              : { type: 'write', key: step.key, value: step.value },
+        ),
+        options,
+      );
+    return { transact: unchecked };
+  };
+
+  it.each([
+    { what: 'a page that is not the newest', plant: stalePages },
+    { what: 'a transaction that ignores its conditions', plant: writeSkew },
+  ])('find $what', async ({ plant }) => {
+    expect(
+      (await runSeeds(dataScenario('primary', plant), { from: 1, count: 50 })).at(-1)?.failure,
+    ).toBeDefined();
+  });
+});

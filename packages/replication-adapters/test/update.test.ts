@@ -1,0 +1,146 @@
+import type { QuorumReplicated } from '@quorate/replication-adapters';
+import { describe, expect, it } from 'vitest';
+import { copyOf } from './changing-disk.js';
+import { dataGroup, type Mode, MODES } from './data-group.js';
+
+const merge = (carts: readonly string[][]) => [...new Set(carts.flat())].sort();
+const hasSiblings = (mode: Mode) => mode === 'quorum' || mode === 'multi-primary';
+const adding =
+  (item: string) =>
+  (cart: string[] = []) =>
+    [...cart, item].sort();
+
+async function carts(mode: Mode, options: object = {}, members = ['a', 'b', 'c']) {
+  const group = await dataGroup<string[]>(mode, {
+    members,
+    options: { ...(hasSiblings(mode) && { merge }), ...options },
+  });
+  return { ...group, at: (id: string) => group.at(id) as QuorumReplicated<string[]> };
+}
+
+describe.each(MODES)('update in the mode %s', (mode) => {
+  it('loses none of many at the same time on all nodes', async () => {
+    const { at, settled, runtime, values, members } = await carts(mode);
+    const items = members.flatMap((id) => [1, 2, 3, 4, 5, 6].map((number) => `${id}${String(number)}`));
+    await settled(Promise.all(items.map((item) => at(item.charAt(0)).update('cart', adding(item)))));
+    await runtime.advance(500);
+    expect(await values('cart')).toEqual([items, items, items]);
+  });
+
+  it('keeps the expiry unless told otherwise, deletes, and passes on the error of its function', async () => {
+    const { at, settled, runtime } = await carts(mode);
+    const expiryAfter = async (options: object) => {
+      await runtime.advance(1_000);
+      await settled(at('a').update('cart', adding('tea'), options));
+      return (await settled(at('a').read('cart'))).expiresAt?.getTime();
+    };
+    const first = await expiryAfter({ ttlMs: 60_000 });
+    expect(first).toBeCloseTo(runtime.now() + 60_000, -2);
+    expect(await expiryAfter({})).toBe(first);
+    expect(await expiryAfter({ expiresAt: null })).toBeUndefined();
+    await expect(
+      settled(at('a').update('cart', () => Promise.reject(new Error('sold out')))),
+    ).rejects.toThrow('sold out');
+    await expect(
+      settled(at('a').update('cart', () => new Promise<undefined>(() => undefined))),
+    ).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    expect(await settled(at('a').update('cart', () => undefined))).toMatchObject({ value: undefined });
+    expect((await settled(at('a').read('cart'))).value).toBeUndefined();
+  });
+});
+
+describe.each(['quorum', 'multi-primary'] as const)('a write with a context in the mode %s', (mode) => {
+  it.each(['a', 'b'])('keeps a change that its writer did not see, made on %s', async (other) => {
+    const { at, settled, runtime, values } = await carts(mode);
+    await settled(at('a').write('cart', ['old']));
+    await runtime.advance(50);
+    const { context } = await settled(at('a').read('cart'));
+    await settled(at(other).write('cart', ['tea'], { context }));
+    await runtime.advance(50);
+    await settled(at('a').write('cart', ['milk'], { context }));
+    await runtime.advance(50);
+    const both = await settled(at('c').read('cart'));
+    expect([both.value, both.siblings.length]).toEqual([['milk', 'tea'], 2]);
+    await settled(at('c').write('cart', ['milk'], { context: both.context }));
+    await settled(at('c').delete('cart', { context: both.context }));
+    await runtime.advance(50);
+    expect(await values('cart')).toEqual([['milk'], ['milk'], ['milk']]);
+  });
+
+  it('is refused for another key or group, and when it would pile up siblings', async () => {
+    const [{ at, settled }, other] = [await carts(mode), await carts(mode)];
+    const { context } = await settled(at('a').read('cart'));
+    await expect(settled(at('a').write('basket', [], { context }))).rejects.toThrow(
+      /INVALID_TOKEN.*another key/,
+    );
+    await expect(settled(at('a').write('cart', [], { context: 'x' }))).rejects.toMatchObject({
+      code: 'INVALID_TOKEN',
+    });
+    await expect(other.settled(other.at('a').write('cart', [], { context }))).rejects.toThrow(
+      /VERSION_CONFLICT.*another group/,
+    );
+    await settled(Promise.all(Array.from({ length: 100 }, () => at('a').write('cart', [], { context }))));
+    await expect(settled(at('a').write('cart', [], { context }))).rejects.toThrow(
+      /VERSION_CONFLICT.*100 values/,
+    );
+    await settled(at('a').update('cart', adding('tea')));
+    expect((await settled(at('a').read('cart'))).siblings).toEqual([['tea']]);
+  });
+
+  it('is needed for update, which is refused without merge', async () => {
+    const { at, settled } = await carts(mode, { merge: undefined }, ['a']);
+    await expect(settled(at('a').update('cart', adding('tea')))).rejects.toThrow(/UNSUPPORTED.*`merge`/);
+  });
+});
+
+it('does not use the number of a sibling twice when its store was set back', async () => {
+  const { at, settled, runtime, stores, restart, stop, values } = await carts('multi-primary', {}, [
+    'a',
+    'b',
+  ]);
+  const { context } = await settled(at('a').read('cart'));
+  await settled(at('a').write('cart', ['first'], { context }));
+  await settled(at('a').write('other', []));
+  await runtime.advance(50);
+  const earlier = await copyOf(stores.get('a') as never);
+  await settled(at('a').write('cart', ['second'], { context }));
+  await runtime.advance(50);
+  // The member forgets how many writes the store had, so only the versions tell.
+  await stop('a');
+  await restart('b');
+  await restart('a', earlier);
+  await settled(at('a').write('cart', ['third'], { context }));
+  await runtime.advance(20_000);
+  expect(await values('cart')).toEqual([1, 2].map(() => ['first', 'second', 'third']));
+});
+
+it('takes a context and an expiry on a node that does not own the key', async () => {
+  const placement = { pick: (_: string, count: number) => ['b', 'c', 'a'].slice(0, count) };
+  const { at, settled, runtime, skews } = await carts('quorum', { n: 2, placement });
+  const { context } = await settled(at('a').read('cart'));
+  for (const item of ['tea', 'milk'])
+    await settled(at('a').write('cart', [item], { context, ttlMs: 60_000 }));
+  expect((await settled(at('a').read('cart', { level: 'newest' }))).value).toEqual(['milk', 'tea']);
+  skews.set('a', 70_000);
+  expect((await settled(at('a').read('cart', { level: 'newest' }))).value).toBeUndefined();
+  await runtime.advance(10);
+  expect((await settled(at('b').read('cart', { level: 'newest' }))).value).toBeUndefined();
+});
+
+it('refuses an update in a causal group while the home of its key is away', async () => {
+  const { at, settled, isolate, runtime, members } = await carts('causal');
+  for (const id of members) isolate(id);
+  await runtime.advance(100);
+  const outcomes = await settled(Promise.allSettled(members.map((id) => at(id).update('cart', adding(id)))));
+  const codes = outcomes.map((one) =>
+    one.status === 'rejected' ? (one.reason as { code: string }).code : 'done',
+  );
+  expect(codes.sort()).toEqual(['NOT_CONFIRMED', 'NOT_CONFIRMED', 'done']);
+});
+
+it.each(['primary', 'causal', 'consensus'] as const)('refuses a context in the mode %s', async (mode) => {
+  const { at, settled } = await carts(mode, {}, ['a']);
+  await expect(settled(at('a').write('cart', [], { context: 'x' }))).rejects.toThrow(
+    /UNSUPPORTED.*`context`/,
+  );
+});
