@@ -45,11 +45,11 @@ it('a viewer cuts, kills and freezes; the fence refuses, the audit holds, and th
     await answered;
   };
 
-  // Three clicks at most, while a service is killed: to the stuck saga, and on its retry.
+  // While a service is killed, two clicks lead from the overview to the retry of the stuck saga.
   await open('Storm');
   await rows('writes with fence').waitFor();
   const killed = press('kill notification');
-  await rows('down').first().waitFor();
+  await run.line(/SIGKILL +notification/);
   await open('Overview');
   await page.getByRole('link', { name: '1 stuck saga' }).click();
   expect(await page.locator('#cause').textContent()).toBe(

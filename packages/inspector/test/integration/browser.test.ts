@@ -256,9 +256,9 @@ describe('the night of an incident', () => {
       '2the mail server refused itOutbox: mail.due',
       '1no rate for JerseyConsumer groups: tax',
     ]);
-    expect(await texts('figcaption')()).toEqual(
-      expect.arrayContaining(['Events pending0', 'Lag of consumers, messages3']),
-    );
+    await expect
+      .poll(texts('figcaption'))
+      .toEqual(expect.arrayContaining(['Events pending0', 'Lag of consumers, messages3']));
     await link(/answers 500 for …/).click();
     await expect.poll(texts('td[data-column=id]')).toEqual(['checkout-1041', 'checkout-1042']);
   });
