@@ -46,7 +46,7 @@ export interface InspectorOptions {
    */
   readonly enabled?: boolean;
   /** Running parts by their names, such as `{ relay, coordinator }`. The overview shows their health. @defaultValue none */
-  readonly health?: Readonly<Record<string, { health(): Health | undefined }>>;
+  readonly parts?: Readonly<Record<string, { readonly health: () => Health | undefined }>>;
   /**
    * The pause between two samples for the charts of the last hour while nobody looks, in milliseconds; at least 1000. With
    * `Infinity` a closed page asks no server, and those charts begin when it opens.
@@ -111,13 +111,13 @@ export function createInspector(options: InspectorOptions): Inspector {
     panels: true,
     rights: true,
     enabled: true,
-    health: true,
+    parts: true,
     sampleMs: true,
     runtime: true,
   });
   const {
     rights = [],
-    health = {},
+    parts = {},
     sampleMs = 30_000,
     enabled = process.env['NODE_ENV'] !== 'production',
     runtime = systemRuntime,
@@ -136,15 +136,15 @@ export function createInspector(options: InspectorOptions): Inspector {
     throw new InvalidOptionError('panels', options.panels, 'panels of different names');
   checkRights(rights, options.panels);
   if (sampleMs !== Infinity) numberOption('sampleMs', sampleMs, { min: 1_000 });
-  for (const [name, part] of Object.entries(health as Record<string, { health?: unknown } | undefined>))
+  for (const [name, part] of Object.entries(parts as Record<string, { health?: unknown } | undefined>))
     if (typeof part?.health !== 'function')
-      throw new InvalidOptionError(`health.${name}`, part, 'an object with a method health()');
+      throw new InvalidOptionError(`parts.${name}`, part, 'an object with a method health()');
   const stops = options.panels.map((panel) => panel.start?.());
   const closing = new AbortController();
   // Every viewer listens.
   setMaxListeners(0, closing.signal);
   const servers: Server[] = [];
-  const overview = new Overview(options.panels, health, runtime, closing.signal);
+  const overview = new Overview(options.panels, parts, runtime, closing.signal);
   if (sampleMs !== Infinity) overview.sampleEvery(sampleMs);
   const mayRun = ({ right }: PanelAction): boolean => rights.includes(right);
 

@@ -159,7 +159,7 @@ function join<Events extends object>(
       return inbox;
     },
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
-    inspector({ panels = [], health, ...rest }) {
+    inspector({ panels = [], parts, ...rest }) {
       refuseWhenClosed();
       const hasLeaseRows = options.lockBackend === undefined;
       const own = [
@@ -170,11 +170,11 @@ function join<Events extends object>(
         ...rest,
         // A panel of the user's takes the place of ours with its name.
         panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
-        health: {
+        parts: {
           Coordinator: coordinator,
           Relay: { health: () => relay?.health() },
           'Lock backend': locks,
-          ...health,
+          ...parts,
         },
       });
       inspectors.push(inspector);

@@ -116,7 +116,7 @@ export async function startIncident(token: string, note: string) {
       transactionPanel([db], { afterMs: 0 }),
       trialPanel({ shop: config }),
     ],
-    health: { Coordinator: coordinator, Relay: relay },
+    parts: { Coordinator: coordinator, Relay: relay },
     rights: [
       'sagas.retry',
       'sagas.skip',

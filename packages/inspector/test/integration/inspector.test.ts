@@ -136,7 +136,7 @@ describe('access', () => {
     [{ rights: 'prefix' }, /rights must be an array/],
     [{ right: ['fix'] }, /INVALID_OPTION.*right/],
     [{ sampleMs: 0 }, /sampleMs must be/],
-    [{ health: { relay: {} } }, /health.relay must be/],
+    [{ parts: { relay: {} } }, /parts.relay must be/],
     [{ enabled: 'false' }, /enabled must be true or false/],
   ])('refuses %j', (options: object, message) => {
     expect(() => createInspector({ token: TOKEN, panels: [failing], ...options })).toThrow(message);
