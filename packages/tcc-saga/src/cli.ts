@@ -14,7 +14,6 @@ import { openDatabase } from '@quorate/sql/internal/open-database';
 import {
   type AnyDefinition,
   barrierSchema,
-  checkDefinitions,
   type CheckedInstance,
   type Coordinator,
   createCoordinator,
@@ -22,6 +21,7 @@ import {
   drawInstance,
   type Instance,
   type ListFilter,
+  replayDefinitions,
   SagaNotFoundError,
   TccSagaError,
   tccSagaSchema,
@@ -135,7 +135,7 @@ const check: CliCommand = {
   async run(values) {
     const definitions = await loadDefinitions(values['definitions'] ?? '');
     const instances = await loadHistories(values);
-    const problems = checkDefinitions(definitions, instances);
+    const problems = await replayDefinitions(definitions, instances);
     if (problems.length === 0) return { checked: instances.length };
     const shown = problems.slice(0, 100).map((one) => `  ${one.id}: ${one.problem}`);
     throw new TccSagaError(
@@ -336,6 +336,6 @@ async function underWay(coordinator: Coordinator): Promise<Instance[]> {
   if (found.length < limit) return found;
   throw new TccSagaError(
     'TOO_MANY_SAGAS',
-    `${String(limit)} or more sagas are under way; call checkDefinitions with the results of list for one definition at a time`,
+    `${String(limit)} or more sagas are under way; call replayDefinitions with the results of list for one definition at a time`,
   );
 }

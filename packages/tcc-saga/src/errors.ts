@@ -24,6 +24,22 @@ export class BranchRefused extends TccSagaError {
 }
 
 /**
+ * A step of a function saga failed too often. If it has a compensation, that has been called. Catch it to go another way, or let it
+ * compensate the saga. Code `STEP_FAILED`.
+ */
+export class StepFailedError extends TccSagaError {
+  static override readonly brand: string = '@quorate/tcc-saga#StepFailedError';
+
+  /** The name of the step. */
+  readonly step: string;
+
+  constructor(step: string, lastError: string) {
+    super('STEP_FAILED', `the step ${describeValue(step)} failed: ${lastError}`);
+    this.step = step;
+  }
+}
+
+/**
  * A try that arrived after its cancel. It did not run and never may: roll the transaction back. Code
  * `BARRIER_SUSPENDED`.
  */

@@ -17,7 +17,25 @@ export type {
 export { createCoordinator } from './coordinator/coordinator.js';
 export type { SagaOp, SagaOrder, SagaReason, SagaRerun, SagaStatus, StepRecord } from './core/saga.js';
 export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js';
-export { checkDefinitions, type CheckedInstance, type DefinitionProblem } from './operations/check.js';
+export type {
+  ChildOptions,
+  Continuation,
+  FunctionSaga,
+  FunctionSagaOptions,
+  FunctionSagaOutcome,
+  FunctionStepOptions,
+  RaceResult,
+  SagaContext,
+  SagaLimit,
+  TransactionStepOptions,
+} from './function/contract.js';
+export { defineSaga } from './function/define.js';
+export {
+  checkDefinitions,
+  type CheckedInstance,
+  type DefinitionProblem,
+  replayDefinitions,
+} from './operations/check.js';
 export {
   type AnyDefinition,
   defineTcc,
@@ -38,6 +56,7 @@ export {
   LeaseLostError,
   SagaConflictError,
   SagaNotFoundError,
+  StepFailedError,
   SuspendedError,
   TccSagaError,
 } from './errors.js';

@@ -1,7 +1,7 @@
 import type { MigrationSet } from '@quorate/sql';
 import { sql } from './sql.gen.js';
 
-/** The coordinator's table `saga_instance`: `migrate(db, tccSagaSchema)`. */
+/** The coordinator's table `saga_instance`, and those that belong to it: `migrate(db, tccSagaSchema)`. */
 export const tccSagaSchema: MigrationSet = {
   name: 'quorate_tcc_saga',
   migrations: [
@@ -19,6 +19,15 @@ export const tccSagaSchema: MigrationSet = {
           upgrade: { postgres: sql['saga-1-upgrade.postgres'] },
         },
       ],
+    },
+    {
+      id: 2,
+      name: 'pages of steps, queues of limited sagas',
+      sql: {
+        postgres: sql['saga-2.postgres'],
+        mysql: sql['saga-2.mysql'],
+        sqlite: sql['saga-2.sqlite'],
+      },
     },
   ],
 };

@@ -4,19 +4,14 @@
  * @packageDocumentation
  */
 import { describeError, integerOption, type Runtime } from '@quorate/runtime';
-import { runSeed, type Scenario, shrink, type Simulation, type SimProcess } from '@quorate/simulator';
-import {
-  type AnySaga,
-  BranchRefused,
-  createCoordinator,
-  memoryStore,
-  type MemoryStore,
-  type SagaOutcome,
-} from '@quorate/tcc-saga';
-import { type DiagramEvent, type DiagramFormat, drawDiagram, escapeXml } from './operations/diagram.js';
-import { CALL_FAULTS, drawFaults, type Faults, type Plan, runsOf, WRITE_FAULTS } from './simulate/faults.js';
+import { runSeed, type Scenario, shrink, type Simulation } from '@quorate/simulator';
+import { type AnySaga, createCoordinator, memoryStore, type SagaOutcome } from '@quorate/tcc-saga';
+import { type DiagramFormat, escapeXml } from './operations/diagram.js';
+import { Cluster, LATEST_MS, Log, LONGEST_WAIT_MS } from './simulate/cluster.js';
+import { drawFaults, type Plan, runsOf } from './simulate/faults.js';
+import { hasBody } from './simulate/functions.js';
 import { callsOf, turnsOf } from './simulate/turns.js';
-import { ALWAYS, type Life, Tools, type WorldTools } from './simulate/world-tools.js';
+import { Tools, type WorldTools } from './simulate/world-tools.js';
 
 export type { FakeBarrier, WorldTools } from './simulate/world-tools.js';
 
@@ -24,9 +19,14 @@ export type { FakeBarrier, WorldTools } from './simulate/world-tools.js';
 export interface SagaWorld {
   /**
    * The definition, with its steps as they are or with fakes behind them. Its pauses and timeouts of signals are cut to a minute.
-   * Hooks get no `tx`: replace those that write with `onCompleted` and `onCompensated`.
+   * Hooks get no `tx`: replace those that write with `onCompleted` and `onCompensated`. Nor do steps of `s.transaction`.
    */
   readonly saga: AnySaga;
+  /**
+   * The function sagas that it begins as children.
+   * @defaultValue none
+   */
+  readonly children?: readonly AnySaga[];
   /** The inputs of sagas that begin at the same time. */
   readonly inputs: readonly unknown[];
   /** Payloads by the name of a `waitFor`. Each saga gets them at some time within its first second. */
@@ -83,22 +83,28 @@ export async function simulateSaga(
 ): Promise<SagaReport> {
   let runs = integerOption('runs', options.runs ?? 1, { min: 1 });
   let log: Log | undefined;
-  let unseen: Set<string> | undefined;
+  const [possible, made] = [new Set<string>(), new Set<string>()];
   const scenario = worldScenario('saga', setup, (begun, { saga }, plan) => {
     log = begun;
-    unseen ??= new Set(callsOf(saga));
+    for (const call of callsOf(saga)) possible.add(call);
     runs = options.runs ?? runsOf(plan);
   });
-  const coverage = (): Pick<SagaReport, 'neverRan'> => (unseen?.size ? { neverRan: [...unseen] } : {});
+  const coverage = (): Pick<SagaReport, 'neverRan'> => {
+    const neverRan = [...possible].filter((call) => !made.has(call));
+    return neverRan.length > 0 ? { neverRan } : {};
+  };
   for (let seed = 1; seed <= runs; seed++) {
     const failed = await runSeed(scenario, seed);
-    for (const call of log?.calls ?? []) unseen?.delete(call);
+    for (const call of log?.possible ?? []) possible.add(call);
+    for (const call of log?.calls ?? []) made.add(call);
     if (failed.failure === undefined) continue;
+    // Code that is not deterministic may not fail again.
+    const first = log?.verdict ?? describeError(failed.failure);
     const { report, onlyFaults } = await shrink(scenario, failed);
     const faults = onlyFaults ?? report.faults.map(({ id }) => id);
     // The last run of the search need not be the smallest that failed.
     const { failure, faults: used } = await runSeed(scenario, seed, { onlyFaults: faults });
-    const what = log?.verdict ?? describeError(failure);
+    const what = log?.verdict ?? (failure === undefined ? first : describeError(failure));
     const schedule = used.map(({ name }) => name);
     const draw = (format: DiagramFormat = 'text'): string => log?.draw(what, format) ?? '';
     const page = (): string =>
@@ -118,15 +124,13 @@ export function sagaScenario(name: string, setup: WorldSetup): Scenario {
   return worldScenario(name, setup, () => undefined);
 }
 
-/** Deaths and partitions last longer than the lease, so that the other process takes over. */
-const OUTAGE_MS = 3_000;
-const LONGEST_WAIT_MS = 60_000;
-
 function worldScenario(
   name: string,
   setup: WorldSetup,
   begun: (log: Log, world: SagaWorld, plan: Plan) => void,
+  given?: Plan,
 ): Scenario {
+  let learned: Promise<Plan> | undefined;
   return {
     name,
     async run(simulation) {
@@ -135,25 +139,36 @@ function worldScenario(
       const world = setup(tools);
       // Without faults, a step takes at most a call and a write in each direction.
       const points = world.inputs.length * (4 * world.saga.steps.length + 1);
-      const plan = { points, turns: world.compensations === false ? [] : turnsOf(world.saga) };
+      const all =
+        given ??
+        (hasBody(world.saga) ? await (learned ??= learnPlan(setup)) : { points, turns: turnsOf(world.saga) });
+      const plan = world.compensations === false ? { ...all, turns: [] } : all;
       begun(log, world, plan);
       const faults = drawFaults(simulation, plan);
       const runtime = harnessRuntime(simulation);
       const store = memoryStore({ runtime });
       // The saga may have ended by then.
       const cancel = (id: string): void => void client.cancel(id).catch(() => undefined);
-      const cluster = new Cluster(simulation, world.saga, store, faults, tools, log, cancel);
+      const cluster = new Cluster(
+        simulation,
+        [world.saga, ...(world.children ?? [])],
+        store,
+        faults,
+        tools,
+        log,
+        cancel,
+      );
       cluster.start();
       const client = createCoordinator({
         db: store,
-        definitions: [cluster.definition],
+        definitions: [world.saga],
         runtime,
         pollMs: 500,
         onError: () => undefined,
       });
       let outcomes: readonly SagaOutcome[] | undefined;
-      const all = world.inputs.map(async (input, at) => {
-        const { id } = await client.begin(cluster.definition, { id: `saga ${String(at + 1)}`, input });
+      const ends = world.inputs.map(async (input, at) => {
+        const { id } = await client.begin(world.saga, { id: `saga ${String(at + 1)}`, input });
         // The faults of a run begin with its first event.
         await simulation.sleep(1);
         for (const [signal, payload] of Object.entries(world.signals ?? {})) {
@@ -169,10 +184,11 @@ function worldScenario(
           });
         return client.wait<AnySaga>(id);
       });
-      void Promise.all(all).then((ended) => {
+      void Promise.all(ends).then((ended) => {
         outcomes = ended;
       });
-      await simulation.runUntil(() => outcomes !== undefined, 3_600_000);
+      await simulation.runUntil(() => outcomes !== undefined || log.verdict !== undefined, 3_600_000);
+      if (log.verdict !== undefined) simulation.fail('saga', log.verdict);
       // Calls that were held up still arrive.
       await simulation.runUntil(() => cluster.underWay === 0, 2 * LATEST_MS);
       let what: string | undefined;
@@ -187,218 +203,15 @@ function worldScenario(
   };
 }
 
-/** Late calls arrive after this time at the latest. */
-const LATEST_MS = 20_000;
-
-/** Two processes with a coordinator each, on one store. */
-class Cluster {
-  readonly definition: AnySaga;
-  /** Calls that no process waits for. */
-  underWay = 0;
-  #point = 0;
-  /** The time until which a process cannot reach the database. */
-  readonly #cutUntilMs = new Map<string, number>();
-
-  constructor(
-    private readonly simulation: Simulation,
-    saga: AnySaga,
-    private readonly store: MemoryStore,
-    private readonly faults: Faults,
-    private readonly tools: Tools,
-    private readonly log: Log,
-    private readonly cancel: (id: string) => void,
-  ) {
-    this.definition = saga;
-  }
-
-  start(): void {
-    for (const id of ['one', 'two']) this.simulation.node(id, (process) => this.#boot(process));
-  }
-
-  #boot(process: SimProcess): void {
-    const life: Life = { alive: true };
-    const kill = (why: string): void => {
-      life.alive = false;
-      this.log.note(process.id, `killed ${why}`);
-      process.exit();
-      this.simulation.after(OUTAGE_MS, () => {
-        const node = this.simulation.nodes.get(process.id);
-        if (node?.up === false) node.start();
-      });
-    };
-    const runtime = process.runtime;
-    const coordinator = createCoordinator({
-      db: this.store.behind(async (what, access) => {
-        const fault = what === 'store' ? this.#next(WRITE_FAULTS, `${process.id} writes`) : undefined;
-        if (fault === 'cut off') this.#cutOff(process.id);
-        // The request arrives whatever happens to the process; the answer does not.
-        await this.simulation.sleep(
-          Math.max(1, (this.#cutUntilMs.get(process.id) ?? 0) - this.simulation.nowMs),
-        );
-        if (fault === 'killed before') kill('before its write');
-        if (!life.alive) return new Promise(() => undefined);
-        const result = await access();
-        if (fault === 'killed after') kill('after its write');
-        await new Promise<void>((resolve) => runtime.setTimer(1, resolve));
-        if (fault === 'answer lost') throw new Error('the answer of the database was lost');
-        return result;
-      }),
-      definitions: [this.#faulty(process.id, life, kill)],
-      runtime,
-      owner: process.id,
-      leaseMs: 1_000,
-      pollMs: 500,
-      onError: () => undefined,
-    });
-    coordinator.start();
-  }
-
-  /** Holds up the requests of a process to the database: they arrive when its leases have ended. */
-  #cutOff(process: string): void {
-    this.log.note(process, 'cut off from the database');
-    this.#cutUntilMs.set(process, this.simulation.nowMs + OUTAGE_MS);
-  }
-
-  /** The definition as one process runs it. */
-  #faulty(process: string, life: Life, kill: (why: string) => void): AnySaga {
-    const steps = this.definition.steps.map((step): typeof step => {
-      const { wait } = step;
-      if (wait?.for === 'delay')
-        return {
-          ...step,
-          wait: { ...wait, delayMs: (scope) => Math.min(wait.delayMs(scope), LONGEST_WAIT_MS) },
-        };
-      if (wait?.timeoutMs !== undefined)
-        return { ...step, wait: { ...wait, timeoutMs: Math.min(wait.timeoutMs, LONGEST_WAIT_MS) } };
-      if (wait !== undefined) return step;
-      const { run, compensate } = step;
-      const wrap =
-        <Context extends { readonly gid: string; readonly op: string }>(
-          work: (context: Context) => unknown,
-        ) =>
-        (context: Context) =>
-          this.#call(process, step.name, life, kill, context, () => work(context));
-      return {
-        ...step,
-        run: wrap(run),
-        compensate: typeof compensate === 'function' ? wrap(compensate) : compensate,
-      };
-    });
-    return { ...this.definition, steps };
-  }
-
-  async #call(
-    process: string,
-    step: string,
-    life: Life,
-    kill: (why: string) => void,
-    { gid, op }: { readonly gid: string; readonly op: string },
-    work: () => unknown,
-  ): Promise<unknown> {
-    const { log, simulation, tools } = this;
-    const what = `${op} (${gid})`;
-    const turn = op === 'run' && this.faults.turn?.step === step ? this.faults.turn.kind : undefined;
-    if (turn === 'is cancelled') this.cancel(gid);
-    const fault = this.#next(CALL_FAULTS, `${op} ${step} of ${gid}`);
-    const within = (caller: Life): Promise<unknown> =>
-      tools.during(caller, async () => {
-        await tools.delay();
-        if (turn === 'refuses') throw new BranchRefused('the simulation says no');
-        log.calls.add(`${op} ${step}`);
-        return work();
-      });
-    if (fault === 'request lost') {
-      log.message(process, step, `${what}, lost`, { lost: true });
-      throw new Error('the request was lost');
-    }
-    const alone = async (): Promise<void> => {
-      this.underWay++;
-      // Nobody hears how it ends.
-      await within(ALWAYS).catch(() => undefined);
-      this.underWay--;
-    };
-    if (fault === 'late') {
-      log.message(process, step, `${what}, held up`, { lost: true });
-      this.underWay++;
-      simulation.after(simulation.random() * LATEST_MS, () => {
-        log.note(step, `the held up ${what} arrives`);
-        void alone();
-        this.underWay--;
-      });
-      throw new Error('no answer came in time');
-    }
-    log.message(process, step, what);
-    if (fault === 'killed') {
-      // The service does its work all the same.
-      void alone();
-      kill(`while it waits for ${step}`);
-      return new Promise(() => undefined);
-    }
-    if (fault === 'doubled') {
-      log.message(process, step, `${what}, again`);
-      void alone();
-    }
-    try {
-      const answer = await within(life);
-      if (fault === 'cut off') {
-        // The step returns after its lease.
-        this.#cutOff(process);
-        await simulation.sleep(OUTAGE_MS);
-        if (!life.alive) return await new Promise(() => undefined);
-      }
-      if (fault !== 'answer lost' && turn !== 'fails') {
-        log.message(step, process, 'done', { answer: true });
-        return answer;
-      }
-    } catch (error) {
-      const refused = error instanceof BranchRefused;
-      const answer = refused ? `refused: ${error.reason}` : `failed: ${describeError(error)}`;
-      log.message(step, process, answer, { answer: true });
-      throw error;
-    }
-    log.message(step, process, 'done, answer lost', { answer: true, lost: true });
-    throw new Error('the answer was lost');
-  }
-
-  /** Counts the calls and writes, and returns the fault that hits this one. */
-  #next<Fault extends string>(faults: readonly Fault[], what: string): Fault | undefined {
-    const armed = this.faults.armed.get(this.#point++);
-    if (armed === undefined) return undefined;
-    const fault = faults[armed.choice % faults.length];
-    armed.show(`${what}: ${fault ?? ''}`);
-    return fault;
-  }
-}
-
-/** The events of a run, for its diagram. */
-class Log {
-  /** The calls that reached the user's code. */
-  readonly calls = new Set<string>();
-  /** The verdict of the world's check. */
-  verdict: string | undefined;
-  readonly #events: DiagramEvent[] = [];
-  readonly #participants = new Set(['one', 'two']);
-
-  message(from: string, to: string, text: string, kind: { answer?: boolean; lost?: boolean } = {}): void {
-    this.#participants.add(from).add(to);
-    this.#events.push({ from, to, text, ...kind });
-  }
-
-  note(over: string, text: string): void {
-    this.#participants.add(over);
-    this.#events.push({ over, text });
-  }
-
-  draw(what: string, format: DiagramFormat): string {
-    const events = [...this.#events, { over: 'one', text: what }];
-    // A process that did nothing is not worth a line.
-    const participants = [...this.#participants].filter((name) =>
-      events.some((event) =>
-        'over' in event ? event.over === name : event.from === name || event.to === name,
-      ),
-    );
-    return drawDiagram({ participants, events }, format);
-  }
+/** The steps of a function are known only from a run, so one without faults comes first. */
+async function learnPlan(setup: WorldSetup): Promise<Plan> {
+  let log = new Log();
+  await runSeed(
+    worldScenario('plan', setup, (begun) => (log = begun), { points: 1, turns: [] }),
+    1,
+  );
+  // The way back takes as many calls and writes as the way forward.
+  return { points: Math.max(1, 2 * log.points), turns: [...log.turns.values()].flat() };
 }
 
 function harnessRuntime(simulation: Simulation): Runtime {

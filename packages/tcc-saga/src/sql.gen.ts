@@ -158,12 +158,13 @@ update saga_instance s
 set lease_owner = $1,
   fence = s.fence + 1,
   attempts = s.attempts + 1,
+  nudged = 0,
   next_run_at = clock_timestamp() + $5::float8 * interval '1 millisecond',
   deadline_at = coalesce(s.deadline_at, clock_timestamp() + s.deadline_ms * interval '1 millisecond')
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail, s.mail_count,
+  s.fence, s.attempts, s.mail, s.mail_count, s.queued,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
   'find-begun': `select id, definition
@@ -172,13 +173,13 @@ where id = $1 or (definition = $2 and dedupe_key = $3)
 order by id = $1 desc
 limit 1`,
   'find': `select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
-  lease_owner, dedupe_key, mail, mail_count,
+  lease_owner, dedupe_key, mail, mail_count, queued,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
   (extract(epoch from ended_at) * 1000)::float8 as ended_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms
-from saga_instance
+from saga_instance s
 where ($1::text[] is null or id = any ($1::text[]))
   and ($2::text is null or definition = $2)
   -- See \`shownStatus\`.
@@ -187,9 +188,17 @@ where ($1::text[] is null or id = any ($1::text[]))
   and ($4::text is null or dedupe_key = $4)
   and ($5::float8 is null or created_at <= clock_timestamp() - $5::float8 * interval '1 millisecond')
   and (not $6::boolean or ended_at is null)
-  and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0)
+  and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0
+    or exists (select from saga_instance_page p where p.id = s.id and position($7 in p.steps) > 0))
 order by created_at, id
 limit $8`,
+  'nudge': `-- If a coordinator works on it, the mark ends its next pause before it begins.
+update saga_instance
+set nudged = 1,
+  next_run_at = case when lease_owner is null then least(next_run_at, clock_timestamp()) else next_run_at end
+-- See store.sql for the coalesce.
+where id = $1 and coalesce(ended_at is null, false)`,
+  'pages': `select steps from saga_instance_page where id = $1 and page < $2::integer order by page`,
   'post': `-- Its coordinator learns of the message with its next write or renewal; otherwise it is due at once.
 update saga_instance
 set mail = mail || $2 || E'\\n',
@@ -388,14 +397,77 @@ create table saga_instance (
 
 create index saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
 create index saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;`,
+  'saga-2.mysql': `-- As in PostgreSQL; see there.
+alter table saga_instance
+  add column queued smallint,
+  add column limit_key varbinary(256),
+  add column nudged smallint not null default 0;
+
+create index saga_instance_queue on saga_instance (queued, ended_ms, definition, limit_key, created_ms);
+
+create table saga_instance_page (
+  id varbinary(255) not null,
+  page integer not null,
+  steps longtext character set utf8mb4 collate utf8mb4_bin not null,
+  primary key (id, page),
+  foreign key (id) references saga_instance (id) on delete cascade
+) engine = InnoDB;
+
+create table saga_instance_gate (
+  definition varbinary(255) primary key,
+  last_key varbinary(256) not null
+) engine = InnoDB`,
+  'saga-2.postgres': `alter table saga_instance
+  -- For a definition with a limit: 1 while the saga waits for its turn, 0 once it has it; and the key that it counts under.
+  add column queued smallint,
+  add column limit_key text,
+  -- 1 if a child saga has ended since the last claim.
+  add column nudged smallint not null default 0;
+
+create index saga_instance_queue on saga_instance (queued, definition, limit_key, created_at)
+  where queued is not null and ended_at is null;
+
+-- The older step records of a long saga. Pages are appended, and \`state\` says how many count.
+create table saga_instance_page (
+  id text not null references saga_instance (id) on delete cascade,
+  page integer not null,
+  steps text not null,
+  primary key (id, page)
+);
+
+-- One row for each definition with a limit. Its lock lets one process at a time admit sagas.
+create table saga_instance_gate (
+  definition text primary key,
+  -- The key that was served last.
+  last_key text not null
+);`,
+  'saga-2.sqlite': `-- As in PostgreSQL; see there.
+alter table saga_instance add column queued integer;
+alter table saga_instance add column limit_key text;
+alter table saga_instance add column nudged integer not null default 0;
+
+create index saga_instance_queue on saga_instance (queued, definition, limit_key, created_ms)
+  where queued is not null and ended_ms is null;
+
+create table saga_instance_page (
+  id text not null references saga_instance (id) on delete cascade,
+  page integer not null,
+  steps text not null,
+  primary key (id, page)
+);
+
+create table saga_instance_gate (
+  definition text primary key,
+  last_key text not null
+);`,
   'store': `-- A row that is locked, as by a signal in a transaction that is still open, is skipped and reported: waiting for it would
 -- hold up the whole batch.
 with given as (
   select *
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-    $10::integer[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
+    $10::integer[], $11::text[], $12::integer[], $13::text[]
+  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, queue_key, page, steps, at)
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -407,7 +479,10 @@ with given as (
     attempts = u.attempts,
     next_run_at = clock_timestamp()
       -- A message that the writer does not know yet ends the pause before it begins.
-      + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
+      + case when u.why = 'retry' and (s.mail_count > u.mail_count or s.nudged = 1) then 0 else u.delay_ms end
+      * interval '1 millisecond',
+    queued = case when u.queue_key is null then s.queued else 1 end,
+    limit_key = coalesce(u.queue_key, s.limit_key),
     lease_owner = case when u.why = 'decision' then s.lease_owner end,
     decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
     ended_at = case when u.why = 'end' then clock_timestamp() end
@@ -417,7 +492,12 @@ with given as (
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
-  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail
+  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
+), paged as (
+  -- A write that got no answer may have left a page of this number.
+  insert into saga_instance_page (id, page, steps)
+  select id, page, steps from stored where page is not null
+  on conflict (id, page) do update set steps = excluded.steps
 )
 select at::integer as at, mail, 0 as locked from stored
 union all

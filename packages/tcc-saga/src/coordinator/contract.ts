@@ -60,6 +60,13 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    * @defaultValue 1
    */
   readonly hooksPerCommit?: number;
+  /**
+   * Whether the declared sagas that it begins store their steps in pages, as function sagas always do. The bytes of a saga then grow
+   * with its steps, not with their square. Only coordinators that have this option can run or read such sagas, whatever its value:
+   * turn it on once all processes are upgraded.
+   * @defaultValue false
+   */
+  readonly pagedSteps?: boolean;
 }
 
 /** Options for beginning an instance. */
@@ -170,7 +177,7 @@ export interface Coordinator extends AsyncDisposable {
   /**
    * Resolves when the instance has ended: at once if this process ends it, otherwise within `pollMs`. It keeps waiting
    * while a saga is stuck, and while no coordinator takes it up, which it reports after five seconds as `NO_COORDINATOR`: give
-   * a request that waits a `timeoutMs`.
+   * a request that waits a `timeoutMs`. It follows a function saga that goes on as a new run, and so do signals and orders.
    * @throws SagaNotFoundError if there is no such instance
    * @throws DeadlineError after `timeoutMs`; the instance goes on
    */
@@ -179,7 +186,8 @@ export interface Coordinator extends AsyncDisposable {
     options?: WaitOptions,
   ): Promise<OutcomeOf<Definition>>;
   /**
-   * Sends a signal to a saga, for the step of this name that waits for it, now or later. The first signal counts. With `tx`, it is
+   * Sends a signal to a saga, for the step of this name that waits for it, now or later. In a declared saga the first signal counts; a
+   * function saga takes one for each wait, and accepts any name. With `tx`, it is
    * sent when that transaction commits, and until then this one saga cannot move. A saga may still be compensated after it.
    * @throws TccSagaError with the code `UNKNOWN_SIGNAL` if no step waits for this name, and `SIGNAL_TOO_LATE` if the saga compensates
    * @throws SagaNotFoundError if there is no such saga, it has ended, or it has 1000 messages

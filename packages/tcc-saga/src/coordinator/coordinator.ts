@@ -1,5 +1,4 @@
 /** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
-import { createHash } from 'node:crypto';
 import {
   choiceOption,
   errorReporter,
@@ -25,29 +24,31 @@ import type {
   MessageOptions,
   WaitOptions,
 } from './contract.js';
-import { graphOf, rerunRecord } from '../core/rerun.js';
-import { initialSaga, isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
-import { initialRecord } from '../core/tcc.js';
-import type { AnyDefinition, InputOf, OutcomeOf } from '../definition/definition.js';
+import { successorOf } from './children.js';
+import { graphOf, rerunOfFunction, rerunRecord } from '../core/rerun.js';
+import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
+import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
 import { Failures } from './failures.js';
+import { derivedId, firstRow } from './first-row.js';
+import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { type StoredMessage, storedSignal } from '../stores/mail.js';
 import { MemoryStore } from '../stores/memory-store.js';
 import { checkSignal, checkSkip } from './message-checks.js';
 import { PortableStore } from '../stores/portable-store.js';
 import { PostgresStore } from '../stores/postgres-store.js';
-import { writeKinds } from '../definition/step-kinds.js';
+import { pagedRecord, withSteps } from '../stores/pages.js';
 import {
   type BeginRow,
   type ClaimedInstance,
+  isPaged,
   MAX_MS,
   type Store,
   type StoredInstance,
   type StoreOptions,
 } from '../stores/store.js';
-import { codec, MAX_JSON_BYTES } from '../values.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -65,6 +66,7 @@ class TccCoordinator implements Coordinator {
   readonly #runtime: Runtime;
   readonly #definitions = new Map<string, AnyDefinition>();
   readonly #leaseMs: number;
+  readonly #pagedSteps: boolean;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
   /** Drops the connections of the worker and the waiters when `close` runs out of time. */
@@ -83,12 +85,14 @@ class TccCoordinator implements Coordinator {
       concurrency: true,
       stuckAfter: true,
       hooksPerCommit: true,
+      pagedSteps: true,
       onError: true,
       logger: true,
     });
     this.#runtime = options.runtime ?? systemRuntime;
     this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
     this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
+    this.#pagedSteps = options.pagedSteps === true;
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });
@@ -119,6 +123,12 @@ class TccCoordinator implements Coordinator {
       stuckAfter: integerOption('stuckAfter', options.stuckAfter ?? 10, { min: 1 }),
       definitions: () => [...this.#definitions.values()],
       definitionOf: (name, version) => this.#definitions.get(keyOf({ name, version })),
+      begun: (row) => {
+        this.#begun(row);
+      },
+      wake: () => {
+        this.wake();
+      },
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
       },
@@ -141,7 +151,7 @@ class TccCoordinator implements Coordinator {
 
   register<Definition extends AnyDefinition>(definition: Definition): Definition {
     const key = keyOf(definition);
-    if ('steps' in definition && definition.steps.length === 0)
+    if ('steps' in definition && definition.steps.length === 0 && !isFunctionSaga(definition))
       throw new InvalidOptionError('definitions', key, 'of at least one step');
     if (this.#definitions.has(key)) {
       throw new InvalidOptionError('definitions', key, 'of different names or versions');
@@ -162,23 +172,12 @@ class TccCoordinator implements Coordinator {
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
-    const { text: input, types: inputTypes } = codec.encode('input', options.input, MAX_JSON_BYTES);
-    const initial =
-      'steps' in definition
-        ? { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps) }
-        : initialRecord(definition.branchNames);
-    const record = { ...initial, inputTypes };
+    const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
     // A key that the caller chose may have to wait for somebody else's commit, and no other call should wait with it.
     const alone = options.id !== undefined || dedupeKey !== undefined;
     const row: Omit<BeginRow, 'lease'> = {
-      id: options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id),
-      definition: definition.name,
-      version: definition.version,
-      input,
-      record,
-      shape: 'steps' in definition ? definition.shape : '',
+      ...(await firstRow(this.#runtime, definition, { id, input: options.input, paged: this.#pagedSteps })),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
-      deadlineMs: definition.deadlineMs,
       delayMs,
       deferred: tx !== undefined || delayMs > 0,
     };
@@ -195,7 +194,7 @@ class TccCoordinator implements Coordinator {
 
   async status(id: string): Promise<Instance | undefined> {
     const [found] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
-    return found === undefined ? undefined : instanceOf(found);
+    return found === undefined ? undefined : instanceOf(await withSteps(this.#store, found));
   }
 
   async list(filter: ListFilter = {}): Promise<Instance[]> {
@@ -210,7 +209,17 @@ class TccCoordinator implements Coordinator {
     });
     const limit = integerOption('limit', filter.limit ?? 100, { min: 1, max: 100_000 });
     if (filter.olderThanMs !== undefined) numberOption('olderThanMs', filter.olderThanMs);
-    return (await this.#store.find({ ...filter, limit })).map(instanceOf);
+    // The index of unfinished instances then spares reading those that have ended.
+    const isOpen = filter.statuses?.every((status) => !ENDED.includes(status)) === true;
+    const instances: Instance[] = [];
+    for (const found of await this.#store.find({ ...filter, ...(isOpen && { unfinished: true }), limit })) {
+      const whole = await withSteps(this.#store, found).catch(async (error: unknown) => {
+        // It may have been pruned between the two queries.
+        if ((await this.#store.find({ ids: [found.id], limit: 1 })).length > 0) throw error;
+      });
+      if (whole !== undefined) instances.push(instanceOf(whole));
+    }
+    return instances;
   }
 
   async wait<Definition extends AnyDefinition = AnyDefinition>(
@@ -221,13 +230,16 @@ class TccCoordinator implements Coordinator {
     if (options.timeoutMs !== undefined) numberOption('timeoutMs', options.timeoutMs);
     this.#refuseWhenClosed('wait');
     options.signal?.throwIfAborted();
-    // Registered before the look, so that an end in between is not missed.
-    const outcome = this.#waiters.wait(id, options);
-    if (!this.#worker.holds(id))
-      void this.#waiters.pollOne(id).then((isUnderWay) => {
-        if (isUnderWay) this.wake();
-      });
-    return outcome as Promise<OutcomeOf<Definition>>;
+    const { timeoutMs } = options;
+    const sinceMs = this.#runtime.monotonic();
+    let outcome = await this.#waitForRun(id, options);
+    while ('continuedAs' in outcome) {
+      this.#refuseWhenClosed('wait');
+      const leftMs = Math.max(0, (timeoutMs ?? 0) - (this.#runtime.monotonic() - sinceMs));
+      const rest = { ...options, ...(timeoutMs !== undefined && { timeoutMs: leftMs }) };
+      outcome = await this.#waitForRun(outcome.continuedAs as string, rest);
+    }
+    return outcome as OutcomeOf<Definition>;
   }
 
   async signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void> {
@@ -250,8 +262,8 @@ class TccCoordinator implements Coordinator {
       id,
       { order: { type: 'skip', step: identifierOption('step', step) } },
       options,
-      (found) => {
-        checkSkip(found, step);
+      async (found) => {
+        checkSkip(await withSteps(this.#store, found), step);
       },
     );
   }
@@ -261,24 +273,27 @@ class TccCoordinator implements Coordinator {
     const { by } = optionNames('options', options, { by: true });
     const [ended] = await this.#store.find({ ids: [identifierOption('id', id)], limit: 1 });
     if (ended === undefined) throw new SagaNotFoundError(id);
-    const { definition, version, shape, record, createdMs, deadlineMs = Infinity } = ended;
+    const record = (await withSteps(this.#store, ended)).record as SagaRecord;
+    const { definition, version, shape, createdMs, deadlineMs = Infinity } = ended;
     if (!isSagaOver(record.status))
       throw new TccSagaError(
         'SAGA_NOT_ENDED',
         `${describeValue(id)} is ${record.status}, and only a completed or compensated saga can be rerun; use retry, skip or cancel while it is under way`,
       );
+    const isFunction = shape === FUNCTION_SHAPE;
     const rerun = {
       of: id,
-      from: choiceOption('step', step, [...graphOf(shape).keys()]),
+      from: choiceOption('step', step, isFunction ? Object.keys(record.steps) : [...graphOf(shape).keys()]),
       ...(by !== undefined && { by: identifierOption('by', by) }),
     };
+    const first = isFunction ? rerunOfFunction(record, rerun) : rerunRecord(shape, record, rerun);
     const row = {
-      id: createHash('sha256').update(`rerun ${id}`).digest('hex').slice(0, 32),
+      id: derivedId(`rerun ${id}`),
       definition,
       version,
       shape,
       input: JSON.stringify(ended.input),
-      record: rerunRecord(shape, record as SagaRecord, rerun),
+      record: isPaged(ended.record) ? pagedRecord(first) : first,
       dedupeKey: undefined,
       deadlineMs: Math.min(deadlineMs - createdMs, MAX_MS),
       delayMs: 0,
@@ -318,6 +333,16 @@ class TccCoordinator implements Coordinator {
     return this.#definitions.get(keyOf({ name: definition, version }));
   }
 
+  #waitForRun(id: string, options: WaitOptions): Promise<Outcome> {
+    // Registered before the look, so that an end in between is not missed.
+    const outcome = this.#waiters.wait(id, options);
+    if (!this.#worker.holds(id))
+      void this.#waiters.pollOne(id).then((isUnderWay) => {
+        if (isUnderWay) this.wake();
+      });
+    return outcome;
+  }
+
   #order(id: string, order: SagaOrder, options?: MessageOptions): Promise<void> {
     return this.#post(id, { order }, options);
   }
@@ -326,24 +351,26 @@ class TccCoordinator implements Coordinator {
     id: string,
     content: Omit<StoredMessage, 'atMs'>,
     options: MessageOptions = {},
-    check?: (found: StoredInstance) => void,
+    check?: (found: StoredInstance) => unknown,
   ): Promise<void> {
     const { by, tx } = optionNames('options', options, { by: true, tx: true });
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     if (by !== undefined) identifierOption('by', by);
     identifierOption('id', id);
-    const refusal = async (): Promise<SagaNotFoundError> => {
+    const refuse = async (): Promise<void> => {
       const [found] = await this.#store.find({ ids: [id], limit: 1 }, tx);
-      return new SagaNotFoundError(id, found && whyNoMessage(found));
+      const successor = found && successorOf(found);
+      if (successor === undefined) throw new SagaNotFoundError(id, found && whyNoMessage(found));
+      await this.#post(successor, content, options, check);
     };
     if (check !== undefined) {
       const [found] = await this.#store.find({ ids: [id], unfinished: true, limit: 1 }, tx);
-      if (found === undefined) throw await refusal();
-      check(found);
+      if (found === undefined) return refuse();
+      await check(found);
     }
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
     const posted = await this.#store.post(tx, id, JSON.stringify(message));
-    if (!posted) throw await refusal();
+    if (!posted) return refuse();
     if (tx === undefined) void this.#worker.deliver(id);
     else this.#worker.expect();
   }
@@ -387,6 +414,8 @@ class TccCoordinator implements Coordinator {
     tccSagaEvents.step.publish({ point: 'begun', id: row.id, definition: row.definition, owner: this.owner });
   }
 }
+
+const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confirmed', 'cancelled'];
 
 function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
   if (db instanceof MemoryStore) return db;

@@ -1,5 +1,6 @@
 import { type ErrorReporter, errorCode } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
+import { TccSagaError } from '../errors.js';
 import {
   type AttemptFailedEvent,
   type CoordinatorErrorEvent,
@@ -50,6 +51,12 @@ export class Failures {
   unstorable(id: string, definition: string, branch: string, error: unknown): void {
     this.#publish('store', error, id);
     this.#report(error, `${describeValue(branch)} of ${describeValue(definition)} is not repeated`);
+  }
+
+  /** An error left the function of a saga. Refusals are ordinary, and failed steps were reported at their attempts. */
+  thrown(definition: string, error: unknown): void {
+    if (error instanceof TccSagaError && ['BRANCH_REFUSED', 'STEP_FAILED'].includes(error.code)) return;
+    this.#report(error, `the function of ${describeValue(definition)} threw, and its saga is compensated`);
   }
 
   /** Somebody waits for an instance that no coordinator takes up. */

@@ -4,6 +4,7 @@ import { graphOf } from '../core/rerun.js';
 import type { SagaRecord } from '../core/saga.js';
 import type { AnyDefinition } from '../definition/definition.js';
 import { TccSagaError } from '../errors.js';
+import { FUNCTION_SHAPE } from '../function/define.js';
 import { readKinds, writeKinds } from '../definition/step-kinds.js';
 import type { StoredInstance } from '../stores/store.js';
 
@@ -14,6 +15,11 @@ export function checkSignal(
   definition: AnyDefinition | undefined,
 ): void {
   const { id, shape, record } = found;
+  // A function may wait for any name, also after it was stuck.
+  if (shape === FUNCTION_SHAPE) {
+    if (record.reason !== undefined && record.status !== 'running') throw tooLate(found, name);
+    return;
+  }
   const isSame = definition !== undefined && 'steps' in definition && definition.shape === shape;
   const letters = (record as SagaRecord).kinds ?? (isSame ? writeKinds(definition.steps) : undefined);
   const kinds = readKinds(shape, letters);
@@ -25,15 +31,22 @@ export function checkSignal(
       'UNKNOWN_SIGNAL',
       `no step of saga ${describeValue(id)} waits for ${describeValue(name)}; its signals are: ${waits.join(', ') || 'none'}`,
     );
-  if (record.status !== 'running')
-    throw new TccSagaError(
-      'SIGNAL_TOO_LATE',
-      `saga ${describeValue(id)} is ${record.status} (${String(record.reason)}) and no longer waits for ${describeValue(name)}; ` +
-        'the signal was not stored',
-    );
+  if (record.status !== 'running') throw tooLate(found, name);
+}
+
+function tooLate({ id, record }: StoredInstance, name: string): TccSagaError {
+  return new TccSagaError(
+    'SIGNAL_TOO_LATE',
+    `saga ${describeValue(id)} is ${record.status} (${String(record.reason)}) and no longer waits for ${describeValue(name)}; ` +
+      'the signal was not stored',
+  );
 }
 
 export function checkSkip({ id, shape, record }: StoredInstance, name: string): void {
+  if (shape === FUNCTION_SHAPE) {
+    checkSkipInFunction(id, record as SagaRecord, name);
+    return;
+  }
   const steps = stepsOf(shape);
   if (!steps.includes(name))
     throw new TccSagaError(
@@ -48,6 +61,17 @@ export function checkSkip({ id, shape, record }: StoredInstance, name: string): 
       `the step ${name} of saga ${describeValue(id)} ${state === undefined ? 'has not begun' : `is ${state}`}; ` +
         'skip a step that fails or waits, or a compensation',
     );
+}
+
+function checkSkipInFunction(id: string, { steps, turned }: SagaRecord, name: string): void {
+  const step = Object.hasOwn(steps, name) ? steps[name] : undefined;
+  if (step !== undefined && (turned === true || (step.state !== 'done' && step.state !== 'compensated')))
+    return;
+  throw new TccSagaError(
+    'NOTHING_TO_SKIP',
+    `the step ${describeValue(name)} of saga ${describeValue(id)} ${step === undefined ? 'has not begun' : `is ${step.state}`}; ` +
+      'skip a step that fails or waits, or a compensation',
+  );
 }
 
 function stepsOf(shape: string): string[] {

@@ -12,11 +12,19 @@ import {
 } from '@quorate/runtime';
 import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
 import type { BarrierOp } from '../core/barrier.js';
-import type { Outcome } from '../definition/definition.js';
+import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import type { Failures } from './failures.js';
-import type { ClaimedInstance, EndHook, Store, Stored, StoreRow } from '../stores/store.js';
+import type {
+  BeginRow,
+  ClaimedInstance,
+  EndHook,
+  RowWork,
+  Store,
+  Stored,
+  StoreRow,
+} from '../stores/store.js';
 
 /** Ids that coordinators make are trace ids, too; those that callers choose need not be. */
 const TRACE_ID = /^(?!0{16})[0-9a-f]{16}(?!0{16})[0-9a-f]{16}$/;
@@ -29,6 +37,11 @@ export interface RunHost {
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
+  readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
+  /** A run has begun another instance. */
+  readonly begun: (row: BeginRow) => void;
+  /** Another instance may be due. */
+  readonly wake: () => void;
 }
 
 /** The way in which a run ended. */
@@ -65,7 +78,7 @@ export abstract class Run {
   /** The last error of the instance as a whole, such as that of its hook. */
   protected instanceError: string | undefined;
   /** The write that is under way, or was last. */
-  protected writing: Promise<void> | undefined;
+  protected writing: Promise<unknown> | undefined;
   readonly #claimedAt: number;
   #storing = false;
   /** Whether it invokes nothing more. It may still be handing the instance over. */
@@ -140,6 +153,11 @@ export abstract class Run {
     return this.#halted;
   }
 
+  /** Aborts when this run may not go on. */
+  protected get stopSignal(): AbortSignal {
+    return this.#stopped.signal;
+  }
+
   /** The time in the database's clock. */
   protected nowMs(): number {
     return this.instance.nowMs + this.host.runtime.monotonic() - this.#claimedAt;
@@ -162,6 +180,31 @@ export abstract class Run {
     if (result !== undefined) return result;
     this.lose();
     return 'stopped';
+  }
+
+  /**
+   * Commits `work` with the row that it returns. Rejects if the transaction fails before there is a row. After a later failure the
+   * commit may have happened, so the run stops, and the next claim reads the answer.
+   */
+  protected async saveAfter(work: RowWork): Promise<Stored | 'stopped'> {
+    let sentAt: number | undefined;
+    let stored: Stored | undefined;
+    try {
+      stored = await this.host.store.storeAfter(this, async (tx) => {
+        this.#stopped.signal.throwIfAborted();
+        const row = await work(tx);
+        this.#storing = true;
+        sentAt = this.host.runtime.monotonic();
+        return row;
+      });
+    } catch (error) {
+      if (sentAt === undefined) throw error;
+      this.report('store', error);
+    }
+    this.#storing = false;
+    if (stored === undefined) this.lose();
+    else if (sentAt !== undefined) this.#prolong(sentAt);
+    return stored ?? 'stopped';
   }
 
   protected end(end: RunEnd): void {
@@ -252,6 +295,13 @@ export abstract class Run {
     return lease;
   }
 
+  /** A write that was sent at `sentAt` has renewed the lease. */
+  #prolong(sentAt: number): void {
+    if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
+    // The fence held, so nobody has taken the instance while the lease was out.
+    else if (!this.#halted) this.#lease = this.#hold(sentAt);
+  }
+
   /** Aborts the operations in flight, and no longer waits for them. */
   #halt(reason: Error): void {
     this.#halted = true;
@@ -326,9 +376,7 @@ export abstract class Run {
       const sentAt = runtime.monotonic();
       const stored = await write();
       if (stored?.locked !== true) {
-        if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
-        // The fence held, so nobody has taken the instance while the lease was out.
-        else if (stored !== undefined && !this.#halted) this.#lease = this.#hold(sentAt);
+        if (stored !== undefined) this.#prolong(sentAt);
         return stored;
       }
       await sleep(runtime, this.retryMs(tries, WHILE_LOCKED), { signal: this.#stopped.signal });

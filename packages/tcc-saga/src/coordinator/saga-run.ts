@@ -1,91 +1,43 @@
-import { describeError, numberOption, type Timer } from '@quorate/runtime';
-import { UnstorableValueError } from '@quorate/runtime/internal';
+import { numberOption, type Timer } from '@quorate/runtime';
 import {
   advanceSaga,
   handOverSaga,
   isRepeated,
-  isSagaOver,
   NEVER_MS,
   resumeSaga,
+  type SagaClaim,
   type SagaCommand,
   type SagaEvent,
   type SagaMachine,
   type SagaOp,
+  type SagaOrder,
   type SagaRecord,
   type SagaTransition,
   type StepResult,
 } from '../core/saga.js';
-import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
-import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
-import { Run, type RunEnd, type RunHost } from './run.js';
+import { stepValues } from '../definition/outcome.js';
+import type { RunEnd } from './run.js';
 import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from '../definition/saga.js';
-import { type ClaimedInstance, type EndHook, MAX_MS, type StoreRow, UNSTORABLE } from '../stores/store.js';
+import { StepRun } from './step-run.js';
+import { MAX_MS, type StoreRow } from '../stores/store.js';
 import { inputOf, outputOf, storedOutput } from '../values.js';
 
-/** A saga in the hands of one coordinator. It executes what the core commands: the only place where steps are invoked. */
-export class SagaRun extends Run {
-  readonly #definition: AnySaga;
-  readonly #steps: ReadonlyMap<string, SagaStep>;
-  readonly #mail: StoredMessage[];
+/** A declared saga in the hands of one coordinator. It executes what the core commands. */
+export class SagaRun extends StepRun<AnySaga> {
+  readonly #steps = new Map(this.definition.steps.map((step) => [step.name, step]));
   #machine: SagaMachine | undefined;
   #dueTimer: Timer | undefined;
 
-  constructor(host: RunHost, instance: ClaimedInstance, definition: AnySaga, claimedAt: number) {
-    super(host, instance, claimedAt);
-    this.#definition = definition;
-    this.#steps = new Map(definition.steps.map((step) => [step.name, step]));
-    this.#mail = readMail(instance.mail);
+  protected override resume(record: SagaRecord, claim: SagaClaim): void {
+    this.#apply(resumeSaga(this.definition.steps, record, claim));
   }
 
-  override get mailCount(): number {
-    return this.#mail.length;
+  protected override onMail(orders: readonly SagaOrder[]): void {
+    this.#tell({ type: 'mail', orders, read: this.mail.length });
   }
 
-  override start(): void {
-    this.point('claimed');
-    const { name, version, shape, steps } = this.#definition;
-    const { claims = 0, ...record } = this.instance.record as SagaRecord;
-    if (this.instance.shape !== shape) {
-      const error = new DefinitionMismatchError(this.id, name, version, this.instance.shape);
-      this.report('load', error);
-      this.instanceError = describeError(error);
-      // Deaths that were not dealt with are left to the right definition.
-      const unchanged = { ...record, claims: claims + 1 };
-      this.writing = this.#write({
-        type: 'store',
-        why: 'retry',
-        record: unchanged,
-        untilMs: this.#retryAtMs(),
-      });
-      return;
-    }
-    const { remainingMs, attempts } = this.instance;
-    if (record.status === 'running' && remainingMs > 0) {
-      this.onDeadline(() => {
-        this.#tell({ type: 'deadline' });
-      });
-    }
-    const claim = {
-      nowMs: this.nowMs(),
-      deaths: attempts - 1 - claims,
-      late: remainingMs <= 0,
-      orders: this.#mail.slice(record.read ?? 0).flatMap((message) => message.order ?? []),
-      read: this.#mail.length,
-    };
-    this.#apply(resumeSaga(steps, record, claim));
-  }
-
-  override receive(mail: string): void {
-    // The answer to a renewal may be older than what a write has told since.
-    const news = readMail(mail).slice(this.#mail.length);
-    if (news.length === 0) return;
-    this.#mail.push(...news);
-    this.#tell({
-      type: 'mail',
-      orders: news.flatMap((message) => message.order ?? []),
-      read: this.#mail.length,
-    });
+  protected override onLate(): void {
+    this.#tell({ type: 'deadline' });
   }
 
   protected override end(end: RunEnd): void {
@@ -94,7 +46,7 @@ export class SagaRun extends Run {
   }
 
   protected override handOverRow(): StoreRow | undefined {
-    return this.#machine === undefined ? undefined : this.#row('retry', handOverSaga(this.#machine), 0);
+    return this.#machine === undefined ? undefined : this.row('retry', handOverSaga(this.#machine), 0);
   }
 
   #tell(event: SagaEvent): void {
@@ -113,10 +65,10 @@ export class SagaRun extends Run {
         for (const name of command.steps) {
           const step = this.#steps.get(name);
           if (step === undefined) continue;
-          const known = this.#mail.length;
+          const known = this.mail.length;
           void this.#invoke(command.op, step).then((result) => {
             // A step that waits has not seen the mail that came since it looked.
-            if (result.outcome === 'later' && !this.isStopped() && this.#mail.length > known)
+            if (result.outcome === 'later' && !this.isStopped() && this.mail.length > known)
               this.#execute({ ...command, steps: [name] });
             else this.#tell({ type: 'returned', op: command.op, step: name, result });
           });
@@ -144,21 +96,8 @@ export class SagaRun extends Run {
         this.#call(op, step, attempt, signal),
       );
     } catch (error) {
-      const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
-      const { name: definition } = this.#definition;
-      if (op === 'run' && error instanceof UnstorableValueError) {
-        this.host.failures.unstorable(this.id, definition, step.name, error);
-        return { outcome: 'unstorable', error: describeError(error) };
-      }
-      if (!refused && !this.isStopped()) {
-        const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
-        this.host.failures.attempt(
-          { id: this.id, definition, branch: step.name, op, attempt, error },
-          repeated,
-        );
-      }
-      const retryMs = this.retryMs(attempt, step.retry);
-      return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
+      const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
+      return this.failed({ op, name: step.name, attempt, limits: step }, error, repeated);
     }
   }
 
@@ -174,7 +113,7 @@ export class SagaRun extends Run {
       if (typeof step.compensate !== 'function' || (known?.state !== 'done' && isNotNeeded(step, whole)))
         return { outcome: 'succeeded' };
       // Results of other steps could make the request larger than the participant takes, when it has taken the run.
-      const scope = step.scopeOf(this.#scope(record, lineOf(step, this.#definition.steps)));
+      const scope = step.scopeOf(this.#scope(record, lineOf(step, this.definition.steps)));
       await step.compensate({ ...context, ...scope, op, output: outputOf(known) });
       return { outcome: 'succeeded' };
     }
@@ -200,17 +139,10 @@ export class SagaRun extends Run {
       const end = untilMs ?? nowMs + numberOption(`${name}.delayMs`, wait.delayMs(scope), { max: MAX_MS });
       return end <= nowMs ? { outcome: 'succeeded' } : { outcome: 'later', untilMs: end };
     }
-    for (const message of this.#mail) {
+    for (const message of this.mail) {
       if (message.signal?.name !== name) continue;
-      try {
-        const payload = messageOf(message).signal?.payload;
-        const parsed = wait.parse?.(payload);
-        // A `parse` that only asserts returns nothing.
-        const output = parsed === undefined ? payload : parsed;
-        return { outcome: 'succeeded', ...storedOutput(`the result of ${name}.parse`, output) };
-      } catch (error) {
-        this.report('signal', error);
-      }
+      const payload = this.payloadOf(message, name, wait.parse);
+      if (payload !== undefined) return { outcome: 'succeeded', ...payload };
     }
     const end = untilMs ?? (wait.timeoutMs === undefined ? NEVER_MS : nowMs + wait.timeoutMs);
     if (end > nowMs) return { outcome: 'later', untilMs: end };
@@ -222,88 +154,11 @@ export class SagaRun extends Run {
   }
 
   async #write({ why, record, untilMs = 0 }: Extract<SagaCommand, { type: 'store' }>): Promise<void> {
-    if (why === 'end') this.endDeadline();
-    const row = this.#row(why, record, untilMs);
-    this.point(why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending');
-    const result = await this.save(row, why === 'end' ? this.#hook(record) : undefined);
-    if (this.isStopped() || result === 'stopped') return;
-    if (result === 'hook-failed') {
-      this.#tell({ type: 'end-failed', untilMs: this.#retryAtMs() });
-      return;
-    }
-    switch (why) {
-      case 'decision': {
-        this.point('decided');
-        // The mail comes first: the saga may pause next, and its row then says that all mail is known.
-        if (result.mail !== undefined) this.receive(result.mail);
-        this.#tell({ type: 'stored' });
-        return;
-      }
-      case 'retry':
-        this.point('paused');
-        this.#reportStuck(record);
-        this.end({ how: 'paused', delayMs: result.mail === undefined ? row.delayMs : 0 });
-        return;
-      case 'end':
-        this.point('ended');
-        this.end({ how: 'ended', outcome: () => sagaOutcomeOf(this.instance, record) });
-    }
+    const hook = why === 'end' ? this.hookOf(record) : undefined;
+    const result = await this.write(this.row(why, record, untilMs), record, hook);
+    if (result === 'hook-failed') this.#tell({ type: 'end-failed', untilMs: this.retryAtMs() });
+    else if (result !== 'stopped' && why === 'decision') this.#tell({ type: 'stored' });
   }
-
-  #row(why: StoreRow['why'], record: SagaRecord, untilMs: number): StoreRow {
-    const common = {
-      id: this.id,
-      fence: this.fence,
-      why,
-      error: this.instanceError ?? unstorableIn(record),
-      mailCount: this.#mail.length,
-    };
-    if (why !== 'retry')
-      return { ...common, record, attempts: 1, delayMs: why === 'end' ? 0 : this.host.leaseMs };
-    const { attempts } = this.instance;
-    // Sagas that wait are as good as new; those that failed let others go first while places are scarce.
-    const failures = Math.max(0, ...Object.values(record.steps).map((step) => step.attempts ?? 0));
-    const claims = this.instanceError === undefined ? failures : (record.claims ?? attempts);
-    // A deadline that had passed at the claim was dealt with: after the pivot the saga goes on.
-    const dueMs =
-      record.status === 'running' && this.instance.remainingMs > 0
-        ? Math.min(untilMs, this.nowMs() + this.untilDeadlineMs())
-        : untilMs;
-    const paused: SagaRecord = { ...record, claims };
-    return {
-      ...common,
-      record: paused,
-      attempts: this.instanceError === undefined ? claims : attempts,
-      delayMs: Math.max(0, dueMs - this.nowMs()),
-    };
-  }
-
-  /** The next attempt at what concerns the saga as a whole. */
-  #retryAtMs(): number {
-    return this.nowMs() + this.retryMs(this.instance.attempts, { minMs: 100, maxMs: 60_000 });
-  }
-
-  #hook(record: SagaRecord): EndHook | undefined {
-    const hook = this.#definition.hooks[record.status === 'completed' ? 'completed' : 'compensated'];
-    return hook === undefined ? undefined : (tx) => hook(tx, sagaOutcomeOf(this.instance, record));
-  }
-
-  #reportStuck(record: SagaRecord): void {
-    const attempts = Math.max(0, ...Object.values(record.steps).map((step) => step.attempts ?? 0));
-    const status = unstorableIn(record) === undefined ? record.status : 'stuck';
-    if (isSagaOver(status) || (attempts < this.host.stuckAfter && status !== 'stuck')) return;
-    const errors = stepValues(record, (step) => step.compensationError ?? step.error);
-    if (this.instanceError !== undefined) errors[''] = this.instanceError;
-    const { name: definition } = this.#definition;
-    this.host.failures.stuck({ id: this.id, definition, status, attempts, errors });
-  }
-}
-
-/** The error of a saga that is stuck because a result cannot be stored. */
-function unstorableIn(record: SagaRecord): string | undefined {
-  const [name] = Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
-  if (name === undefined) return undefined;
-  return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
 }
 
 /** The names of a step and of all that it comes after. */

@@ -4,6 +4,7 @@ import type { Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import type { Failures } from './failures.js';
 import { endOf } from '../operations/instance.js';
+import { withSteps } from '../stores/pages.js';
 import type { Store, StoredInstance } from '../stores/store.js';
 
 /** The parts and settings of {@link Waiters}, all checked. */
@@ -111,9 +112,19 @@ export class Waiters {
     for (const instance of found) {
       missing.delete(instance.id);
       if (instance.endedMs === undefined) this.#warnIfUnclaimed(instance);
-      else this.notify(instance.id, () => endOf(instance));
+      else await this.#ended(instance);
     }
     for (const id of missing) this.#reject(id, new SagaNotFoundError(id));
+  }
+
+  async #ended(instance: StoredInstance): Promise<void> {
+    try {
+      const whole = await withSteps(this.#options.store, instance);
+      this.notify(instance.id, () => endOf(whole));
+    } catch (error) {
+      if (errorCode(error) !== 'STEPS_MISSING') throw error;
+      this.#reject(instance.id, error);
+    }
   }
 
   #warnIfUnclaimed(instance: StoredInstance): void {

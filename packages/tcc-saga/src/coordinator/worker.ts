@@ -13,6 +13,9 @@ import {
 import { FairClaims } from './claims.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { CoordinatorClosedError } from '../errors.js';
+import type { FunctionSaga } from '../function/contract.js';
+import { isFunctionSaga } from '../function/define.js';
+import { FunctionRun } from './function-run.js';
 import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
 import type { ClaimedInstance } from '../stores/store.js';
@@ -23,7 +26,6 @@ export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
-  readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
   readonly definitions: () => readonly AnyDefinition[];
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
@@ -155,6 +157,8 @@ export class Worker {
     await this.#renew([run]).catch((error: unknown) => {
       this.#options.failures.error('renew', error);
     });
+    // It paused meanwhile, and the message has made it due.
+    if (!this.#runs.has(id)) this.wake();
   }
 
   /** Keeps a slot for an instance that is being inserted with a lease; false when there is none, or others wait for it. */
@@ -220,6 +224,7 @@ export class Worker {
     const definitions = this.#options.definitions();
     const names = [...new Set(definitions.map(({ name }) => name))];
     let count = 0;
+    if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
     this.#full = await this.#claims.claimDue(names, async (group, limit, retries) => {
       const wanted = definitions.filter(({ name }) => group.includes(name));
       const sentAt = runtime.monotonic();
@@ -237,6 +242,20 @@ export class Worker {
     // A slot that was freed while the loop was on its way out woke nobody.
     if (this.#full && names.every((name) => this.#room(name) > 0)) this.wake();
     return count;
+  }
+
+  /** Lets queued sagas have their turn. The newest version of a definition sets the limit for all of them. */
+  async #admit(limited: readonly FunctionSaga[], turn: Turn | undefined): Promise<void> {
+    const { store, failures } = this.#options;
+    const byVersion = limited.toSorted((a, b) => a.version - b.version);
+    for (const [name, limit] of new Map(byVersion.map((one) => [one.name, one.limit]))) {
+      if (limit === undefined || !this.isWorking()) continue;
+      // Other definitions are claimed all the same.
+      await store.admit(name, limit).catch((error: unknown) => {
+        failures.error('claim', error);
+      });
+      turn?.progress();
+    }
   }
 
   /** Runs claimed instances in the slots that were `reserved` for them. A worker that closes gives them back untouched. */
@@ -259,8 +278,9 @@ export class Worker {
     if (definition === undefined) return;
     // Only a lease that ran out can be claimed again; the run that held it just has not noticed yet.
     this.#runs.get(instance.id)?.lose();
-    const run =
-      'steps' in definition
+    const run = isFunctionSaga(definition)
+      ? new FunctionRun(this.#options, instance, definition, sentAt)
+      : 'steps' in definition
         ? new SagaRun(this.#options, instance, definition, sentAt)
         : new TccRun(this.#options, instance, definition, sentAt);
     this.#runs.set(instance.id, run);
@@ -270,6 +290,8 @@ export class Worker {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
+      // It has joined the queue, or made room.
+      if (isLimited(definition) && (end.how === 'ended' || instance.queued === undefined)) this.wake();
       slot.leave();
     });
     run.start();
@@ -313,6 +335,10 @@ export class Worker {
       else if (lost && run?.renewable === true) run.lose();
     }
   }
+}
+
+function isLimited(definition: AnyDefinition): definition is FunctionSaga {
+  return isFunctionSaga(definition) && definition.limit !== undefined;
 }
 
 /** A promise that nobody has to wait for. */

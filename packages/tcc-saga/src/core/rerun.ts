@@ -1,5 +1,5 @@
 /** The state with which a rerun begins. It needs only the stored shape, so that the command line needs no definitions. */
-import { isPast, type SagaRecord, type SagaRerun, type StepRecord } from './saga.js';
+import { isPast, type SagaRecord, type SagaRerun, type StepRecord, without } from './saga.js';
 
 /** Reads a shape such as `reserve pay! ship<reserve+pay`: each step, with those that it comes after. */
 export function graphOf(shape: string): Map<string, readonly string[]> {
@@ -23,4 +23,38 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
   }
   const { inputTypes, kinds } = ended;
   return { status: 'running', steps, rerun, inputTypes, ...(kinds !== undefined && { kinds }) };
+}
+
+/** The same for a function saga: keeps the outcomes that its function got before that of the named step, up to the first that was undone. */
+export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun): SagaRecord {
+  const settled = Object.entries(ended.steps).filter(([, { seq }]) => seq !== undefined);
+  settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
+  // A failure is kept only if the function went on from it to a step that stands.
+  const stop = settled.findIndex(
+    ([name, step]) => name === rerun.from || (!isPast(step) && step.failure === undefined),
+  );
+  const before = stop < 0 ? settled : settled.slice(0, stop);
+  const kept = before.slice(0, before.findLastIndex(([, step]) => isPast(step)) + 1);
+  const steps = kept.map(([name, step]): [string, StepRecord] => [
+    name,
+    { ...without(step, 'message'), inherited: true },
+  ]);
+  const rest = without(
+    ended,
+    'reason',
+    'turned',
+    'thrown',
+    'halted',
+    'result',
+    'parent',
+    'continuedAs',
+    'read',
+    'claims',
+  );
+  return {
+    ...(kept.length === 0 ? without(rest, 'startedMs') : rest),
+    status: 'running',
+    steps: Object.fromEntries(steps),
+    rerun,
+  };
 }

@@ -9,6 +9,9 @@ export type SagaReason = 'refused' | 'failed' | 'deadline' | 'cancelled';
 /** The two operations of a step. */
 export type SagaOp = 'run' | 'compensate';
 
+/** `compensable` and `plain` steps run; `sleep` and `signal` wait. */
+export type StepKind = 'compensable' | 'plain' | 'sleep' | 'signal';
+
 /** A step as the core sees it. */
 export interface StepPlan {
   readonly name: string;
@@ -26,8 +29,11 @@ export interface StepPlan {
 
 /** The durable state of a step that has begun. */
 export interface StepRecord {
-  /** `running`: its intent is stored, and it may have run. `stuck`: its compensation failed too often. */
-  readonly state: 'running' | 'done' | 'skipped' | 'refused' | 'compensated' | 'stuck';
+  /**
+   * `running`: its intent is stored, and it may have run. `stuck`: its compensation failed too often. `failed`: a function saga
+   * has given it up.
+   */
+  readonly state: 'running' | 'done' | 'skipped' | 'refused' | 'failed' | 'compensated' | 'stuck';
   /** Whether some attempt had an unknown outcome. */
   readonly unsure?: true;
   /** Whether a rerun took it over from the saga that it repeats. It is never compensated. */
@@ -53,6 +59,24 @@ export interface StepRecord {
   readonly begunMs: number;
   readonly endedMs?: number;
   readonly compensatedMs?: number;
+  /** In a function saga: the kind of step that the function asked for. */
+  readonly kind?: StepKind;
+  /** In a function saga: whether it is the pivot. */
+  readonly pivot?: true;
+  /** In a function saga: set if it runs in the coordinator's database, or as a child saga. */
+  readonly via?: 'transaction' | 'child';
+  /** In a function saga: the position at which the function gets its outcome, from 0. */
+  readonly seq?: number;
+  /** In a function saga: set if the function gets an error from it. */
+  readonly failure?: 'refused' | 'failed';
+  /** In a function saga: set if nobody waits for it any more, as after a lost race. */
+  readonly dropped?: true;
+  /** In a function saga: set if no signal came in time. */
+  readonly timedOut?: true;
+  /** In a function saga: the position among the saga's messages of the signal that it took. */
+  readonly message?: number;
+  /** The id of its child saga, once that has begun. */
+  readonly child?: string;
 }
 
 /** The origin of a rerun: the id of the saga that it repeats, the step that was named, and who asked. */
@@ -77,4 +101,22 @@ export interface SagaRecord {
   readonly inputTypes?: unknown;
   /** The kinds of the steps when it began, a letter each. */
   readonly kinds?: string;
+  /** The remaining fields are those of function sagas. This one is the source of their random values. */
+  readonly seed?: string;
+  /** The time at which the function first ran. */
+  readonly startedMs?: number;
+  /** Whether compensations may have begun. The status `stuck` does not tell. */
+  readonly turned?: true;
+  /** The error that left the function. */
+  readonly thrown?: string;
+  /** A mistake in the code that a replay would not show again. It lasts until somebody retries the saga. */
+  readonly halted?: string;
+  /** The value that the function returned. */
+  readonly result?: { readonly output?: unknown; readonly types?: unknown };
+  /** The key that it counts under in the limit of its definition. */
+  readonly key?: string;
+  /** The id of the saga whose child it is. */
+  readonly parent?: string;
+  /** The id of the run that goes on in its place. */
+  readonly continuedAs?: string;
 }

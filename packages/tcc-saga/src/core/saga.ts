@@ -33,6 +33,7 @@ export type {
   SagaRecord,
   SagaRerun,
   SagaStatus,
+  StepKind,
   StepPlan,
   StepRecord,
 } from './saga-record.js';
@@ -234,7 +235,8 @@ export function isRepeated(machine: SagaMachine, op: SagaOp, name: string): bool
   return record.reason === undefined && attempts < (limits?.attempts ?? 0);
 }
 
-function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRecord {
+/** A step after an attempt at its run. */
+export function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRecord {
   const { begunMs, unsure } = known;
   const kept = { begunMs, ...(unsure === true && { unsure }) };
   switch (result.outcome) {
@@ -265,10 +267,11 @@ function afterRun(known: StepRecord, result: StepResult, nowMs: number): StepRec
   }
 }
 
-function afterCompensation(
+/** A step after an attempt at its compensation. */
+export function afterCompensation(
   known: StepRecord,
   result: StepResult,
-  plan: StepPlan | undefined,
+  plan: Pick<StepPlan, 'compensationAttempts'> | undefined,
   nowMs: number,
 ): StepRecord {
   if (result.outcome === 'succeeded')
@@ -443,7 +446,11 @@ function isPivotInDoubt({ plan, record, inFlight }: SagaMachine): boolean {
   });
 }
 
-function needsCompensation({ compensable }: StepPlan, step: StepRecord | undefined): boolean {
+/** Whether a step had an effect, or may have had one, that is still to be undone. */
+export function needsCompensation(
+  { compensable }: Pick<StepPlan, 'compensable'>,
+  step: StepRecord | undefined,
+): boolean {
   if (!compensable || step === undefined || step.inherited === true) return false;
   if (step.state === 'done') return true;
   return step.unsure === true && step.state !== 'compensated' && step.state !== 'stuck';
@@ -458,7 +465,11 @@ function mapSteps(record: SagaRecord, change: (step: StepRecord, name: string) =
   return { ...record, steps: Object.fromEntries(steps) };
 }
 
-function without<T extends object, Key extends keyof T>(value: T, ...keys: readonly Key[]): Omit<T, Key> & T {
+/** A copy without these fields. */
+export function without<T extends object, Key extends keyof T>(
+  value: T,
+  ...keys: readonly Key[]
+): Omit<T, Key> & T {
   const kept = Object.entries(value).filter(([key]) => !keys.includes(key as Key));
   return Object.fromEntries(kept) as Omit<T, Key> & T;
 }

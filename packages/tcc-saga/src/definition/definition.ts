@@ -10,6 +10,7 @@ import {
 } from '@quorate/runtime';
 import { backoffDelayMs } from '@quorate/runtime/internal';
 import type { CancelReason, TccOp } from '../core/tcc.js';
+import type { FunctionSagaOutcome } from '../function/contract.js';
 import type { AnySaga, SagaOutcome } from './saga.js';
 import { MAX_MS } from '../stores/store.js';
 
@@ -127,7 +128,9 @@ export type OutputsOf<Definition> = TypesOf<Definition>['outputs'];
 
 /** The type of the end of a definition's instances. */
 export type OutcomeOf<Definition> = Definition extends AnySaga
-  ? SagaOutcome<InputOf<Definition>, OutputsOf<Definition>>
+  ? TypesOf<Definition> extends { readonly result: infer Result }
+    ? FunctionSagaOutcome<InputOf<Definition>, Result>
+    : SagaOutcome<InputOf<Definition>, OutputsOf<Definition>>
   : TccOutcome<InputOf<Definition>, OutputsOf<Definition>>;
 
 type TypesOf<Definition> = Definition extends { readonly types?: infer Types extends DefinitionTypes }

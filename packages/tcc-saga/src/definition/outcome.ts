@@ -31,6 +31,13 @@ export function sagaOutcomeOf(
   record: SagaRecord,
 ): SagaOutcome {
   const { id, definition, version, input } = instance;
+  const outputs = stepValues(record, outputOf);
+  const errors = stepValues(record, (step) => step.error);
+  const { seed, thrown, result, continuedAs } = record;
+  const ofFunction = seed !== undefined && {
+    result: outputOf(result),
+    ...(continuedAs !== undefined && { continuedAs }),
+  };
   return {
     id,
     definition,
@@ -38,8 +45,10 @@ export function sagaOutcomeOf(
     status: record.status as SagaOutcome['status'],
     reason: record.reason,
     input: inputOf({ input, record }),
-    outputs: scopeOutputs(stepValues(record, outputOf)),
-    errors: stepValues(record, (step) => step.error),
+    // The dots in the names of a function's steps mean nothing.
+    outputs: ofFunction === false ? scopeOutputs(outputs) : outputs,
+    errors: thrown === undefined ? errors : { ...errors, '': thrown },
+    ...ofFunction,
   };
 }
 

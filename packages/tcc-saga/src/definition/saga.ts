@@ -8,9 +8,14 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
-import { backoffOptions } from '@quorate/runtime/internal';
 import type { SagaReason, StepPlan } from '../core/saga.js';
-import type { CompensationContext, StepContext, StepOptions, WaitForOptions } from './step.js';
+import {
+  type CompensationContext,
+  type StepContext,
+  stepLimits,
+  type StepOptions,
+  type WaitForOptions,
+} from './step.js';
 import { MAX_MS } from '../stores/store.js';
 
 /** A saga at its end, as hooks and waiters see it. */
@@ -24,7 +29,7 @@ export interface SagaOutcome<Input = unknown, Outputs = Readonly<Record<string, 
   readonly input: Input;
   /** Results of the steps: all of them when it was completed, without those that were skipped. */
   readonly outputs: Partial<Outputs>;
-  /** The last error of each step that failed or refused. */
+  /** The last error of each step that failed or refused; under the empty string, the one that left a saga's function. */
   readonly errors: Readonly<Record<string, string>>;
 }
 
@@ -218,19 +223,8 @@ class Definition implements AnySaga {
       timeoutMs: true,
       retry: true,
     });
-    const { run, compensate, pivot = false, when, timeoutMs = 10_000 } = options;
-    const {
-      attempts = 5,
-      compensationAttempts = 20,
-      ...pauses
-    } = optionNames('retry', options.retry ?? {}, {
-      attempts: true,
-      compensationAttempts: true,
-      minMs: true,
-      maxMs: true,
-      factor: true,
-      jitter: true,
-    });
+    const { run, compensate, pivot = false, when } = options;
+    const limits = stepLimits(name, options);
     functionOption(`${name}.run`, run);
     if (when !== undefined) functionOption(`${name}.when`, when);
     if (compensate !== undefined && compensate !== 'none') functionOption(`${name}.compensate`, compensate);
@@ -244,15 +238,10 @@ class Definition implements AnySaga {
       name,
       compensable: compensate !== undefined && compensate !== 'none',
       pivot,
-      attempts: integerOption(`${name}.retry.attempts`, attempts, { min: 1 }),
-      compensationAttempts: integerOption(`${name}.retry.compensationAttempts`, compensationAttempts, {
-        min: 1,
-      }),
+      ...limits,
       run,
       compensate,
       when,
-      timeoutMs: numberOption(`${name}.timeoutMs`, timeoutMs, { min: 1, max: MAX_MS }),
-      retry: backoffOptions(pauses, { minMs: 100, maxMs: 60_000 }),
       wait: undefined,
     });
   }

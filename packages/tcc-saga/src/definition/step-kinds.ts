@@ -1,9 +1,9 @@
 /** The kinds of a saga's steps. They are stored when it begins, because its shape holds only names and order. */
 import { graphOf } from '../core/rerun.js';
+import type { StepKind } from '../core/saga.js';
 import type { SagaStep } from './saga.js';
 
-/** `compensable` and `plain` steps run; `sleep` and `signal` wait. */
-export type StepKind = 'compensable' | 'plain' | 'sleep' | 'signal';
+export type { StepKind };
 
 const KINDS: Readonly<Record<string, StepKind>> = { c: 'compensable', p: 'plain', s: 'sleep', w: 'signal' };
 

@@ -1,5 +1,7 @@
-import type { BackoffOptions } from '@quorate/runtime';
+import { type BackoffOptions, integerOption, numberOption, optionNames } from '@quorate/runtime';
+import { backoffOptions } from '@quorate/runtime/internal';
 import type { SagaOp } from '../core/saga.js';
+import { MAX_MS } from '../stores/store.js';
 
 /** The context in which a step runs. It is a call for `barrier`. */
 export interface StepContext<Input, Outputs, Op extends SagaOp = SagaOp> {
@@ -78,10 +80,46 @@ export interface StepOptions<Input, Outputs, Output> {
 /** Options of {@link SagaDefinition.waitFor}. */
 export interface WaitForOptions<Payload> {
   /**
-   * The saga turns back after this many milliseconds without a signal; after the pivot it goes on waiting.
+   * A declared saga turns back after this many milliseconds without a signal; after the pivot it goes on waiting. A function gets
+   * `s.timedOut`.
    * @defaultValue no limit
    */
   readonly timeoutMs?: number;
   /** Checks a payload. When it throws, the signal is ignored. */
   readonly parse?: (payload: unknown) => Payload;
+}
+
+/** The bounds of a step's attempts, with their defaults. */
+export interface StepLimits {
+  readonly attempts: number;
+  readonly compensationAttempts: number;
+  readonly timeoutMs: number;
+  readonly retry: BackoffOptions;
+}
+
+/** Checks the options `timeoutMs` and `retry` of a step. */
+export function stepLimits(
+  name: string,
+  { timeoutMs = 10_000, retry }: Pick<StepOptions<unknown, unknown, unknown>, 'timeoutMs' | 'retry'>,
+): StepLimits {
+  const {
+    attempts = 5,
+    compensationAttempts = 20,
+    ...pauses
+  } = optionNames('retry', retry ?? {}, {
+    attempts: true,
+    compensationAttempts: true,
+    minMs: true,
+    maxMs: true,
+    factor: true,
+    jitter: true,
+  });
+  return {
+    attempts: integerOption(`${name}.retry.attempts`, attempts, { min: 1 }),
+    compensationAttempts: integerOption(`${name}.retry.compensationAttempts`, compensationAttempts, {
+      min: 1,
+    }),
+    timeoutMs: numberOption(`${name}.timeoutMs`, timeoutMs, { min: 1, max: MAX_MS }),
+    retry: backoffOptions(pauses, { minMs: 100, maxMs: 60_000 }),
+  };
 }

@@ -1,14 +1,18 @@
 import { describeError } from '@quorate/runtime';
-import { isPast, NEVER_MS } from '../core/saga.js';
+import { isPast, NEVER_MS, type StepRecord } from '../core/saga.js';
 import type { Instance } from './instance.js';
 import type { AnyDefinition } from '../definition/definition.js';
 import { type AnySaga, isNeeded, scopeOutputs } from '../definition/saga.js';
+import { isFunctionSaga } from '../function/define.js';
+import { Replay } from '../function/replay.js';
+import { copyOf } from '../function/requests.js';
+import { storedOutput } from '../values.js';
 import { kindOf, type StepKind } from '../definition/step-kinds.js';
 
 /** An instance that is under way, as `coordinator.list` returns it or `quorate-saga export` writes it. */
 export type CheckedInstance = Pick<
   Instance,
-  'id' | 'definition' | 'version' | 'shape' | 'stepKinds' | 'input' | 'steps' | 'branches'
+  'id' | 'definition' | 'version' | 'shape' | 'stepKinds' | 'input' | 'steps' | 'branches' | 'origin'
 >;
 
 /** A saga that would not go on as it began. */
@@ -23,7 +27,7 @@ export interface DefinitionProblem {
  * would not go on as they began: their version is missing, its steps have changed, a wait has become something else, a compensation that they may need is
  * gone, or a step that was skipped would now run, or
  * the other way round. Steps are not run; conditions and inputs of nested sagas are asked again. It cannot see what a step does
- * inside.
+ * inside. Of a function saga it checks only the version: {@link replayDefinitions} also runs the function.
  */
 export function checkDefinitions(
   definitions: readonly AnyDefinition[],
@@ -38,6 +42,40 @@ export function checkDefinitions(
         : problemOf(definition, instance);
     return problem === undefined ? [] : [{ id, problem }];
   });
+}
+
+/**
+ * Like {@link checkDefinitions}, and it also runs the function of each function saga through its history. No step is run. It names
+ * a saga whose function would go another way, or would be stuck at the point that it has reached.
+ */
+export async function replayDefinitions(
+  definitions: readonly AnyDefinition[],
+  instances: readonly CheckedInstance[],
+): Promise<DefinitionProblem[]> {
+  const problems: DefinitionProblem[] = [];
+  for (const instance of instances) {
+    const { id, definition: name, version, input, origin } = instance;
+    const declared = checkDefinitions(definitions, [instance]);
+    problems.push(...declared);
+    const definition = definitions.find((one) => one.name === name && one.version === version);
+    if (
+      declared.length > 0 ||
+      definition === undefined ||
+      !isFunctionSaga(definition) ||
+      origin === undefined
+    )
+      continue;
+    const steps = Object.entries(instance.steps).map(([step, known]): [string, StepRecord] => [
+      step,
+      { ...known, ...storedOutput(step, known.output) },
+    ]);
+    const replay = new Replay({ id, input: copyOf('input', input), ...origin });
+    const problem =
+      (await replay.catchUp(definition, new Map(steps))) ?? (replay.mistake && describeError(replay.mistake));
+    if (problem !== undefined)
+      problems.push({ id, problem: `version ${String(version)} of ${name}: ${problem}` });
+  }
+  return problems;
 }
 
 function problemOf(definition: AnyDefinition, instance: CheckedInstance): string | undefined {

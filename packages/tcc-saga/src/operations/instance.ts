@@ -9,7 +9,8 @@ import {
 import type { BranchRecord, CancelReason, TccRecord, TccStatus } from '../core/tcc.js';
 import type { Outcome } from '../definition/definition.js';
 import { messageOf, readMail, type SagaMessage } from '../stores/mail.js';
-import { outcomeOf, sagaOutcomeOf } from '../definition/outcome.js';
+import { outcomeOf, sagaOutcomeOf, stepValues } from '../definition/outcome.js';
+import { FUNCTION_SHAPE } from '../function/define.js';
 import { readKinds, type StepKind } from '../definition/step-kinds.js';
 import { shownStatus, type StoredInstance } from '../stores/store.js';
 import { inputOf, outputOf, type StoredOutput } from '../values.js';
@@ -19,7 +20,7 @@ export interface Instance {
   readonly id: string;
   readonly definition: string;
   readonly version: number;
-  /** The graph of a saga's steps when it began, such as `reserve pay! ship`; empty for a TCC. */
+  /** The graph of a saga's steps when it began, such as `reserve pay! ship`; `()` for a function, and empty for a TCC. */
   readonly shape: string;
   /** The kind of each step when the saga began; empty for a TCC, and for a saga that an earlier release began. */
   readonly stepKinds?: Readonly<Record<string, StepKind>>;
@@ -49,6 +50,16 @@ export interface Instance {
   /** The time from which on anybody may take it up; undefined once it has ended. */
   readonly nextRunAt: Date | undefined;
   readonly endedAt: Date | undefined;
+  /** The value that the function of a completed saga returned. */
+  readonly result?: unknown;
+  /** The id of the saga whose child it is. */
+  readonly parent?: string;
+  /** The id of the run that goes on in its place. */
+  readonly continuedAs?: string;
+  /** Set while it waits for its turn under the limit of its definition. */
+  readonly queued?: true;
+  /** The origin of a function saga's times and random values, which a replay needs. */
+  readonly origin?: { readonly seed: string; readonly startedMs: number };
 }
 
 /** The outcome of an instance that has ended. */
@@ -91,6 +102,28 @@ export function instanceOf(found: StoredInstance): Instance {
     deadlineAt: deadlineMs === undefined ? undefined : new Date(deadlineMs),
     nextRunAt: endedMs === undefined ? new Date(found.nextRunMs) : undefined,
     endedAt: endedMs === undefined ? undefined : new Date(endedMs),
+    ...(shape === FUNCTION_SHAPE && fieldsOfFunction(found)),
+  };
+}
+
+function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
+  const record = found.record as SagaRecord;
+  const {
+    result,
+    parent,
+    continuedAs,
+    thrown,
+    seed = '',
+    startedMs = found.nowMs ?? found.createdMs,
+  } = record;
+  return {
+    stepKinds: stepValues(record, ({ kind }) => kind),
+    error: found.error ?? thrown,
+    origin: { seed, startedMs },
+    ...(result !== undefined && { result: outputOf(result) }),
+    ...(parent !== undefined && { parent }),
+    ...(continuedAs !== undefined && { continuedAs }),
+    ...(found.queued === true && found.endedMs === undefined && { queued: true }),
   };
 }
 

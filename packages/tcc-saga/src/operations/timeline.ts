@@ -49,7 +49,11 @@ export function describeInstance(instance: Instance): string {
     ...lines,
     ...branches,
     ...(error === undefined ? [] : [`  ${error}`]),
-    ...(nextRunAt === undefined || status === 'stuck' ? [] : [`  goes on at ${nextRunAt.toISOString()}`]),
+    ...(instance.continuedAs === undefined ? [] : [`  went on as ${instance.continuedAs}`]),
+    ...(instance.queued === true ? ['  waits for its turn'] : []),
+    ...(nextRunAt === undefined || status === 'stuck' || instance.queued === true
+      ? []
+      : [`  goes on at ${nextRunAt.toISOString()}`]),
   ].join('\n');
 }
 
@@ -62,11 +66,14 @@ function momentsOf(name: string, step: StepRecord, startMs: number): Moment[] {
   const moments: Moment[] = [];
   if (endedMs !== undefined) {
     const outcome =
-      state === 'refused' || state === 'skipped' ? state : error === undefined ? 'done' : 'refused';
+      step.failure ??
+      (state === 'refused' || state === 'skipped' ? state : error === undefined ? 'done' : 'refused');
     moments.push({
       atMs: endedMs,
-      what: `${name} ${outcome} after ${String(Math.round(endedMs - begun))} ms${why}`,
+      what: `${name} ${step.timedOut === true ? 'timed out' : outcome} after ${String(Math.round(endedMs - begun))} ms${why}`,
     });
+  } else if (step.dropped === true) {
+    moments.push({ atMs: begun, what: `${name} was not needed` });
   } else if (untilMs !== undefined) {
     moments.push({ atMs: begun, what: `${name} waits` });
   } else {

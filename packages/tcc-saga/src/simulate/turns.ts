@@ -1,5 +1,16 @@
 /** The ways in which a simulation makes a saga compensate, although the user's fakes would succeed. */
-import type { AnySaga } from '@quorate/tcc-saga';
+
+/** A step, as far as turns depend on it. */
+export interface TurningStep {
+  readonly name: string;
+  readonly pivot: boolean;
+  readonly compensable: boolean;
+  readonly wait: { readonly for: 'delay' | 'signal' } | undefined;
+}
+
+interface Steps {
+  readonly steps: readonly TurningStep[];
+}
 
 /** The event that every saga of a run meets at one step. */
 export interface Turn {
@@ -9,7 +20,7 @@ export interface Turn {
 }
 
 /** All turns that a saga can take, in the order of its steps. There are none after its pivot. */
-export function turnsOf(saga: AnySaga): Turn[] {
+export function turnsOf(saga: Steps): Turn[] {
   return reversibleSteps(saga).flatMap(({ name: step, wait, pivot, compensable }): Turn[] => {
     if (wait !== undefined) return wait.for === 'signal' ? [{ kind: 'gets no signal', step }] : [];
     const turns: Turn[] = [
@@ -27,7 +38,7 @@ export function deepestTurn(turns: readonly Turn[]): Turn | undefined {
 }
 
 /** The calls that a saga can make, such as `run pay` and `compensate pay`. */
-export function callsOf(saga: AnySaga): string[] {
+export function callsOf(saga: Steps): string[] {
   return [
     ...saga.steps.filter(({ wait }) => wait === undefined).map(({ name }) => `run ${name}`),
     ...reversibleSteps(saga)
@@ -36,7 +47,7 @@ export function callsOf(saga: AnySaga): string[] {
   ];
 }
 
-function reversibleSteps({ steps }: AnySaga): AnySaga['steps'] {
+function reversibleSteps({ steps }: Steps): Steps['steps'] {
   const pivot = steps.findIndex((step) => step.pivot);
   return pivot < 0 ? steps : steps.slice(0, pivot + 1);
 }

@@ -14,11 +14,12 @@ update saga_instance s
 set lease_owner = $1,
   fence = s.fence + 1,
   attempts = s.attempts + 1,
+  nudged = 0,
   next_run_at = clock_timestamp() + $5::float8 * interval '1 millisecond',
   deadline_at = coalesce(s.deadline_at, clock_timestamp() + s.deadline_ms * interval '1 millisecond')
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail, s.mail_count,
+  s.fence, s.attempts, s.mail, s.mail_count, s.queued,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms

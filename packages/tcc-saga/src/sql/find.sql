@@ -1,11 +1,11 @@
 select id, definition, version, shape, status, reason, input::text as input, state::text as state, error, attempts,
-  lease_owner, dedupe_key, mail, mail_count,
+  lease_owner, dedupe_key, mail, mail_count, queued,
   (extract(epoch from created_at) * 1000)::float8 as created_ms,
   (extract(epoch from deadline_at) * 1000)::float8 as deadline_ms,
   (extract(epoch from next_run_at) * 1000)::float8 as next_run_ms,
   (extract(epoch from ended_at) * 1000)::float8 as ended_ms,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms
-from saga_instance
+from saga_instance s
 where ($1::text[] is null or id = any ($1::text[]))
   and ($2::text is null or definition = $2)
   -- See `shownStatus`.
@@ -14,6 +14,7 @@ where ($1::text[] is null or id = any ($1::text[]))
   and ($4::text is null or dedupe_key = $4)
   and ($5::float8 is null or created_at <= clock_timestamp() - $5::float8 * interval '1 millisecond')
   and (not $6::boolean or ended_at is null)
-  and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0)
+  and ($7::text is null or position($7 in input::text) > 0 or position($7 in state::text) > 0
+    or exists (select from saga_instance_page p where p.id = s.id and position($7 in p.steps) > 0))
 order by created_at, id
 limit $8

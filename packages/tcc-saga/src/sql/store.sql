@@ -4,8 +4,8 @@ with given as (
   select *
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-    $10::integer[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, at)
+    $10::integer[], $11::text[], $12::integer[], $13::text[]
+  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, queue_key, page, steps, at)
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -17,7 +17,10 @@ with given as (
     attempts = u.attempts,
     next_run_at = clock_timestamp()
       -- A message that the writer does not know yet ends the pause before it begins.
-      + case when u.why = 'retry' and s.mail_count > u.mail_count then 0 else u.delay_ms end * interval '1 millisecond',
+      + case when u.why = 'retry' and (s.mail_count > u.mail_count or s.nudged = 1) then 0 else u.delay_ms end
+      * interval '1 millisecond',
+    queued = case when u.queue_key is null then s.queued else 1 end,
+    limit_key = coalesce(u.queue_key, s.limit_key),
     lease_owner = case when u.why = 'decision' then s.lease_owner end,
     decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
     ended_at = case when u.why = 'end' then clock_timestamp() end
@@ -27,7 +30,12 @@ with given as (
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
-  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail
+  returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
+), paged as (
+  -- A write that got no answer may have left a page of this number.
+  insert into saga_instance_page (id, page, steps)
+  select id, page, steps from stored where page is not null
+  on conflict (id, page) do update set steps = excluded.steps
 )
 select at::integer as at, mail, 0 as locked from stored
 union all

@@ -1,10 +1,11 @@
 /**
- * The last write of an instance and its hook, in one transaction, which instances that end at the same time may share.
- * `bench/tcc.ts` measures what sharing gains.
+ * Writes that share a transaction with the user's work: a step in the coordinator's database, or the hook at the end. Instances that
+ * end at the same time may share one transaction. `bench/tcc.ts` measures what sharing gains.
  */
+import { sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import { ours, workTransaction } from '@quorate/sql/internal';
+import { ours, type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import type { EndHook, Store, Stored, StoreOptions, StoreRow } from './store.js';
 
 interface End {
@@ -13,21 +14,16 @@ interface End {
 }
 
 type Written = Promise<(Stored | undefined)[]>;
+type Write = (tx: SqlTransaction<Dialect>, rows: readonly StoreRow[]) => Written;
 
 /** Makes `Store.storeWith` from a store's way to write rows in a transaction. */
 export function storeWithHooks(
   db: SqlDatabase<Dialect>,
   options: StoreOptions,
-  write: (tx: SqlTransaction<Dialect>, rows: readonly StoreRow[]) => Written,
+  write: Write,
 ): Store['storeWith'] {
-  const { runtime, hooksPerCommit, timeoutMs, idleTimeoutMs } = options;
-  const limits = {
-    runtime,
-    idleTimeoutMs,
-    // A statement of a hook may take as long as a lease.
-    statementTimeoutMs: Math.max(timeoutMs, idleTimeoutMs),
-    ...(db.dialect === 'mysql' && { isolation: 'read committed' as const }),
-  };
+  const { hooksPerCommit } = options;
+  const limits = limitsOf(db, options);
   const commit = (ends: readonly End[]): Written =>
     workTransaction(db, limits, async (tx) => {
       const rows = ends.map(({ row }) => row);
@@ -40,4 +36,45 @@ export function storeWithHooks(
   // Repeating is safe after any error: if the commit went through, the rows have ended and their hooks are left out.
   const shared = coalesce(commit, { maxItems: hooksPerCommit, oneToBlame: () => true });
   return (row, hook) => shared({ row, hook });
+}
+
+/** Makes `Store.storeAfter` in the same way. */
+export function storeAfterWork(
+  db: SqlDatabase<Dialect>,
+  options: StoreOptions,
+  write: Write,
+): Store['storeAfter'] {
+  const { runtime, idleTimeoutMs } = options;
+  const limits = limitsOf(db, options);
+  return async (_held, work) => {
+    const fenced = new Error('another coordinator has the saga, or may have');
+    try {
+      return await workTransaction(db, limits, async (tx) => {
+        const row = await work(tx as SqlTransaction);
+        // A renewal or a signal may hold the row for a moment. After a lease, the saga is somebody else's anyway.
+        for (const untilMs = runtime.monotonic() + idleTimeoutMs; runtime.monotonic() < untilMs;) {
+          const [stored] = await write(ours(tx, db), [row]);
+          if (stored === undefined) break;
+          if (stored.locked !== true) return stored;
+          await sleep(runtime, LOCKED_MS);
+        }
+        throw fenced;
+      });
+    } catch (error) {
+      if (error === fenced) return undefined;
+      throw error;
+    }
+  };
+}
+
+const LOCKED_MS = 20;
+
+function limitsOf(db: SqlDatabase<Dialect>, { runtime, timeoutMs, idleTimeoutMs }: StoreOptions): WorkLimits {
+  return {
+    runtime,
+    idleTimeoutMs,
+    // A statement of the user's may take as long as a lease.
+    statementTimeoutMs: Math.max(timeoutMs, idleTimeoutMs),
+    ...(db.dialect === 'mysql' && { isolation: 'read committed' as const }),
+  };
 }

@@ -1,14 +1,17 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
+import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
   type ClaimedInstance,
   type EndHook,
   type HeldInstance,
   type InstanceFilter,
+  type Limits,
   MAX_MESSAGES,
   recordOf,
   type Renewal,
+  type RowWork,
   shownStatus,
   stateOf,
   type Store,
@@ -38,6 +41,12 @@ interface Row {
   endedMs: number | undefined;
   mail: string;
   mailCount: number;
+  readonly pages: string[];
+  nudged?: boolean;
+  queued?: boolean;
+  queueKey?: string;
+  /** The number of its admission among those of the store. */
+  admission?: number;
 }
 
 /**
@@ -103,6 +112,7 @@ export class MemoryStore implements Store {
       endedMs: undefined,
       mail: '',
       mailCount: 0,
+      pages: [],
     });
     return nowMs;
   }
@@ -126,6 +136,59 @@ export class MemoryStore implements Store {
     } catch (error) {
       this.#rows.set(row.id, before);
       throw error;
+    }
+  }
+
+  storeAfter(held: Pick<HeldInstance, 'id' | 'fence'>, work: RowWork): Promise<Stored | undefined> {
+    // Nothing can be rolled back here, so the fence is checked first.
+    return this.#access('store', async () =>
+      this.#rows.get(held.id)?.fence === held.fence ? this.#write(await work(NO_TRANSACTION)) : undefined,
+    );
+  }
+
+  pages(id: string, count: number): Promise<string[]> {
+    return Promise.resolve(this.#rows.get(id)?.pages.slice(0, count) ?? []);
+  }
+
+  nudge(_tx: unknown, id: string): Promise<void> {
+    const row = this.#rows.get(id);
+    if (row !== undefined) row.nudged = true;
+    if (row !== undefined && row.owner === undefined)
+      row.nextRunMs = Math.min(row.nextRunMs, this.#runtime.now());
+    return Promise.resolve();
+  }
+
+  admit(definition: string, limits: Limits): Promise<void> {
+    // Admissions take turns, as behind the lock of a gate.
+    const admitted = (gates.get(this.#rows) ?? Promise.resolve()).then(() => this.#admit(definition, limits));
+    gates.set(this.#rows, admitted);
+    return admitted;
+  }
+
+  async #admit(definition: string, limits: Limits): Promise<void> {
+    const all = [...this.#rows.values()].filter((row) => row.definition === definition);
+    const open = all.filter((row) => row.endedMs === undefined);
+    const running = new Map<string, number>();
+    for (const { queued, queueKey = '' } of open)
+      if (queued === false) running.set(queueKey, (running.get(queueKey) ?? 0) + 1);
+    const waiting = open
+      .filter((row) => row.queued === true && row.owner === undefined)
+      .map(({ id, queueKey = '' }) => ({ id, key: queueKey }))
+      .sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
+    const last = all.toSorted((a, b) => (a.admission ?? 0) - (b.admission ?? 0)).at(-1);
+    let admission = last?.admission ?? 0;
+    const chosen = await chooseAdmitted(limits, {
+      running,
+      lastKey: admission === 0 ? '' : (last?.queueKey ?? ''),
+      after: (key, limit) => Promise.resolve(waiting.filter((one) => one.key > key).slice(0, limit)),
+    });
+    for (const { id } of chosen) {
+      const row = this.#rows.get(id);
+      if (row === undefined || row.owner !== undefined) continue;
+      row.queued = false;
+      row.admission = ++admission;
+      row.fence++;
+      row.nextRunMs = this.#runtime.now();
     }
   }
 
@@ -165,6 +228,7 @@ export class MemoryStore implements Store {
       row.owner = owner;
       row.fence++;
       row.attempts++;
+      row.nudged = false;
       row.nextRunMs = nowMs + leaseMs;
       row.deadlineMs ??= nowMs + row.limitMs;
       return { ...read(row), fence: row.fence, nowMs, remainingMs: row.deadlineMs - nowMs };
@@ -217,7 +281,9 @@ export class MemoryStore implements Store {
       .filter((row) => statuses?.includes(shownStatus(row.status, row.error)) ?? true)
       .filter((row) => dedupeKey === undefined || row.dedupeKey === dedupeKey)
       .filter((row) => row.createdMs <= before && (unfinished !== true || row.endedMs === undefined))
-      .filter((row) => text === undefined || row.input.includes(text) || row.state.includes(text))
+      .filter(
+        (row) => text === undefined || [row.input, row.state, ...row.pages].some((one) => one.includes(text)),
+      )
       .slice(0, limit);
     return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
   }
@@ -246,7 +312,9 @@ export class MemoryStore implements Store {
     row.state = stateOf(change.record);
     row.error = change.error;
     row.attempts = change.attempts;
-    row.nextRunMs = nowMs + (change.why === 'retry' && news ? 0 : change.delayMs);
+    row.nextRunMs = nowMs + (change.why === 'retry' && (news || row.nudged === true) ? 0 : change.delayMs);
+    if (change.page !== undefined) row.pages[change.page.at] = change.page.text;
+    if (change.queueKey !== undefined) [row.queued, row.queueKey] = [true, change.queueKey];
     if (change.why !== 'decision') row.owner = undefined;
     if (change.why === 'end') row.endedMs = nowMs;
     return { mail: news ? row.mail : undefined };
@@ -254,15 +322,18 @@ export class MemoryStore implements Store {
 }
 
 function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { id, definition, version, shape, attempts, mail, mailCount } = row;
+  const { id, definition, version, shape, attempts, mail, mailCount, queued } = row;
   const input = JSON.parse(row.input) as unknown;
   const record = recordOf(row.status, row.reason, row.state);
-  return { id, definition, version, shape, attempts, input, record, mail, mailCount };
+  return { id, definition, version, shape, attempts, input, record, mail, mailCount, queued };
 }
+
+/** The last admission of each store. */
+const gates = new WeakMap<object, Promise<void>>();
 
 /** Takes the place of a transaction, and says so when it is used. */
 const NO_TRANSACTION = new Proxy({} as SqlTransaction, {
   get: () => {
-    throw new Error('a store in memory has no transactions: use a database for hooks that write');
+    throw new Error('a store in memory has no transactions: use a database for hooks and steps that write');
   },
 });

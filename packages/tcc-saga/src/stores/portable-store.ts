@@ -1,12 +1,15 @@
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
-import { storeWithHooks } from './end-hooks.js';
+import { admit } from './admission.js';
+import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,
   type ClaimedInstance,
   type HeldInstance,
+  inBothFormats,
   type InstanceFilter,
+  type Limits,
   MAX_MESSAGES,
   recordOf,
   type Renewal,
@@ -18,6 +21,8 @@ import {
   type StoreOptions,
   type StoreRow,
   UNSTORABLE,
+  versionAndTurn,
+  versionColumn,
 } from './store.js';
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
@@ -29,6 +34,7 @@ const DIALECTS = {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
+    replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
     // A locking read sees what is committed now; the snapshot of the caller's transaction may be older.
@@ -38,6 +44,7 @@ const DIALECTS = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
+    replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
     latest: '',
   },
@@ -58,6 +65,7 @@ interface InstanceRow {
   readonly attempts: number | bigint;
   readonly mail: string;
   readonly mail_count: number | bigint;
+  readonly queued: number | bigint | null;
 }
 
 /**
@@ -69,6 +77,7 @@ export class PortableStore implements Store {
   readonly begin: Store['begin'];
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
+  readonly storeAfter: Store['storeAfter'];
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -84,6 +93,7 @@ export class PortableStore implements Store {
     );
     this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
+    this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
 
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
@@ -119,7 +129,8 @@ export class PortableStore implements Store {
   ): Promise<ClaimedInstance[]> {
     if (definitions.length === 0) return Promise.resolve([]);
     const { now, lock } = this.#sql;
-    const known = definitions.map(() => '(definition = ? and version = ?)').join(' or ');
+    const wanted = inBothFormats(definitions);
+    const known = wanted.map(() => '(definition = ? and version = ?)').join(' or ');
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
         tx.query<
@@ -133,12 +144,12 @@ export class PortableStore implements Store {
           `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from saga_instance
            where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
            order by next_run_ms limit ${String(limit)} ${lock}`,
-          definitions.flatMap(({ name, version }) => [name, version]),
+          wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
       if (rows.length === 0) return [];
       await tx.query(
-        `update saga_instance set lease_owner = ?, fence = fence + 1, attempts = attempts + 1,
+        `update saga_instance set lease_owner = ?, fence = fence + 1, attempts = attempts + 1, nudged = 0,
          next_run_ms = ${now} + ?, deadline_ms = coalesce(deadline_ms, ${now} + limit_ms)
          where id in (${marks(rows)})`,
         [owner, leaseMs, ...rows.map((row) => row.id)],
@@ -216,6 +227,28 @@ export class PortableStore implements Store {
     return rowCount > 0;
   }
 
+  admit(definition: string, limits: Limits): Promise<void> {
+    return admit(this.#db, definition, limits);
+  }
+
+  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
+    const { now } = this.#sql;
+    await ours(tx, this.#db).query(
+      `update saga_instance set nudged = 1,
+       next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
+       where id = ? and ended_ms is null`,
+      [id],
+    );
+  }
+
+  async pages(id: string, count: number): Promise<string[]> {
+    const { rows } = await this.#db.query<{ steps: string }>(
+      'select steps from saga_instance_page where id = ? and page < ? order by page',
+      [id, count],
+    );
+    return rows.map((row) => row.steps);
+  }
+
   async find(filter: InstanceFilter, tx?: SqlConnection<Dialect>): Promise<StoredInstance[]> {
     const { ids, definition, statuses, dedupeKey, olderThanMs, unfinished, text, limit } = filter;
     const conditions: string[] = ['1 = 1'];
@@ -230,7 +263,8 @@ export class PortableStore implements Store {
     if (dedupeKey !== undefined) add('dedupe_key = ?', dedupeKey);
     if (olderThanMs !== undefined) add(`created_ms <= ${this.#sql.now} - ?`, olderThanMs);
     if (unfinished === true) add('ended_ms is null');
-    if (text !== undefined) add('(instr(input, ?) > 0 or instr(state, ?) > 0)', text, text);
+    if (text !== undefined)
+      add(`(instr(input, ?) > 0 or instr(state, ?) > 0 or ${IN_PAGES})`, text, text, text);
     // A locking read sees past the snapshot of the caller's transaction, which writes the row next.
     const lock = tx?.dialect === 'mysql' ? 'for update' : '';
     const { rows } = await withSchema('tccSagaSchema', () =>
@@ -279,7 +313,8 @@ export class PortableStore implements Store {
 
   async #insert(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     const { now, insert } = this.#sql;
-    const { id, definition, version, shape, input, record, lease } = row;
+    const { id, definition, shape, input, record, lease } = row;
+    const version = versionColumn(row);
     const { rowCount } = await withSchema('tccSagaSchema', () =>
       connection.query(
         `${insert} into saga_instance
@@ -332,20 +367,29 @@ export class PortableStore implements Store {
 
   async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
-    const { why, record } = row;
-    const delay = why === 'retry' ? 'case when mail_count > ? then 0 else ? end' : '?';
+    const { why, record, page, queueKey } = row;
+    const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
-       ${why === 'end' ? `, ended_ms = ${now}` : ''}
+       ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
        where id = ? and fence = ? and ended_ms is null`,
       [
         ...[record.status, record.reason ?? null, stateOf(record), row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
-        ...[Math.ceil(row.delayMs), row.id, row.fence],
+        Math.ceil(row.delayMs),
+        ...(queueKey === undefined ? [] : [queueKey]),
+        ...[row.id, row.fence],
       ],
     );
-    return rowCount === 0 ? undefined : { mail: undefined };
+    if (rowCount === 0) return undefined;
+    // A write that got no answer may have left a page of this number.
+    if (page !== undefined)
+      await connection.query(
+        `insert into saga_instance_page (id, page, steps) values (?, ?, ?) ${this.#sql.replacePage}`,
+        [row.id, page.at, page.text],
+      );
+    return { mail: undefined };
   }
 
   /** Runs a statement for each row, in one transaction. */
@@ -366,7 +410,11 @@ export class PortableStore implements Store {
   }
 }
 
-const COLUMNS = 'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count';
+const COLUMNS =
+  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
+
+const IN_PAGES =
+  'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
 
 /** See `shownStatus`. */
 const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
@@ -388,13 +436,12 @@ function marks(values: readonly unknown[]): string {
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
   const { shape, mail } = row;
-  const [version, attempts] = [Number(row.version), Number(row.attempts)];
   return {
     id: textOf(row.id),
     definition: textOf(row.definition),
-    version,
+    ...versionAndTurn(row),
     shape,
-    attempts,
+    attempts: Number(row.attempts),
     input: JSON.parse(row.input) as unknown,
     record: recordOf(row.status, row.reason, row.state),
     mail,

@@ -1,13 +1,16 @@
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { ours, withSchema } from '@quorate/sql/internal';
-import { storeWithHooks } from './end-hooks.js';
+import { admit } from './admission.js';
+import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
   type ClaimedInstance,
   type HeldInstance,
+  inBothFormats,
   type InstanceFilter,
+  type Limits,
   MAX_MESSAGES,
   recordOf,
   type Renewal,
@@ -18,6 +21,8 @@ import {
   type StoredInstance,
   type StoreOptions,
   type StoreRow,
+  versionAndTurn,
+  versionColumn,
 } from './store.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
@@ -38,6 +43,7 @@ interface InstanceRow {
   readonly attempts: Numeric;
   readonly mail: string;
   readonly mail_count: Numeric;
+  readonly queued: Numeric | null;
 }
 
 /** The table `saga_instance` in PostgreSQL. Calls of one moment share a statement, and with it a commit. */
@@ -46,6 +52,7 @@ export class PostgresStore implements Store {
   readonly begin: Store['begin'];
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
+  readonly storeAfter: Store['storeAfter'];
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
 
@@ -55,6 +62,7 @@ export class PostgresStore implements Store {
     this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
     this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
     this.storeWith = storeWithHooks(db, options, storeRows);
+    this.storeAfter = storeAfterWork(db, options, storeRows);
   }
 
   async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
@@ -80,6 +88,7 @@ export class PostgresStore implements Store {
     leaseMs: number,
     retries: boolean,
   ): Promise<ClaimedInstance[]> {
+    const wanted = inBothFormats(definitions);
     const { rows } = await withSchema('tccSagaSchema', () =>
       this.#db.query<
         InstanceRow & {
@@ -89,8 +98,8 @@ export class PostgresStore implements Store {
         }
       >(sql.claim, [
         owner,
-        definitions.map((one) => one.name),
-        definitions.map((one) => one.version),
+        wanted.map((one) => one.name),
+        wanted.map((one) => one.version),
         limit,
         leaseMs,
         retries,
@@ -134,6 +143,18 @@ export class PostgresStore implements Store {
       MAX_MESSAGES,
     ]);
     return rows.length > 0;
+  }
+
+  admit(definition: string, limits: Limits): Promise<void> {
+    return admit(this.#db, definition, limits);
+  }
+
+  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
+    await ours(tx, this.#db).query(sql.nudge, [id]);
+  }
+
+  async pages(id: string, count: number): Promise<string[]> {
+    return (await this.#db.query<{ steps: string }>(sql.pages, [id, count])).rows.map((row) => row.steps);
   }
 
   async find(
@@ -183,10 +204,10 @@ export class PostgresStore implements Store {
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
   const { id, definition, shape, mail } = row;
-  const [version, attempts] = [Number(row.version), Number(row.attempts)];
+  const [attempts, mailCount] = [Number(row.attempts), Number(row.mail_count)];
   const input = JSON.parse(row.input) as unknown;
   const record = recordOf(row.status, row.reason, row.state);
-  return { id, definition, version, shape, attempts, input, record, mail, mailCount: Number(row.mail_count) };
+  return { id, definition, shape, attempts, input, record, mail, mailCount, ...versionAndTurn(row) };
 }
 
 async function insertRows(
@@ -196,7 +217,7 @@ async function insertRows(
   const values = [
     rows.map((row) => row.id),
     rows.map((row) => row.definition),
-    rows.map((row) => row.version),
+    rows.map(versionColumn),
     rows.map((row) => row.shape),
     rows.map((row) => row.record.status),
     rows.map((row) => row.input),
@@ -234,6 +255,9 @@ async function storeRows(
     rows.map((row) => row.attempts),
     rows.map((row) => row.delayMs),
     rows.map((row) => row.mailCount),
+    rows.map((row) => row.queueKey ?? null),
+    rows.map((row) => row.page?.at ?? null),
+    rows.map((row) => row.page?.text ?? null),
   ]);
   const stored = new Map(
     result.rows.map((row) => [

@@ -49,6 +49,14 @@ export interface ClaimedInstance {
   /** The messages from outside, and their number. */
   readonly mail: string;
   readonly mailCount: number;
+  /** For a definition with a limit: whether it waits for its turn, or has it. Undefined until it has joined the queue. */
+  readonly queued?: boolean | undefined;
+}
+
+/** The most sagas of a definition that run at once: in all, and for each key. */
+export interface Limits {
+  readonly total: number;
+  readonly perKey: number;
 }
 
 /** A fenced write of an instance's state. */
@@ -63,7 +71,14 @@ export interface StoreRow {
   readonly delayMs: number;
   /** The number of messages that the writer knows. With more of them, a pause ends at once. */
   readonly mailCount: number;
+  /** Step records to append in the same write. */
+  readonly page?: { readonly at: number; readonly text: string } | undefined;
+  /** Makes it join the queue of its definition under this key, which is never empty. */
+  readonly queueKey?: string;
 }
+
+/** Work in a transaction, and the write that commits with it. */
+export type RowWork = (tx: SqlTransaction) => Promise<StoreRow>;
 
 /** The effect of a write. */
 export interface Stored {
@@ -149,6 +164,20 @@ export interface Store {
   readonly store: (row: StoreRow) => Promise<Stored | undefined>;
   /** Like `store`, in one transaction with `hook`, which runs after the write. Rejects if the hook does. */
   readonly storeWith: (row: StoreRow, hook: EndHook) => Promise<Stored | undefined>;
+  /**
+   * Runs `work`, then writes its row, in one transaction. Undefined, and rolled back, when the fence has moved on. The row is
+   * not locked meanwhile, so signals and renewals get through.
+   */
+  readonly storeAfter: (
+    held: Pick<HeldInstance, 'id' | 'fence'>,
+    work: RowWork,
+  ) => Promise<Stored | undefined>;
+  /** The first `count` pages of an instance's steps. */
+  pages(id: string, count: number): Promise<string[]>;
+  /** Makes an instance due, or ends its next pause at once if somebody works on it. */
+  nudge(tx: SqlConnection<Dialect>, id: string): Promise<void>;
+  /** Makes as many queued sagas of a definition due as its limits allow. */
+  admit(definition: string, limits: Limits): Promise<void>;
   /** The instance that has this id or dedupe key. */
   findBegun(
     connection: SqlConnection<Dialect> | undefined,
@@ -192,6 +221,46 @@ export const UNSTORABLE = 'RESULT_NOT_STORABLE';
 /** The status that users see. */
 export function shownStatus(status: string, error: string | undefined): string {
   return status === 'running' && error?.startsWith(UNSTORABLE) === true ? 'stuck' : status;
+}
+
+/** Whether a record is in the format of `pages.ts`. */
+export function isPaged(record: InstanceRecord): boolean {
+  return 'pages' in record;
+}
+
+/**
+ * The column `version` of a saga in the paged format is negative. Coordinators claim by name and version, so those of a release
+ * that cannot read the format never get such a saga.
+ */
+export function pagedVersion(version: number): number {
+  return -1 - version;
+}
+
+/** The column `version` of a new row. */
+export function versionColumn({ version, record }: BeginRow): number {
+  return isPaged(record) ? pagedVersion(version) : version;
+}
+
+/** The definitions under their versions in both formats. */
+export function inBothFormats(
+  definitions: readonly { readonly name: string; readonly version: number }[],
+): { readonly name: string; readonly version: number }[] {
+  return definitions.flatMap(({ name, version }) => [
+    { name, version },
+    { name, version: pagedVersion(version) },
+  ]);
+}
+
+/** Reads the columns `version` and `queued`. */
+export function versionAndTurn(row: {
+  readonly version: number | bigint | string;
+  readonly queued: number | bigint | string | null;
+}): Pick<ClaimedInstance, 'version' | 'queued'> {
+  const version = Number(row.version);
+  return {
+    version: version < 0 ? pagedVersion(version) : version,
+    queued: row.queued === null ? undefined : Number(row.queued) === 1,
+  };
 }
 
 /** The part of a record that is stored as JSON. */

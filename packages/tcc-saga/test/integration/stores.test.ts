@@ -1,71 +1,10 @@
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
-import { mysqlDatabase } from '@quorate/sql/mysql2';
-import { sqliteDatabase } from '@quorate/sql/sqlite';
-import {
-  barrier,
-  barrierSchema,
-  type Coordinator,
-  createCoordinator,
-  type MemoryStore,
-  memoryStore,
-  saga,
-  tccSagaSchema,
-} from '@quorate/tcc-saga';
-import { freshDatabase } from '@quorate/testing';
-import Database from 'better-sqlite3';
-import { createPool } from 'mysql2/promise';
+import type { SqlDatabase } from '@quorate/sql';
+import { barrier, type Coordinator, createCoordinator, saga } from '@quorate/tcc-saga';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { sagaDatabase, uniqueId } from './support.js';
-
-interface OpenStore {
-  readonly db: SqlDatabase<Dialect> | MemoryStore;
-  readonly close: () => Promise<unknown>;
-}
-
-/** How far the clock of the store in memory is ahead. */
-let aheadMs = 0;
-const memoryClock: Runtime = { ...systemRuntime, now: () => systemRuntime.now() + aheadMs };
-
-const stores: Readonly<Record<string, () => Promise<OpenStore>>> = {
-  memory: () =>
-    Promise.resolve({ db: memoryStore({ runtime: memoryClock }), close: () => Promise.resolve() }),
-  async postgres() {
-    const database = await sagaDatabase();
-    return { db: database.db, close: () => database.drop() };
-  },
-  async mysql() {
-    const fresh = await freshDatabase('mysql');
-    const pool = createPool({ uri: fresh.url });
-    const db = mysqlDatabase(pool);
-    for (const schema of [tccSagaSchema, barrierSchema]) await migrate(db, schema);
-    return {
-      db,
-      close: async () => {
-        await pool.end();
-        await fresh.drop();
-      },
-    };
-  },
-  async sqlite() {
-    const folder = await mkdtemp(join(tmpdir(), 'quorate-saga-'));
-    const client = new Database(join(folder, 'saga.db'));
-    client.exec('pragma journal_mode = wal');
-    const db = sqliteDatabase(client);
-    for (const schema of [tccSagaSchema, barrierSchema]) await migrate(db, schema);
-    return {
-      db,
-      close: () => {
-        client.close();
-        return rm(folder, { recursive: true });
-      },
-    };
-  },
-};
+import { memory, type OpenStore, stores } from './open-stores.js';
+import { uniqueId } from './support.js';
 
 describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
   let store: OpenStore;
@@ -171,7 +110,7 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
       const [column, now] = db.dialect === 'postgres' ? ['next_run_at', 'now()'] : ['next_run_ms', '0'];
       const mark = db.dialect === 'postgres' ? '$1' : '?';
       await db.query(`update saga_instance set ${column} = ${now} where id = ${mark}`, [id]);
-    } else aheadMs += 60_000;
+    } else memory.aheadMs += 60_000;
     const second = coordinate(order);
     expect((await second.wait<typeof order>(id)).outputs).toEqual({ a: 2 });
     wake();

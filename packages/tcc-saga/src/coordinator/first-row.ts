@@ -1,0 +1,85 @@
+/** The row with which an instance begins: by a caller, as a child, or as the next run of a function saga. */
+import { createHash } from 'node:crypto';
+import { identifierOption, randomId, type Runtime } from '@quorate/runtime';
+import { initialSaga, type SagaRecord, type StepRecord } from '../core/saga.js';
+import { isWait } from '../core/step-table.js';
+import { initialRecord } from '../core/tcc.js';
+import type { AnyDefinition } from '../definition/definition.js';
+import { writeKinds } from '../definition/step-kinds.js';
+import type { FunctionSaga } from '../function/contract.js';
+import { isFunctionSaga } from '../function/define.js';
+import { Replay } from '../function/replay.js';
+import { pagedRecord } from '../stores/pages.js';
+import type { BeginRow, InstanceRecord } from '../stores/store.js';
+import { codec, inputOf, MAX_JSON_BYTES } from '../values.js';
+
+/** The facts of an instance that is about to begin. */
+interface Beginning {
+  readonly id: string;
+  readonly input: unknown;
+  /** Whether a declared saga gets the paged format. A function saga always does. */
+  readonly paged?: boolean;
+  readonly parent?: string | undefined;
+}
+
+/** A row that anybody may claim once it is committed. It reads the input before its first await. */
+export async function firstRow(
+  runtime: Runtime,
+  definition: AnyDefinition,
+  beginning: Beginning,
+): Promise<BeginRow> {
+  const { id, paged = false, parent } = beginning;
+  const { text: input, types: inputTypes } = codec.encode('input', beginning.input, MAX_JSON_BYTES);
+  let record: InstanceRecord & { readonly inputTypes?: unknown };
+  if (isFunctionSaga(definition)) {
+    const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
+    const first = await firstOfFunction(definition, id, copy, randomId(runtime));
+    record = pagedRecord({ ...first, inputTypes, ...(parent !== undefined && { parent }) });
+  } else if ('steps' in definition) {
+    const first = { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps), inputTypes };
+    record = paged ? pagedRecord(first) : first;
+  } else {
+    record = { ...initialRecord(definition.branchNames), inputTypes };
+  }
+  return {
+    id,
+    definition: definition.name,
+    version: definition.version,
+    input,
+    record,
+    shape: 'steps' in definition ? definition.shape : '',
+    dedupeKey: undefined,
+    deadlineMs: definition.deadlineMs,
+    delayMs: 0,
+    deferred: true,
+    lease: undefined,
+  };
+}
+
+/** An id that follows from a text, so that repeating a begin begins nothing. */
+export function derivedId(text: string): string {
+  return createHash('sha256').update(text).digest('hex').slice(0, 32);
+}
+
+/** Runs the function up to its first steps. Their intents are then part of the insert, which saves a write. */
+async function firstOfFunction(
+  definition: FunctionSaga,
+  id: string,
+  input: unknown,
+  seed: string,
+): Promise<SagaRecord> {
+  const record = { status: 'running', steps: {}, seed } as const;
+  if (definition.limit !== undefined)
+    return { ...record, key: identifierOption('limit.key', definition.limit.key(input)) };
+  const replay = new Replay({ id, input, seed, startedMs: 0 });
+  await replay.begin(definition);
+  // The time at which it starts is not known yet.
+  if (replay.usedClock || replay.end !== undefined || replay.mistake !== undefined) return record;
+  const intents = [...replay.asked.values()]
+    .filter(({ request }) => !isWait(request.traits))
+    .map(({ name, request }): [string, StepRecord] => [
+      name,
+      { state: 'running', begunMs: 0, ...request.traits },
+    ]);
+  return { ...record, steps: Object.fromEntries(intents) };
+}

@@ -1,0 +1,234 @@
+import { describeError, retry } from '@quorate/runtime';
+import { UnstorableValueError } from '@quorate/runtime/internal';
+import {
+  isSagaOver,
+  type SagaClaim,
+  type SagaOp,
+  type SagaOrder,
+  type SagaRecord,
+  type StepResult,
+} from '../core/saga.js';
+import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
+import type { AnySaga } from '../definition/saga.js';
+import type { StepLimits } from '../definition/step.js';
+import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
+import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
+import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
+import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
+import { type StoredOutput, storedOutput } from '../values.js';
+import { Run, type RunHost, type Saved } from './run.js';
+
+/** An attempt at a step. */
+export interface StepAttempt {
+  readonly op: SagaOp;
+  readonly name: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+  readonly limits: StepLimits;
+}
+
+/** A saga in the hands of one coordinator, declared or a function: loading, mail, failed attempts and writes. */
+export abstract class StepRun<Definition extends AnySaga> extends Run {
+  protected readonly definition: Definition;
+  protected readonly mail: StoredMessage[];
+  #pager: Pager | undefined;
+
+  constructor(host: RunHost, instance: ClaimedInstance, definition: Definition, claimedAt: number) {
+    super(host, instance, claimedAt);
+    this.definition = definition;
+    this.mail = readMail(instance.mail);
+  }
+
+  /** Goes on from the durable state. */
+  protected abstract resume(record: SagaRecord, claim: SagaClaim): void;
+
+  /** Messages came in, with these orders among them. */
+  protected abstract onMail(orders: readonly SagaOrder[]): void;
+
+  protected abstract onLate(): void;
+
+  override get mailCount(): number {
+    return this.mail.length;
+  }
+
+  override start(): void {
+    this.point('claimed');
+    if (hasPages(this.instance.record)) void this.#load();
+    else this.#start(joinPages(this.instance.record) as SagaRecord);
+  }
+
+  override receive(mail: string): void {
+    // The answer to a renewal may be older than what a write has told since.
+    const news = readMail(mail).slice(this.mail.length);
+    if (news.length === 0) return;
+    this.mail.push(...news);
+    this.onMail(news.flatMap((message) => message.order ?? []));
+  }
+
+  /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
+  protected failed(
+    { op, name, attempt, limits }: StepAttempt,
+    error: unknown,
+    repeated: boolean,
+  ): StepResult {
+    const refused = op === 'run' && (error instanceof BranchRefused || error instanceof SuspendedError);
+    const { name: definition } = this.definition;
+    if (op === 'run' && error instanceof UnstorableValueError) {
+      this.host.failures.unstorable(this.id, definition, name, error);
+      return { outcome: 'unstorable', error: describeError(error) };
+    }
+    if (!refused && !this.isStopped())
+      this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, repeated);
+    const retryMs = this.retryMs(attempt, limits.retry);
+    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
+  }
+
+  /** The payload of a signal as the result of a wait; undefined if `parse` refuses it. */
+  protected payloadOf(
+    message: StoredMessage,
+    name: string,
+    parse: ((payload: unknown) => unknown) | undefined,
+  ): StoredOutput | undefined {
+    try {
+      const payload = messageOf(message).signal?.payload;
+      const parsed = parse?.(payload);
+      // A `parse` that only asserts returns nothing.
+      return storedOutput(`the result of ${name}.parse`, parsed === undefined ? payload : parsed);
+    } catch (error) {
+      this.report('signal', error);
+      return undefined;
+    }
+  }
+
+  /** Writes a row that was made of `record`. After a pause or the end, this run is over. */
+  protected async write(row: StoreRow, record: SagaRecord, hook?: EndHook): Promise<Saved> {
+    const { why } = row;
+    if (why === 'end') this.endDeadline();
+    this.point(why === 'decision' ? 'deciding' : why === 'retry' ? 'pausing' : 'ending');
+    const result = await this.save(row, hook);
+    if (this.isStopped()) return 'stopped';
+    if (typeof result === 'string') return result;
+    if (why === 'decision') {
+      this.decided(row, result.mail);
+    } else if (why === 'retry') {
+      this.point('paused');
+      this.#reportStuck(record);
+      this.end({ how: 'paused', delayMs: result.mail === undefined ? row.delayMs : 0 });
+    } else {
+      this.point('ended');
+      this.end({ how: 'ended', outcome: () => sagaOutcomeOf(this.instance, record) });
+    }
+    return result;
+  }
+
+  /** A decision is durable. */
+  protected decided(row: StoreRow, mail: string | undefined): void {
+    this.#pager?.stored(row);
+    this.point('decided');
+    // The mail comes first: the saga may pause next, and its row then says that all mail is known.
+    if (mail !== undefined) this.receive(mail);
+  }
+
+  /** In the paged format, `record` needs only the steps that changed, and for a pause those that are open. */
+  protected row(why: StoreRow['why'], record: SagaRecord, untilMs: number): StoreRow {
+    const common = {
+      id: this.id,
+      fence: this.fence,
+      why,
+      error: this.instanceError ?? unstorableIn(record),
+      mailCount: this.mail.length,
+    };
+    const pack = (whole: SagaRecord): Pick<StoreRow, 'record' | 'page'> =>
+      this.#pager?.pack(whole) ?? { record: whole };
+    if (why !== 'retry')
+      return { ...common, ...pack(record), attempts: 1, delayMs: why === 'end' ? 0 : this.host.leaseMs };
+    const { attempts } = this.instance;
+    // Sagas that wait are as good as new; those that failed let others go first while places are scarce.
+    const claims = this.instanceError === undefined ? failuresIn(record) : (record.claims ?? attempts);
+    // A deadline that had passed at the claim was dealt with: after the pivot the saga goes on.
+    const dueMs =
+      record.status === 'running' && this.instance.remainingMs > 0
+        ? Math.min(untilMs, this.nowMs() + this.untilDeadlineMs())
+        : untilMs;
+    return {
+      ...common,
+      ...pack({ ...record, claims }),
+      attempts: this.instanceError === undefined ? claims : attempts,
+      delayMs: Math.max(0, dueMs - this.nowMs()),
+    };
+  }
+
+  /** The next attempt at what concerns the saga as a whole. */
+  protected retryAtMs(): number {
+    return this.nowMs() + this.retryMs(this.instance.attempts, { minMs: 100, maxMs: 60_000 });
+  }
+
+  /** The user's hook for this end. */
+  protected hookOf(record: SagaRecord): EndHook | undefined {
+    const hook = this.definition.hooks[record.status === 'completed' ? 'completed' : 'compensated'];
+    return hook === undefined ? undefined : (tx) => hook(tx, sagaOutcomeOf(this.instance, record));
+  }
+
+  async #load(): Promise<void> {
+    const loaded = await retry(this.host.runtime, () => withSteps(this.host.store, this.instance), {
+      minMs: 50,
+      maxMs: 60_000,
+      attempts: Infinity,
+      signal: this.stopSignal,
+      onRetry: (error) => {
+        this.report('load', error);
+      },
+    }).catch(() => undefined);
+    if (loaded !== undefined && !this.isStopped()) this.#start(loaded.record as SagaRecord);
+  }
+
+  #start(whole: SagaRecord): void {
+    const { record: stored, remainingMs, attempts } = this.instance;
+    if (isPaged(stored)) this.#pager = new Pager(stored, whole);
+    const { name, version, shape } = this.definition;
+    const { claims = 0, ...record } = whole;
+    if (this.instance.shape !== shape) {
+      const error = new DefinitionMismatchError(this.id, name, version, this.instance.shape);
+      this.report('load', error);
+      this.instanceError = describeError(error);
+      // Deaths that were not dealt with are left to the right definition.
+      const unchanged = { ...record, claims: claims + 1 };
+      this.writing = this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
+      return;
+    }
+    if (record.reason === undefined && remainingMs > 0) {
+      this.onDeadline(() => {
+        this.onLate();
+      });
+    }
+    this.resume(record, {
+      nowMs: this.nowMs(),
+      deaths: attempts - 1 - claims,
+      late: remainingMs <= 0,
+      orders: this.mail.slice(record.read ?? 0).flatMap((message) => message.order ?? []),
+      read: this.mail.length,
+    });
+  }
+
+  #reportStuck(record: SagaRecord): void {
+    const attempts = failuresIn(record);
+    const status = unstorableIn(record) === undefined ? record.status : 'stuck';
+    if (isSagaOver(status) || (attempts < this.host.stuckAfter && status !== 'stuck')) return;
+    const errors = stepValues(record, (step) => step.compensationError ?? step.error);
+    if (this.instanceError !== undefined) errors[''] = this.instanceError;
+    const { name: definition } = this.definition;
+    this.host.failures.stuck({ id: this.id, definition, status, attempts, errors });
+  }
+}
+
+/** The most failed attempts of a step. */
+function failuresIn(record: SagaRecord): number {
+  return Math.max(0, ...Object.values(record.steps).map((step) => step.attempts ?? 0));
+}
+
+/** The error of a saga that is stuck because a result cannot be stored. */
+function unstorableIn(record: SagaRecord): string | undefined {
+  const [name] = Object.entries(record.steps).find(([, step]) => step.unstorable === true) ?? [];
+  if (name === undefined) return undefined;
+  return `${UNSTORABLE}: the step ${name} may have had its effect, and is not repeated; skip it to go on without its result, retry it, or cancel the saga`;
+}

@@ -1,0 +1,228 @@
+/**
+ * The state of a saga whose steps become known while it runs. Its steps follow the rules of `saga.ts`, with two differences:
+ *
+ * - a step that refuses or fails too often does not turn the saga back. It is compensated if it may have had an effect, and the
+ *   function then gets its error;
+ * - there is no graph. Steps are undone one at a time, in the reverse of the order in which they ended.
+ *
+ * It is changed in place and keeps its open steps apart, so that an event costs the same however long the history is.
+ */
+import {
+  afterCompensation,
+  afterRun,
+  isPast,
+  needsCompensation,
+  type SagaOp,
+  type SagaOrder,
+  type SagaReason,
+  type SagaRecord,
+  type StepPlan,
+  type StepRecord,
+  type StepResult,
+  without,
+} from './saga.js';
+
+type Attempts = Pick<StepPlan, 'attempts' | 'compensationAttempts'>;
+
+/** See the top of this file. */
+export class StepTable {
+  /** The names of the steps that have an outcome for the function, in the order in which it gets them. */
+  readonly settled: string[] = [];
+  /** The steps that run or wait, or that have failed and are still to be undone. */
+  readonly open: Set<string> = new Set<string>();
+  /** The steps that changed since the last write. */
+  readonly changed: Set<string> = new Set<string>();
+  /** The steps whose compensation failed too often. */
+  readonly stuck: Set<string> = new Set<string>();
+  reason: SagaReason | undefined;
+  turned: boolean;
+  isPastPivot = false;
+
+  readonly #steps = new Map<string, StepRecord>();
+  /** After the turn: the steps that may still have to be undone, the next one last. */
+  #undo: string[] | undefined;
+
+  /** `deaths` is the number of owners that died or stalled since the last write. */
+  constructor(record: SagaRecord, deaths: number) {
+    this.reason = record.reason;
+    this.turned = record.turned === true;
+    for (const [name, step] of Object.entries(record.steps)) {
+      if (step.seq !== undefined) this.settled[step.seq] = name;
+      this.#index(name, step);
+    }
+    if (deaths === 0) return;
+    for (const [name, step] of this.openSteps()) {
+      if (step.state !== 'running' || isWait(step) || step.via === 'child' || step.unstorable === true)
+        continue;
+      const attempts = (step.attempts ?? 0) + deaths;
+      this.set(name, { ...step, ...doubtOf(step), attempts, error: 'its process died' });
+    }
+  }
+
+  get steps(): ReadonlyMap<string, StepRecord> {
+    return this.#steps;
+  }
+
+  openSteps(): [string, StepRecord][] {
+    return this.entries(this.open);
+  }
+
+  entries(names: Iterable<string>): [string, StepRecord][] {
+    const found: [string, StepRecord][] = [];
+    for (const name of names) {
+      const step = this.#steps.get(name);
+      if (step !== undefined) found.push([name, step]);
+    }
+    return found;
+  }
+
+  /** Changes a step. One that gets an outcome by it takes the next position. */
+  set(name: string, step: StepRecord): void {
+    const hasOutcome = step.failure === undefined ? isPast(step) && step.dropped !== true : !needsUndo(step);
+    const isNew = hasOutcome && step.seq === undefined;
+    this.#index(name, isNew ? { ...step, seq: this.settled.push(name) - 1 } : step);
+    this.changed.add(name);
+  }
+
+  /** Applies the result of an attempt. */
+  returned(name: string, op: SagaOp, answer: StepResult, limits: Attempts, nowMs: number): void {
+    const known = this.#steps.get(name);
+    if (known === undefined) return;
+    if (op === 'compensate') {
+      this.set(name, afterCompensation(known, answer, limits, nowMs));
+      return;
+    }
+    // Nothing can be refused any more after the pivot, except by a child, which has undone itself.
+    const insist = answer.outcome === 'refused' && this.isPastPivot && known.via !== 'child';
+    const result: StepResult = insist ? { ...answer, outcome: 'failed' } : answer;
+    const next = { ...traitsOf(known), ...afterRun(known, result, nowMs) };
+    // A transaction that did not commit had no effect.
+    const step = known.via === 'transaction' ? without(next, 'unsure') : next;
+    this.set(name, result.outcome === 'refused' ? { ...step, failure: 'refused' } : step);
+    this.giveUpIfExhausted(name, limits, nowMs);
+  }
+
+  /** Whether a step is invoked again if its present attempt fails. */
+  isRepeated(step: StepRecord, op: SagaOp, limits: Attempts): boolean {
+    const attempts = (step.attempts ?? 0) + 1;
+    if (op === 'compensate') return attempts < limits.compensationAttempts;
+    return (
+      this.isPastPivot || isFinalPivot(step) || (this.reason === undefined && attempts < limits.attempts)
+    );
+  }
+
+  giveUpIfExhausted(name: string, limits: Attempts, nowMs: number): void {
+    const step = this.#steps.get(name);
+    if (step?.state !== 'running' || (step.attempts ?? 0) < limits.attempts) return;
+    if (this.isPastPivot || isFinalPivot(step)) return;
+    this.set(name, {
+      ...without(step, 'attempts', 'dueMs'),
+      state: 'failed',
+      failure: 'failed',
+      endedMs: nowMs,
+    });
+  }
+
+  /** Notes why the saga has to turn back, if it still can. The first reason counts. */
+  wantTurn(reason: SagaReason): void {
+    if (!this.isPastPivot) this.reason ??= reason;
+  }
+
+  /** Whether this step keeps the saga from turning back: a pivot that may have run, and cannot be undone. */
+  isInDoubt(step: StepRecord, isInFlight: boolean): boolean {
+    if (step.state !== 'running' || step.pivot !== true) return false;
+    return step.unstorable === true || (isFinalPivot(step) && (step.unsure === true || isInFlight));
+  }
+
+  /** Begins to go back. Nothing may be in flight. */
+  turn(): void {
+    this.turned = true;
+    for (const [name, known] of this.openSteps()) {
+      const step = without(known, 'attempts', 'dueMs', 'handOvers', 'unstorable');
+      if (step.state !== 'running') this.set(name, step);
+      else if (step.unsure === true || step.error !== undefined) this.set(name, { ...step, state: 'failed' });
+      else this.drop(name);
+    }
+  }
+
+  /** Ends a step that has had no effect, without an outcome. */
+  drop(name: string): void {
+    const step = this.#steps.get(name);
+    if (step !== undefined) this.set(name, { ...step, state: 'skipped', dropped: true });
+  }
+
+  /** After the turn: the step to undo now. */
+  nextToUndo(): string | undefined {
+    const orderOf = ({ seq }: StepRecord): number => seq ?? this.settled.length;
+    this.#undo ??= [...this.#steps].sort(([, a], [, b]) => orderOf(a) - orderOf(b)).map(([name]) => name);
+    for (let name = this.#undo.at(-1); name !== undefined; name = this.#undo.at(-1)) {
+      const step = this.#steps.get(name);
+      if (step !== undefined && needsUndo(step)) return name;
+      this.#undo.pop();
+    }
+    return undefined;
+  }
+
+  /** Follows an order. `isInFlight` tells of the step that it names. */
+  follow(order: SagaOrder, isInFlight: boolean): void {
+    if (order.type === 'cancel') {
+      this.wantTurn('cancelled');
+    } else if (order.type === 'retry') {
+      this.#undo = undefined;
+      for (const [name, step] of this.#steps) {
+        if (step.state !== 'stuck' && step.dueMs === undefined && step.attempts === undefined) continue;
+        const before = step.seq === undefined || step.failure !== undefined ? 'failed' : 'done';
+        const state = step.state === 'stuck' ? before : step.state;
+        this.set(name, { ...without(step, 'attempts', 'dueMs', 'unstorable'), state });
+      }
+    } else {
+      const step = this.#steps.get(order.step);
+      if (step === undefined || !(this.turned || this.open.has(order.step) || step.state === 'stuck')) return;
+      // An invocation under way may still have an effect.
+      const rest = { ...without(step, 'dueMs', 'unstorable'), ...(isInFlight && doubtOf(step)) };
+      this.set(order.step, { ...rest, state: step.state === 'running' ? 'skipped' : 'compensated' });
+    }
+  }
+
+  /** Steps in flight may have had their effect when the saga is handed over, but they lose no attempt. */
+  handOver(inFlight: Iterable<string>): void {
+    for (const [name, step] of this.entries(inFlight))
+      if (step.state === 'running')
+        this.set(name, { ...step, ...doubtOf(step), handOvers: (step.handOvers ?? 0) + 1 });
+  }
+
+  #index(name: string, step: StepRecord): void {
+    this.#steps.set(name, step);
+    if (step.state === 'running' || (step.failure !== undefined && needsUndo(step))) this.open.add(name);
+    else this.open.delete(name);
+    if (step.state === 'stuck') this.stuck.add(name);
+    else this.stuck.delete(name);
+    if (step.pivot !== true || !isPast(step) || step.dropped === true || this.turned) return;
+    this.isPastPivot = true;
+    this.reason = undefined;
+  }
+}
+
+/** Whether it is a sleep, or a wait for a signal. */
+export function isWait({ kind }: Pick<StepRecord, 'kind'>): boolean {
+  return kind === 'sleep' || kind === 'signal';
+}
+
+function needsUndo(step: StepRecord): boolean {
+  return needsCompensation({ compensable: step.kind === 'compensable' }, step);
+}
+
+/** A pivot without a compensation is asked until it gives a definite answer. */
+function isFinalPivot({ pivot, kind, via }: StepRecord): boolean {
+  return pivot === true && kind === 'plain' && via === undefined;
+}
+
+/** Only a call to somebody else can have an effect that its record does not show. */
+function doubtOf({ via }: StepRecord): Pick<StepRecord, 'unsure'> {
+  return via === undefined ? { unsure: true } : {};
+}
+
+function traitsOf({ kind, pivot, via, child }: StepRecord): Partial<StepRecord> {
+  const traits = Object.entries({ kind, pivot, via, child });
+  return Object.fromEntries(traits.filter(([, value]) => value !== undefined));
+}

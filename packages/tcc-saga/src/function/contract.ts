@@ -1,0 +1,172 @@
+/** A saga that is written as an async function, as its author sees it. */
+import type { SqlTransaction } from '@quorate/sql';
+import type { AnySaga, SagaOptions, SagaOutcome } from '../definition/saga.js';
+import type { CompensationContext, StepContext, StepOptions, WaitForOptions } from '../definition/step.js';
+
+type Outputs = Readonly<Record<string, unknown>>;
+
+/** The options that all steps of a function saga have. */
+type StepSettings = Pick<StepOptions<unknown, unknown, unknown>, 'pivot' | 'timeoutMs' | 'retry'>;
+
+/** Options of {@link SagaContext.step}. Its contexts have no `outputs` of other steps: those are variables of the function. */
+export interface FunctionStepOptions<Input, Output> extends StepSettings {
+  /** Does the work, and may be repeated. Throw `BranchRefused` for a definite no. See {@link StepOptions.run}. */
+  readonly run: (context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
+  /**
+   * Undoes the work, also if it may not have been done, and repeatedly if need be.
+   * @defaultValue there is nothing to undo
+   */
+  readonly compensate?: ((context: CompensationContext<Input, Outputs, Output>) => unknown) | 'none';
+}
+
+/** Options of {@link SagaContext.transaction}. */
+export interface TransactionStepOptions<Input, Output> extends StepSettings {
+  /** Does the work through `tx`. It may run again after a rollback, but commits once. */
+  readonly run: (tx: SqlTransaction, context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
+  /**
+   * Undoes the work through `tx`. It is called only if the work was committed, and commits once.
+   * @defaultValue there is nothing to undo
+   */
+  readonly compensate?:
+    | ((
+        tx: SqlTransaction,
+        context: CompensationContext<Input, Outputs, Output> & { readonly output: Output },
+      ) => unknown)
+    | 'none';
+}
+
+/** Options of {@link SagaContext.child}. */
+export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettings, 'pivot'> {
+  /** The input of the child. */
+  readonly input: ChildInput;
+  /**
+   * Undoes a child that has completed; `output` is its result. A child that is still running is cancelled, and undoes itself.
+   * @defaultValue a completed child stays
+   */
+  readonly compensate?: FunctionStepOptions<Input, Result>['compensate'];
+}
+
+/** The first of several to settle, by its name. */
+export type RaceResult<Entrants> = {
+  [Name in keyof Entrants]: { readonly winner: Name; readonly value: Awaited<Entrants[Name]> };
+}[keyof Entrants];
+
+/** Made by {@link SagaContext.continueAs}; return it from the function. */
+export interface Continuation {
+  /** The input of the next run. */
+  readonly [CONTINUES]: unknown;
+}
+
+/** The type of {@link SagaContext.timedOut}. */
+export const TIMED_OUT: unique symbol = Symbol.for('quorate.saga.timedOut');
+/** Marks a {@link Continuation}. */
+export const CONTINUES: unique symbol = Symbol.for('quorate.saga.continues');
+
+/**
+ * The first argument of a saga's function. The function runs again from its start after each wait and take-over, and gets the
+ * stored outcomes of its steps. So it awaits only what this object gives, and takes time and random values from it.
+ *
+ * A name has at most 200 bytes. One that is used again later is numbered: `remind`, `remind#2`. Steps that begin together need
+ * different names.
+ */
+export interface SagaContext<Input = unknown> {
+  /** The id of the saga. */
+  readonly id: string;
+  /** The answer of {@link SagaContext.waitFor} when no signal came in time. */
+  readonly timedOut: typeof TIMED_OUT;
+
+  /**
+   * Runs a step, and resolves with its stored result. It rejects with `BranchRefused`, or with `StepFailedError` when its attempts
+   * are used up; if it may have had an effect, it is compensated first. After the pivot it is repeated until it succeeds.
+   */
+  step<Output>(name: string, options: FunctionStepOptions<Input, Output>): Promise<Output>;
+  /** A step in the coordinator's database. It commits together with its record, so it happens exactly once without a barrier. */
+  transaction<Output>(name: string, options: TransactionStepOptions<Input, Output>): Promise<Output>;
+  /**
+   * Begins another function saga, once, and resolves with its result. It rejects with `BranchRefused` if the child is compensated.
+   * The coordinator must hold its definition.
+   */
+  child<ChildInput, Result>(
+    name: string,
+    definition: FunctionSaga<ChildInput, Result>,
+    options: ChildOptions<Input, NoInfer<ChildInput>, NoInfer<Result>>,
+  ): Promise<Result>;
+  /** Waits for so many milliseconds. A saga that only waits takes up no memory. */
+  sleep(name: string, delayMs: number): Promise<void>;
+  /** Resolves with the payload of the next signal of this name, or with `s.timedOut`. Each signal goes to one wait, in order. */
+  waitFor<Payload = unknown>(
+    name: string,
+    options: WaitForOptions<Payload> & { readonly timeoutMs: number },
+  ): Promise<Payload | typeof TIMED_OUT>;
+  /** Resolves with the payload of the next signal of this name, which may have come already. */
+  waitFor<Payload = unknown>(
+    name: string,
+    options?: Pick<WaitForOptions<Payload>, 'parse'>,
+  ): Promise<Payload>;
+  /**
+   * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
+   * cancelled. A step that loses runs to its end.
+   */
+  race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
+    entrants: Entrants,
+  ): Promise<RaceResult<Entrants>>;
+  /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it begins no more. */
+  map<Item, Result>(
+    items: Iterable<Item>,
+    work: (item: Item, index: number) => PromiseLike<Result>,
+    options?: { readonly limit?: number },
+  ): Promise<Result[]>;
+  /** The time at which the function began or last got an outcome, in milliseconds since 1970 by the database's clock. */
+  now(): number;
+  /** A number from 0 up to 1, the same in every replay. */
+  random(): number;
+  /** A random UUID, the same in every replay. */
+  uuid(): string;
+  /**
+   * `return s.continueAs(input)` completes this run and begins another in one transaction, with no steps and the signals that were
+   * not taken. The steps so far can no longer be compensated.
+   */
+  continueAs(input: Input): Continuation;
+}
+
+/** Limits on the sagas of one definition that have started and not ended, over all processes. The others wait for their turn. */
+export interface SagaLimit<Input> {
+  /**
+   * The most in all.
+   * @defaultValue no limit
+   */
+  readonly total?: number;
+  /**
+   * The most for each key.
+   * @defaultValue no limit
+   */
+  readonly perKey?: number;
+  /** The key of a saga, such as its tenant: at most 255 bytes. Keys take turns. */
+  readonly key?: (input: Input) => string;
+}
+
+/** A function saga at its end. */
+export interface FunctionSagaOutcome<Input = unknown, Result = unknown> extends SagaOutcome<Input> {
+  /** The value that the function returned; undefined when the saga was compensated. */
+  readonly result: Result | undefined;
+}
+
+/** Options of {@link defineSaga}. */
+export interface FunctionSagaOptions<Input, Result> extends SagaOptions {
+  /** @defaultValue no limit */
+  readonly limit?: SagaLimit<Input>;
+  /** Runs in the transaction that ends a completed saga, unless it goes on as a new run. It may run again after a rollback. */
+  readonly onCompleted?: (tx: SqlTransaction, saga: FunctionSagaOutcome<Input, Result>) => unknown;
+  /** Like {@link FunctionSagaOptions.onCompleted}, for a compensated saga. */
+  readonly onCompensated?: (tx: SqlTransaction, saga: FunctionSagaOutcome<Input, Result>) => unknown;
+}
+
+/** A saga that is an async function. Made by {@link defineSaga}. Its `steps` are empty, because only a run knows them. */
+export interface FunctionSaga<Input = unknown, Result = unknown> extends AnySaga {
+  /** Carries the types; never set. */
+  readonly types?: { readonly input: Input; readonly outputs: Outputs; readonly result: Result };
+  /** The function. */
+  readonly body: (s: SagaContext, input: unknown) => unknown;
+  /** Its limits, with Infinity for one that was left out. */
+  readonly limit: Required<SagaLimit<unknown>> | undefined;
+}

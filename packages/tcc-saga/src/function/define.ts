@@ -1,0 +1,61 @@
+/** Checks the definition of a function saga. */
+import { functionOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
+import type { AnyDefinition } from '../definition/definition.js';
+import { type AnySaga, saga } from '../definition/saga.js';
+import type { Continuation, FunctionSaga, FunctionSagaOptions, SagaContext, SagaLimit } from './contract.js';
+
+/** The shape of every function saga. No declared saga can have it. */
+export const FUNCTION_SHAPE = '()';
+
+/**
+ * Defines a saga as an async function, with loops, conditions and `try`. An error that leaves the function compensates the steps
+ * that were done, in reverse order. It runs on the same coordinator as a declared {@link saga}.
+ * @throws InvalidOptionError naming the option that cannot be honoured
+ */
+export function defineSaga<Input = unknown, Result = unknown>(
+  name: string,
+  body: (s: SagaContext<Input>, input: Input) => Promise<Result>,
+  options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>> = {},
+): FunctionSaga<Input, Exclude<Result, Continuation>> {
+  const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
+    version: true,
+    deadlineMs: true,
+    limit: true,
+    onCompleted: true,
+    onCompensated: true,
+  });
+  const { version, deadlineMs } = saga(name, common);
+  const hooks = {
+    ...(onCompleted !== undefined && { completed: functionOption('onCompleted', onCompleted) }),
+    ...(onCompensated !== undefined && { compensated: functionOption('onCompensated', onCompensated) }),
+  };
+  return Object.freeze({
+    name,
+    version,
+    deadlineMs,
+    steps: [],
+    shape: FUNCTION_SHAPE,
+    hooks: hooks as AnySaga['hooks'],
+    body: functionOption('body', body) as FunctionSaga['body'],
+    limit: limit === undefined ? undefined : limitOption(limit as SagaLimit<unknown>),
+  });
+}
+
+/** Whether {@link defineSaga} made it. */
+export function isFunctionSaga(definition: AnyDefinition): definition is FunctionSaga {
+  return 'shape' in definition && definition.shape === FUNCTION_SHAPE;
+}
+
+function limitOption(limit: SagaLimit<unknown>): FunctionSaga['limit'] {
+  const { total, perKey, key } = optionNames('limit', limit, { total: true, perKey: true, key: true });
+  if (total === undefined && perKey === undefined)
+    throw new InvalidOptionError('limit', limit, 'an object with total, perKey or both');
+  return {
+    total: total === undefined ? Infinity : integerOption('limit.total', total, { min: 1 }),
+    perKey: perKey === undefined ? Infinity : integerOption('limit.perKey', perKey, { min: 1 }),
+    key:
+      key === undefined && perKey === undefined
+        ? () => 'all'
+        : functionOption('limit.key', key as () => string),
+  };
+}

@@ -1,0 +1,96 @@
+/**
+ * The paged format of a saga, in which the cost of a write does not depend on the steps before it.
+ *
+ * The row holds only the step records that changed lately. Once those exceed a kilobyte, the same write appends them as a page,
+ * and they are not sent again unless they change. A short saga has no page. Reading applies the pages in order, then the row.
+ */
+import { describeValue } from '@quorate/runtime/internal';
+import { type SagaRecord, type StepRecord, without } from '../core/saga.js';
+import { TccSagaError } from '../errors.js';
+import { type InstanceRecord, isPaged, type Store, type StoreRow } from './store.js';
+
+type Entries = readonly (readonly [name: string, step: StepRecord])[];
+
+/** A record as the row holds it. It has no `steps`, so that no reader can take a part of them for all. */
+interface PagedRecord extends Omit<SagaRecord, 'steps'> {
+  readonly pages: number;
+  readonly recent: Entries;
+}
+
+const PAGE_CHARACTERS = 1_024;
+
+/** The record of a saga that begins in the paged format. */
+export function pagedRecord({ steps, ...rest }: SagaRecord): InstanceRecord {
+  const record: PagedRecord = { ...rest, pages: 0, recent: Object.entries(steps) };
+  return record;
+}
+
+/** Whether some steps of this record are not in its row. */
+export function hasPages(record: InstanceRecord): boolean {
+  return isPaged(record) && (record as PagedRecord).pages > 0;
+}
+
+/** The record with all of its steps, given its pages. One in another format stays as it is. */
+export function joinPages(record: InstanceRecord, texts: readonly string[] = []): InstanceRecord {
+  if (!isPaged(record)) return record;
+  const { recent, ...rest } = without(record as PagedRecord, 'pages');
+  const entries = [...texts.flatMap((text) => JSON.parse(text) as Entries), ...recent];
+  const whole: SagaRecord = { ...rest, steps: Object.fromEntries(entries) };
+  return whole;
+}
+
+/** The instance with all of its steps. It needs a query only if it has pages. */
+export async function withSteps<Found extends { readonly id: string; readonly record: InstanceRecord }>(
+  store: Store,
+  found: Found,
+): Promise<Found> {
+  const { id, record } = found;
+  if (!hasPages(record)) return { ...found, record: joinPages(record) };
+  const { pages } = record as PagedRecord;
+  const texts = await store.pages(id, pages);
+  if (texts.length < pages)
+    throw new TccSagaError(
+      'STEPS_MISSING',
+      `saga ${describeValue(id)} has ${String(texts.length)} of its ${String(pages)} rows in saga_instance_page; unless it was pruned just now, restore that table together with saga_instance`,
+    );
+  return { ...found, record: joinPages(record, texts) };
+}
+
+/** Packs the writes of one run. */
+export class Pager {
+  #pages: number;
+  readonly #recent: Map<string, StepRecord>;
+  /** The last record of each step. Records are immutable, so another object is a change. */
+  readonly #known: Map<string, StepRecord>;
+
+  /** `stored` is the record as it was claimed, and `whole` the same with its pages. */
+  constructor(stored: InstanceRecord, whole: SagaRecord) {
+    const { pages, recent } = stored as PagedRecord;
+    this.#pages = pages;
+    this.#recent = new Map(recent);
+    this.#known = new Map(Object.entries(whole.steps));
+  }
+
+  /** `steps` needs to hold only those that changed. The result holds all that no confirmed write has paged. */
+  pack({ steps, ...rest }: SagaRecord): Pick<StoreRow, 'record' | 'page'> {
+    for (const [name, step] of Object.entries(steps)) {
+      if (this.#known.get(name) === step) continue;
+      this.#known.set(name, step);
+      this.#recent.set(name, step);
+    }
+    const recent = [...this.#recent];
+    const text = JSON.stringify(recent);
+    const isFull = text.length > PAGE_CHARACTERS;
+    const record: PagedRecord = isFull
+      ? { ...rest, pages: this.#pages + 1, recent: [] }
+      : { ...rest, pages: this.#pages, recent };
+    return { record, page: isFull ? { at: this.#pages, text } : undefined };
+  }
+
+  /** The row that was packed last is durable. */
+  stored({ page }: StoreRow): void {
+    if (page === undefined) return;
+    this.#pages = page.at + 1;
+    this.#recent.clear();
+  }
+}

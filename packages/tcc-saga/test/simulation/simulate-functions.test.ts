@@ -1,0 +1,32 @@
+import { runSeed } from '@quorate/simulator';
+import { sagaScenario, simulateSaga } from '@quorate/tcc-saga/simulate';
+import { expect, it } from 'vitest';
+import { type Flaw, tripWorld } from './trip-world.js';
+
+// All seeds, with each single fault at each call and write: npx quorate-simulate saga-function-trip --seeds 5000
+it('completes or undoes a function saga through crashes, stalls, duplicates and late calls', async () => {
+  const scenario = sagaScenario('trip', (tools) => tripWorld(tools));
+  const count = Number(process.env['SEEDS'] ?? 40);
+  for (let at = 0; at < count; at++) {
+    const seed = 1 + ((at * 61) % Math.max(count, 2_500));
+    expect((await runSeed(scenario, seed)).failure, `seed ${seed}`).toBeUndefined();
+  }
+});
+
+it.each<[Flaw, RegExp]>([
+  ['missing compensation', /is compensated with 1 of hotel b/],
+  ['compensation that is not idempotent', /is compensated with -?\d of/],
+  [
+    'counter outside of s',
+    /^NOT_DETERMINISTIC: .* has the step "mail \d", but the function asks for "mail \d"/,
+  ],
+])('finds a %s', async (flaw, what) => {
+  const { broken } = await simulateSaga((tools) => tripWorld(tools, flaw));
+  expect(broken?.what).toMatch(what);
+});
+
+it('says which calls of a function never ran', async () => {
+  const { neverRan } = await simulateSaga((tools) => tripWorld(tools), { runs: 1 });
+  expect(neverRan).toContain('compensate hotel a');
+  expect(neverRan).not.toContain('run hotel a');
+});
