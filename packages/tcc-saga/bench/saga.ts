@@ -9,7 +9,7 @@ import { DBOS } from '@dbos-inc/dbos-sdk';
 import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import { type AnySaga, createCoordinator, defineSaga, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { isolated } from '@quorate/testing';
 import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
@@ -25,11 +25,15 @@ const server = await isolated('postgres', { settings: { fsync: 'on' } });
 const pool = new Pool({ connectionString: server.url, max: 10 });
 const closers: (() => Promise<unknown>)[] = [];
 
-async function ours(): Promise<Contender> {
+const step = { run: work, compensate: work };
+const declared = saga('order').step('a', step).step('b', step).step('c', step);
+const asFunction = defineSaga('function', async (s) => {
+  for (const name of STEPS) await s.step(name, step);
+});
+
+async function ours(order: AnySaga): Promise<Contender> {
   const db = pgDatabase(pool);
   await migrate(db, tccSagaSchema);
-  const step = { run: work, compensate: work };
-  const order = saga('order').step('a', step).step('b', step).step('c', step);
   const coordinator = createCoordinator({ db, definitions: [order] });
   coordinator.start();
   closers.push(() => coordinator.close());
@@ -106,7 +110,8 @@ const schema = process.env['ABSURD_SQL'];
 if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL is not set');
 await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
-  '@quorate/tcc-saga': await ours(),
+  '@quorate/tcc-saga': await ours(declared),
+  '@quorate/tcc-saga, as a function': await ours(asFunction),
   '@dbos-inc/dbos-sdk': await dbos(),
   openworkflow: await openWorkflow(),
   ...(schema !== undefined && { 'absurd-sdk': await absurd(schema) }),

@@ -6,7 +6,7 @@ import { main } from '@quorate/tcc-saga/cli';
 import { freshDatabase } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { joined, orderSaga } from './next-deploy.fixture.js';
+import { joined, orderSaga, tourSaga } from './next-deploy.fixture.js';
 
 async function cli(...args: string[]): Promise<string> {
   const lines: string[] = [];
@@ -104,3 +104,27 @@ it.each(['postgres', 'mysql'] as const)(
     expect(await run('check', ...next)).toBe('checked: 1');
   },
 );
+
+it('replays function sagas against the next deploy, from the database or from an export', async () => {
+  const fresh = await freshDatabase('postgres');
+  const folder = await mkdtemp(join(tmpdir(), 'quorate-saga-'));
+  const { database, close } = await openDatabase(fresh.url);
+  onTestFinished(async () => {
+    await close();
+    await Promise.all([fresh.drop(), rm(folder, { recursive: true })]);
+  });
+  const run = (command: string, ...args: string[]) => cli(command, '--database', fresh.url, ...args);
+  await run('migrate');
+  const tour = tourSaga(100);
+  await using coordinator = createCoordinator({ db: database, definitions: [tour] });
+  for (const [id, input] of Object.entries({ cheap: 10, fair: 70, dear: 200 }))
+    await coordinator.begin(tour, { id, input });
+  await coordinator.drain();
+  expect(await run('show', '--id', 'dear')).toMatch(/insure done[^]*approval waits/);
+  const histories = join(folder, 'histories.json');
+  await writeFile(histories, await run('export'));
+  const next = ['--definitions', join(import.meta.dirname, 'next-deploy.fixture.ts')];
+  const verdict = /1 of 3 sagas[^]*fair: .*has the step "approval", but the function asks for "insure"/;
+  await expect(run('check', ...next)).rejects.toThrow(verdict);
+  await expect(cli('check', '--histories', histories, ...next)).rejects.toThrow(verdict);
+});

@@ -229,6 +229,41 @@ describe.each(Object.entries(stores))('function sagas in %s', (name, connect) =>
     await expect(plain.status('x paged')).rejects.toMatchObject({ code: 'STEPS_MISSING' });
   });
 
+  // Golden data: these texts never change.
+  if (name === 'sqlite')
+    it('go on from the first paged format', async () => {
+      const db = store.db as SqlDatabase;
+      const state =
+        '{"startedMs":5,"seed":"s","read":1,"claims":0,"pages":1,"recent":[["go",{"state":"done","begunMs":6,"kind":"signal","untilMs":221845392000000,"endedMs":7,"output":"yes","message":0,"seq":1}]]}';
+      const page =
+        '[["book",{"kind":"compensable","state":"done","begunMs":0,"endedMs":6,"output":"1970-01-01T00:00:00.001Z","types":["Date"],"seq":0}],["go",{"state":"running","begunMs":6,"kind":"signal","untilMs":221845392000000}]]';
+      const mail = '{"atMs":7,"signal":{"name":"go","payload":"yes"}}\n';
+      await db.query(
+        `insert into saga_instance (id, definition, version, shape, status, input, state, limit_ms, next_run_ms, fence, attempts, mail, mail_count, created_ms)
+         values ('golden', 'golden', -2, '()', 'running', '3', ?, 1000000, 0, 2, 0, ?, 1, 0)`,
+        [state, mail],
+      );
+      await db.query("insert into saga_instance_page values ('golden', 0, ?)", [page]);
+      const golden = defineSaga('golden', async (s, input) => [
+        input,
+        await s.step('book', { run: () => new Date(0), compensate: () => undefined }),
+        await s.waitFor('go'),
+        s.now(),
+        s.uuid(),
+        (await s.waitFor('go', { timeoutMs: 0 })) === s.timedOut,
+      ]);
+      const worker = create([golden]);
+      await worker.drain();
+      expect((await worker.status('golden'))?.result).toEqual([
+        3,
+        new Date(1),
+        'yes',
+        7,
+        '6591487d-8226-4465-8432-9f336e35a7f3',
+        true,
+      ]);
+    });
+
   if (name !== 'postgres') return;
 
   it('take four round trips for three steps', async () => {

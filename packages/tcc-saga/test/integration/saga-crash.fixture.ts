@@ -4,7 +4,7 @@ import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator, tccSagaEvents } from '@quorate/tcc-saga';
 import { endWithParent } from '@quorate/testing/child';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { type Trip, tripSaga } from './travel.fixture.js';
+import { type Trip, tripFunction, tripSaga } from './travel.fixture.js';
 
 /** The first argument of the process, as JSON. */
 export interface SagaTask {
@@ -13,12 +13,13 @@ export interface SagaTask {
   readonly id: string;
   readonly trip: Trip;
   readonly dieAfter: number;
+  readonly asFunction?: boolean;
 }
 
 endWithParent();
 const task = JSON.parse(process.argv[2] ?? '') as SagaTask;
 const db = (await openDatabase(task.url)).database as SqlDatabase;
-const definition = tripSaga(db, task.definition);
+const definition = (task.asFunction === true ? tripFunction : tripSaga)(db, task.definition);
 const coordinator = createCoordinator({ db, definitions: [definition], leaseMs: 1000, pollMs: 50 });
 let left = task.dieAfter;
 tccSagaEvents.step.subscribe(() => {

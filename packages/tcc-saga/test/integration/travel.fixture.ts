@@ -1,5 +1,13 @@
-import type { SqlDatabase } from '@quorate/sql';
-import { barrier, type BarrierCall, BranchRefused, saga, type SagaDefinition } from '@quorate/tcc-saga';
+import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
+import {
+  barrier,
+  type BarrierCall,
+  BranchRefused,
+  defineSaga,
+  type FunctionSaga,
+  saga,
+  type SagaDefinition,
+} from '@quorate/tcc-saga';
 
 export interface Trip {
   readonly price: number;
@@ -40,4 +48,28 @@ export function tripSaga(db: SqlDatabase, name: string): SagaDefinition<Trip, ob
       compensate: (call) => act(call),
       retry,
     });
+}
+
+/** The same as a function. The money is in the coordinator's database, and moves without a barrier. */
+export function tripFunction(db: SqlDatabase, name: string): FunctionSaga<Trip> {
+  const note = (tx: SqlTransaction, { gid, branch, op }: BarrierCall) =>
+    tx.query(`insert into travel_effect values ('${gid}', '${branch}', '${op}')`);
+  const act = (call: BarrierCall) =>
+    db.transaction((tx) => barrier(tx, call, async () => void (await note(tx, call))));
+  const pay = (sum: number) => async (tx: SqlTransaction, call: BarrierCall) => {
+    await tx.query(
+      `update travel_account set balance = balance + ${String(sum)}, paid = paid - ${String(sum)}`,
+    );
+    await note(tx, call);
+  };
+  const retry = { minMs: 5, maxMs: 50, attempts: 1000 };
+  return defineSaga(name, async (s, { price, full }: Trip) => {
+    await s.step('seat', { run: act, compensate: act, retry });
+    await s.transaction('money', { run: pay(-price), compensate: pay(price), retry });
+    await s.step('room', {
+      run: (call) => (full ? Promise.reject(new BranchRefused('no room')) : act(call)),
+      compensate: act,
+      retry,
+    });
+  });
 }
