@@ -249,9 +249,26 @@ create table saga_instance (
   mail_count int not null default 0,
   created_ms bigint not null,
   ended_ms bigint,
+  queued smallint,
+  limit_key varbinary(256),
+  nudged smallint not null default 0,
   key saga_instance_due (ended_ms, next_run_ms),
+  key saga_instance_queue (queued, ended_ms, definition, limit_key, created_ms),
   primary key (id),
   unique key saga_instance_dedupe (definition, dedupe_key)
+) engine = InnoDB;
+
+create table saga_instance_gate (
+  definition varbinary(255) not null,
+  last_key varbinary(256) not null,
+  primary key (definition)
+) engine = InnoDB;
+
+create table saga_instance_page (
+  id varbinary(255) not null,
+  page int not null,
+  steps longtext character set utf8mb4 collate utf8mb4_bin not null,
+  primary key (id, page)
 ) engine = InnoDB;
 
 create table sync_position (

@@ -309,12 +309,30 @@ create table saga_instance (
   created_at timestamp with time zone not null default clock_timestamp(),
   decided_at timestamp with time zone,
   ended_at timestamp with time zone,
+  queued smallint,
+  limit_key text,
+  nudged smallint not null default 0,
   constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
   constraint saga_instance_pkey PRIMARY KEY (id),
   constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
 );
 CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
+CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
+
+create table saga_instance_gate (
+  definition text not null,
+  last_key text not null,
+  constraint saga_instance_gate_pkey PRIMARY KEY (definition)
+);
+
+create table saga_instance_page (
+  id text not null,
+  page integer not null,
+  steps text not null,
+  constraint saga_instance_page_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
+  constraint saga_instance_page_pkey PRIMARY KEY (id, page)
+);
 
 create table sync_position (
   name text not null,

@@ -180,11 +180,25 @@ CREATE TABLE saga_instance (
   mail text not null default '',
   mail_count integer not null default 0,
   created_ms integer not null,
-  ended_ms integer,
+  ended_ms integer, queued integer, limit_key text, nudged integer not null default 0,
   unique (definition, dedupe_key)
 );
 CREATE INDEX saga_instance_due on saga_instance (next_run_ms) where ended_ms is null;
 CREATE INDEX saga_instance_ended on saga_instance (ended_ms) where ended_ms is not null;
+CREATE INDEX saga_instance_queue on saga_instance (queued, definition, limit_key, created_ms)
+  where queued is not null and ended_ms is null;
+
+CREATE TABLE saga_instance_gate (
+  definition text primary key,
+  last_key text not null
+);
+
+CREATE TABLE saga_instance_page (
+  id text not null references saga_instance (id) on delete cascade,
+  page integer not null,
+  steps text not null,
+  primary key (id, page)
+);
 
 CREATE TABLE tx_barrier (
   gid text not null,
