@@ -28,6 +28,10 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     summary: 'Checks servers against what each part needs, and says how to mend them.',
     run: async (args, output) => (await import('./commands/doctor.js')).doctor(args, output),
   },
+  inspect: {
+    summary: 'Opens the inspector on this machine, from the tables of a database.',
+    run: async (args, output) => (await import('./commands/inspect.js')).inspect(args, output),
+  },
   outbox: {
     summary: 'Shows, retries and replays events.',
     run: async (args, output) =>
@@ -60,6 +64,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   log: {
     summary: 'Recovers a replicated log that has lost its majority.',
     run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
+  },
+  replica: {
+    summary: 'Shows, backs up and restores the store of a replicated node.',
+    run: async (args, output) =>
+      (await import('@quorate/replication-adapters/cli')).main(args, as('replica', output)),
   },
   replay: {
     summary: 'Replays a flight recording.',
