@@ -9,7 +9,7 @@ import { DBOS } from '@dbos-inc/dbos-sdk';
 import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import { type AnySaga, createCoordinator, defineSaga, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { delayingRelay, isolated } from '@quorate/testing';
 import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
@@ -28,11 +28,15 @@ const { url } = delayMs > 0 ? await delayingRelay(server.url, delayMs) : server;
 const pool = new Pool({ connectionString: url, max: 10 });
 const closers: (() => Promise<unknown>)[] = [];
 
-async function ours(): Promise<Contender> {
+const step = { run: work, compensate: work };
+const declared = saga('order').step('a', step).step('b', step).step('c', step);
+const asFunction = defineSaga('function', async (s) => {
+  for (const name of STEPS) await s.step(name, step);
+});
+
+async function ours(order: AnySaga): Promise<Contender> {
   const db = pgDatabase(pool);
   await migrate(db, tccSagaSchema);
-  const step = { run: work, compensate: work };
-  const order = saga('order').step('a', step).step('b', step).step('c', step);
   const coordinator = createCoordinator({ db, definitions: [order] });
   coordinator.start();
   closers.push(() => coordinator.close());
@@ -110,7 +114,8 @@ if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL
 const far = delayMs > 0 ? `, ${String(delayMs)} ms added to each round trip` : '';
 await contest(`Sagas of three steps, ${String(WIDTH)} at a time${far}`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
-  '@quorate/tcc-saga': await ours(),
+  '@quorate/tcc-saga': await ours(declared),
+  '@quorate/tcc-saga, as a function': await ours(asFunction),
   '@dbos-inc/dbos-sdk': await dbos(),
   openworkflow: await openWorkflow(),
   ...(schema !== undefined && { 'absurd-sdk': await absurd(schema) }),
