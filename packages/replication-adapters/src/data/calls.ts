@@ -67,7 +67,12 @@ export class DataCalls<T> implements ReplicatedData<T> {
     const subject = JSON.stringify(range);
     const place = page === undefined ? undefined : parsePlace('page', subject, page);
     const rest = place === undefined ? range : rangeAfter(range, place.text);
-    const { items, last, token, histories } = await this.#source().page(rest, limit, read, place !== undefined);
+    const { items, last, token, histories } = await this.#source().page(
+      rest,
+      limit,
+      read,
+      place !== undefined,
+    );
     if (place !== undefined && !isOfHistory(place, histories)) {
       throw new ReplicationError(
         'TOKEN_LOST',
