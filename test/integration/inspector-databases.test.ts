@@ -6,7 +6,7 @@ import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql'
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { createCoordinator, defineTcc, tccSagaSchema } from '@quorate/tcc-saga';
+import { createCoordinator, defineSaga, defineTcc, tccSagaSchema } from '@quorate/tcc-saga';
 import { countedMysql, countedPostgres, countedSqlite, freshDatabase } from '@quorate/testing';
 import Database from 'better-sqlite3';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -101,10 +101,14 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
       retry: { minMs: 600_000, maxMs: 600_000, jitter: 'none' },
       branches: { bank: branch },
     });
-    await using coordinator = createCoordinator({ db, definitions: [pay], onError });
+    const trip = defineSaga('trip', (s, city: string) => s.step(`hotel ${city}`, { run: () => 'booked' }));
+    await using coordinator = createCoordinator({ db, definitions: [pay, trip], onError });
     await coordinator.begin(pay, { id: 'p', input: { order: 17 } });
+    await coordinator.begin(trip, { id: 't', input: 'Oslo' });
     await coordinator.drain();
     const sagas = sagaPanel(coordinator);
+    expect((await sagas.follow?.('Oslo'))?.rows).toMatchObject([{ cells: { steps: 'hotel Oslo done' } }]);
+    expect((await sagas.item?.('t'))?.data).toMatchObject({ Result: 'booked' });
     expect(await sagas.report?.()).toMatchObject({
       problems: [{ text: '1 failing saga', tone: 'warning' }],
       causes: [{ text: 'confirm of bank: timeout after 1500 ms', count: 1, id: 'p' }],

@@ -4,6 +4,7 @@ import type { ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './pane
 import { counted } from './words.js';
 
 const MAX_STEPS = 500;
+const MAX_CHILDREN = 10;
 
 /** The colour of each status. */
 export const TONES: Readonly<Record<Instance['status'], Tone>> = {
@@ -50,6 +51,8 @@ export function rowOf(instance: Instance): PanelRow {
 /** An instance as a page. */
 export function itemOf(instance: Instance): PanelItem {
   const { id, definition, version, status, reason, dedupeKey, steps, branches, input, rerun } = instance;
+  const { parent, continuedAs, result } = instance;
+  const children = Object.values(steps).flatMap(({ child }) => child ?? []);
   const results = Object.entries<{ readonly output?: unknown }>({ ...steps, ...branches }).flatMap(
     ([name, { output }]) => (output === undefined ? [] : [[name, output] as const]),
   );
@@ -69,14 +72,22 @@ export function itemOf(instance: Instance): PanelItem {
       'undone because': reason,
       coordinator: instance.owner,
       'rerun of': rerun?.of,
+      'child of': parent,
+      'continued as': continuedAs,
     },
     timeline: shortened([
       ...timelineOf(instance),
       ...notBegun.map((name) => untimed(name, 'not begun', 'neutral')),
     ]),
-    data: { Input: input, Results: results.length > 0 ? Object.fromEntries(results) : undefined },
+    data: {
+      Input: input,
+      Result: result,
+      Results: results.length > 0 ? Object.fromEntries(results) : undefined,
+    },
     actions: [...actionsOf(instance).map((name) => ({ name })), ...skips],
-    keys: [id, ...(dedupeKey === undefined ? [] : [dedupeKey])],
+    keys: [id, dedupeKey, parent, continuedAs, ...children.slice(-MAX_CHILDREN)].filter(
+      (key) => key !== undefined,
+    ),
   };
 }
 
@@ -142,6 +153,7 @@ function skipOf({ id, status, endedAt }: Instance, name: string, step: StepRecor
 function adviceOf(instance: Instance): string | undefined {
   if (instance.status === 'stuck')
     return 'Nothing more happens until somebody acts. Fix the cause and retry, or do the work by hand and skip it.';
+  if (instance.queued === true) return 'It waits for its turn under the limit of its definition.';
   if (troubleOf(instance) !== undefined)
     return 'It is tried again by itself. A retry only shortens the wait.';
   return instance.endedAt !== undefined && instance.reason !== undefined

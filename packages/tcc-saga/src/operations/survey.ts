@@ -1,9 +1,10 @@
 // Reading for dashboards. Every statement follows an index and reads a bounded number of ended instances, so a long history
 // costs nothing. Ended instances are searched in windows, the newest first; a page ends with its window.
-import { integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
+import { describeError, integerOption, InvalidOptionError, numberOption } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, NOW_MS, textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import { type Instance, instanceOf } from './instance.js';
+import { withSteps } from '../stores/pages.js';
 import { type Store, UNSTORABLE } from '../stores/store.js';
 
 /** Selects instances for a {@link SagaSurvey}. All conditions must hold. */
@@ -130,7 +131,15 @@ export function tableSurvey(given: SqlDatabase<Dialect>, store: Store, timeoutMs
     );
     const ids = rows.map(({ id }) => textOf(id));
     const found = ids.length === 0 ? [] : await store.find({ ids, limit: ids.length });
-    const byId = new Map(found.map((one) => [one.id, instanceOf(one)]));
+    const byId = new Map<string, Instance>();
+    for (const one of found) {
+      // One saga whose older steps cannot be read hides no other.
+      const whole = await withSteps(store, one).catch((error: unknown) => ({
+        ...one,
+        error: describeError(error),
+      }));
+      byId.set(one.id, instanceOf(whole));
+    }
     return ids.flatMap((id) => byId.get(id) ?? []);
   }
 
