@@ -59,14 +59,18 @@ export interface ServiceDescriptor {
   probe(url: string): Promise<string>;
 }
 
-/** Where Homebrew lives on Apple silicon, on Intel Macs and on Linux. */
-export const HOMEBREW: readonly string[] = ['/opt/homebrew', '/usr/local', '/home/linuxbrew/.linuxbrew'];
+/** Where Homebrew lives: as `brew shellenv` says, or else on Apple silicon, on Intel Macs and on Linux. */
+export function homebrewPrefixes(): string[] {
+  const own = process.env['HOMEBREW_PREFIX'] ?? '';
+  return own === '' ? ['/opt/homebrew', '/usr/local', '/home/linuxbrew/.linuxbrew'] : [own];
+}
 
 /** The full path of an executable in one folder, or else on the PATH and in the folders for servers that it often lacks. */
 export function which(name: string, folder?: string): string | undefined {
   const usual = [
     ...(process.env['PATH'] ?? '').split(delimiter),
-    ...['/usr', ...HOMEBREW].map((prefix) => join(prefix, 'sbin')),
+    ...homebrewPrefixes().flatMap((prefix) => [join(prefix, 'bin'), join(prefix, 'sbin')]),
+    '/usr/sbin',
   ];
   return (folder === undefined ? usual : [folder])
     .filter((one) => one !== '')

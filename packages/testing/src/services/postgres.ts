@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import pg from 'pg';
-import { HOMEBREW, type ServiceDescriptor, which } from '../descriptor.js';
+import { homebrewPrefixes, type ServiceDescriptor, which } from '../descriptor.js';
 
 /**
  * Open to everything that the packages use, and without waiting for the disk: what was committed survives the
@@ -68,13 +68,13 @@ export const postgres: ServiceDescriptor = {
 };
 
 /** The folders that may hold the programs. Debian and Homebrew keep theirs off the PATH, one for each version. */
-function installations(): string[] {
+export function installations(): string[] {
   const inPath = which('postgres');
   return [
     ...newestFirst('/usr/lib/postgresql', ''),
     // A link in the PATH may stand alone; initdb finds its share folder beside the real binary.
     ...(inPath === undefined ? [] : [dirname(realpathSync(inPath))]),
-    ...HOMEBREW.flatMap((prefix) => newestFirst(join(prefix, 'opt'), 'postgresql@')),
+    ...homebrewPrefixes().flatMap((prefix) => newestFirst(join(prefix, 'opt'), 'postgresql@')),
   ];
 }
 
