@@ -35,19 +35,17 @@ export function bundleInto(folder) {
   writeFileSync(join(folder, bin.quorate), `#!/usr/bin/env node\nimport '${program}';\n`, { mode: 0o755 });
 
   const own = manifestOf('quorate');
-  // Another package's peer is the user's to choose: its range must not refuse a service that never loads that subpath.
-  const peerDependencies = Object.fromEntries(
-    thirdParty('peerDependencies').map(([name]) => [name, own.peerDependencies?.[name] ?? '*']),
-  );
+  // Another package's peer is the user's to choose, so it gets no range, only an entry in `peerDependenciesMeta`. pnpm and Yarn
+  // link such a peer. npm leaves it alone, whereas even for "*" it fetches and resolves all peers of the peer.
+  const peers = thirdParty('peerDependencies').map(([name]) => name);
+  const ranged = Object.entries(own.peerDependencies).filter(([name]) => !isOurs(name));
   writeManifest(folder, {
     ...own,
     bin,
     files: [...own.files, bin.quorate],
     dependencies,
-    peerDependencies,
-    peerDependenciesMeta: Object.fromEntries(
-      Object.keys(peerDependencies).map((name) => [name, { optional: true }]),
-    ),
+    peerDependencies: Object.fromEntries(ranged),
+    peerDependenciesMeta: Object.fromEntries(peers.map((name) => [name, { optional: true }])),
   });
 }
 
