@@ -3,11 +3,19 @@ import { join } from 'node:path';
 import { which } from './descriptor.js';
 import { Supervisor } from './supervised.js';
 
+const installed = new Map<string, Promise<string | undefined>>();
+
 /**
- * Installs a package of conda-forge into a folder that goes with this process, and returns the folder of its programs;
+ * Installs a package of conda-forge, once, into a folder that goes with this process, and returns the folder of its programs;
  * `undefined` where micromamba is missing or cannot have the package.
  */
-export async function condaPrograms(name: string): Promise<string | undefined> {
+export function condaPrograms(name: string): Promise<string | undefined> {
+  const programs = installed.get(name) ?? install(name);
+  installed.set(name, programs);
+  return programs;
+}
+
+async function install(name: string): Promise<string | undefined> {
   const micromamba = which('micromamba');
   if (micromamba === undefined) return undefined;
   console.error(`[services] taking ${name} from conda-forge ...`);
