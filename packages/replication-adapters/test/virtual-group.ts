@@ -16,6 +16,16 @@ type Node = Awaited<ReturnType<typeof replicate>> & {
 
 let seed = 0;
 
+/** A transport with some methods replaced. */
+export function withMethods(transport: Transport, methods: Partial<Transport>): Transport {
+  return new Proxy(transport, {
+    get(target, name: keyof Transport) {
+      const member: unknown = methods[name] ?? target[name];
+      return typeof member === 'function' ? (member.bind(target) as unknown) : member;
+    },
+  });
+}
+
 /** A group of any mode in virtual time, whose stores can change and whose nodes can be restarted. */
 export async function virtualGroup(
   options: object,
@@ -35,14 +45,18 @@ export async function virtualGroup(
     await runtime.runUntil(() => done);
     return promise;
   };
-  const disk = (id: string): ChangingDisk => disks.get(id) ?? new ChangingDisk();
+  const disk = (id: string): ChangingDisk => {
+    const found = disks.get(id) ?? new ChangingDisk();
+    disks.set(id, found);
+    return found;
+  };
   const at = (id: string): Node => {
     const { node } = running.get(id) ?? {};
     if (node === undefined) throw new Error(`${id} does not run`);
     return node;
   };
   const isolate = (id: string, cut: 'sever' | 'restore' = 'sever'): void => {
-    for (const other of members) if (other !== id) network[cut](id, other);
+    for (const other of disks.keys()) if (other !== id) network[cut](id, other);
   };
   const stop = async (...ids: string[]): Promise<void> => {
     for (const id of ids) {
@@ -51,13 +65,25 @@ export async function virtualGroup(
       await settled(Promise.resolve(node?.close()).then(() => transport?.close()));
     }
   };
-  /** Starts a node, or restarts it, with `content` in its store. */
-  const start = async (id: string, content?: ReplicaStore): Promise<void> => {
+  /** Starts a node, or restarts it, with `content` in its store. A node that is not among the first members joins. */
+  const start = async (
+    id: string,
+    content?: ReplicaStore,
+    wrap = (given: Transport) => given,
+  ): Promise<void> => {
     await stop(id);
     disk(id).content = content ?? disk(id).content;
     const transport = createTransport(network.link(id), { runtime });
     const onError = ({ cause }: Error) => void errors.push(`${id}: ${String(errorCode(cause))}`);
-    const all = { mode: 'causal', members, store: disk(id), transport, onError, ...options } as const;
+    const all = {
+      mode: 'causal',
+      members,
+      store: disk(id),
+      transport: wrap(transport),
+      onError,
+      ...options,
+    } as const;
+    if (!members.includes(id)) Object.assign(all, { join: true });
     running.set(id, { node: (await settled(replicate(all))) as Node, transport });
   };
   const write = (id: string, key: string, value: unknown) =>
