@@ -34,7 +34,7 @@ const page = await browser.newPage();
 
 const shows = (rows: number): Promise<unknown> =>
   page.evaluate(`(async () => {
-    while (document.getElementById('range')?.textContent !== 'page 1, ${rows} rows') await new Promise(requestAnimationFrame);
+    while (document.getElementById('range')?.textContent !== 'page 1, ${rows} row${rows === 1 ? '' : 's'}') await new Promise(requestAnimationFrame);
     await new Promise(requestAnimationFrame);
   })()`);
 const cases = Object.entries<() => Promise<unknown>>({
