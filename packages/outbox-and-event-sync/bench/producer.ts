@@ -49,38 +49,62 @@ export async function producer(): Promise<void> {
   }
 }
 
+/** For each server: how to drop the index, and how to ask for the bytes written to its log. */
+const SERVERS = {
+  postgres: {
+    drop: 'drop index bare.outbox_message_key',
+    logged: `select pg_current_wal_insert_lsn() - '0/0' as "Value"`,
+  },
+  mysql: {
+    drop: 'drop index bare_outbox_message_key on bare_outbox_message',
+    logged: `show global status like 'Innodb_os_log_written'`,
+  },
+};
+
 /** The price of the index by which relays pass a clogged key. */
 export async function keyIndex(): Promise<void> {
   await using database = await freshDatabase('mysql');
   const pool = createPool(database.url);
-  reportTable('Publishing with the index by key, as a share of the rate without it', {
-    PostgreSQL: await withAndWithout(db, 'drop index bare.outbox_message_key'),
-    MariaDB: await withAndWithout(
-      mysqlDatabase(pool),
-      'drop index bare_outbox_message_key on bare_outbox_message',
-    ),
+  reportTable('Publishing with the index by key, against publishing without it', {
+    ...(await withAndWithout('PostgreSQL', db)),
+    ...(await withAndWithout('MariaDB', mysqlDatabase(pool))),
   });
   await pool.end();
 }
 
-async function withAndWithout(server: SqlDatabase, dropIndex: string): Promise<Record<string, string>> {
+async function withAndWithout(
+  name: string,
+  server: SqlDatabase,
+): Promise<Record<string, Record<string, string>>> {
+  const { drop, logged } = SERVERS[server.dialect];
   const [indexed, bare] = [inSchema(server, 'indexed'), inSchema(server, 'bare')];
   for (const one of [indexed, bare]) await migrate(one, outboxSchema);
-  await server.query(dropIndex);
+  await server.query(drop);
   const outbox = createOutbox();
   let next = 0;
-  const share = async (transactions: number, size: number): Promise<string> => {
-    const messages = () =>
-      Array.from({ length: size }, () => ({ topic: 'bench', key: keyOf(next++), payload: PAYLOAD }));
-    const rateOf = (one: SqlDatabase) => () =>
-      perSecond(transactions, async () => {
-        for (let n = 0; n < transactions; n++) await one.transaction((tx) => outbox.publish(tx, messages()));
-      });
-    const rates = await interleaved(15, { indexed: rateOf(indexed), bare: rateOf(bare) });
-    return ratio(rates.indexed, rates.bare).toFixed(2);
+  const compare = async (transactions: number, size: number): Promise<Record<string, string>> => {
+    const message = () => ({ topic: 'bench', key: keyOf(next++), payload: PAYLOAD });
+    const publish = async (to: SqlDatabase): Promise<void> => {
+      for (let n = 0; n < transactions; n++)
+        await to.transaction((tx) => outbox.publish(tx, Array.from({ length: size }, message)));
+    };
+    const logBytes = async (): Promise<number> => Number((await server.query(logged)).rows[0]?.['Value']);
+    const bytesEach = async (to: SqlDatabase): Promise<number> => {
+      const before = await logBytes();
+      await publish(to);
+      return Math.round(((await logBytes()) - before) / (transactions * size));
+    };
+    const rates = await interleaved(15, {
+      indexed: () => perSecond(transactions, () => publish(indexed)),
+      bare: () => perSecond(transactions, () => publish(bare)),
+    });
+    return {
+      'rate, of that without': ratio(rates.indexed, rates.bare).toFixed(2),
+      'bytes of log for a message': `${await bytesEach(indexed)}, against ${await bytesEach(bare)}`,
+    };
   };
   return {
-    [`${BATCH} in a transaction`]: await share(2, BATCH),
-    'one in a transaction': await share(scaled(100), 1),
+    [`${name}, one in a transaction`]: await compare(scaled(50), 1),
+    [`${name}, ${BATCH} in a transaction`]: await compare(1, BATCH),
   };
 }
