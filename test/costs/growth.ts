@@ -3,7 +3,7 @@ import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { countedMysql, countedPostgres, countedSqlite, freshDatabase } from '@quorate/testing';
+import { countedMysql, countedPostgres, countedSqlite, freshDatabase, isolated } from '@quorate/testing';
 import Database from 'better-sqlite3';
 
 export const SIZES = [1_000, 10_000] as const;
@@ -74,19 +74,23 @@ export async function openStage(dialect: Dialect) {
 async function connect(dialect: Dialect) {
   if (dialect === 'sqlite') {
     // The benchmark runs on a newer Node than the one that better-sqlite3 was built for.
-    const builtIn = process.getBuiltinModule('node:sqlite') as { DatabaseSync: typeof Database } | undefined;
-    const isUsable = builtIn !== undefined && Number.parseInt(process.versions.node) >= 24;
-    const counted = countedSqlite((file) => new (isUsable ? builtIn.DatabaseSync : Database)(file));
+    const { DatabaseSync = Database } = (
+      Number.parseInt(process.versions.node) >= 24 ? process.getBuiltinModule('node:sqlite') : {}
+    ) as { DatabaseSync?: typeof Database };
+    const counted = countedSqlite((file) => new DatabaseSync(file));
     const db: SqlDatabase<Dialect> = sqliteDatabase(counted.client);
     return { db, readsOf: counted.readsOf, close: async () => counted[Symbol.asyncDispose]() };
   }
-  const fresh = await freshDatabase(dialect);
+  // An open transaction anywhere on a shared PostgreSQL would keep deleted rows in the indexes, where they count.
+  const fresh = await (dialect === 'postgres'
+    ? isolated(dialect, { settings: { autovacuum: 'off' } })
+    : freshDatabase(dialect));
   const counted = dialect === 'postgres' ? countedPostgres(fresh.url) : countedMysql(fresh.url);
   const db: SqlDatabase<Dialect> =
     'getConnection' in counted.client ? mysqlDatabase(counted.client) : pgDatabase(counted.client);
   const close = async () => {
     await counted[Symbol.asyncDispose]();
-    await fresh.drop();
+    await fresh[Symbol.asyncDispose]();
   };
   return { db, readsOf: counted.readsOf, close };
 }

@@ -1,4 +1,5 @@
 // The costs that docs/costs.md states, as counts.
+import { existsSync } from 'node:fs';
 import { countedRedis, elementsVisited, service } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Growth, growthOf, openStage } from '../costs/growth.js';
@@ -47,7 +48,7 @@ function expectFlat(growth: Growth) {
 
 describe('reads at ten times the size', () => {
   for (const dialect of ['postgres', 'mysql', 'sqlite'] as const)
-    describe.runIf(dialect !== 'sqlite' || process.platform === 'linux')(`on ${dialect}`, () => {
+    describe.runIf(dialect !== 'sqlite' || existsSync('/proc/thread-self/io'))(`on ${dialect}`, () => {
       let stage: Awaited<ReturnType<typeof openStage>> | undefined;
       beforeAll(async () => void (stage = await openStage(dialect)));
       afterAll(() => stage?.[Symbol.asyncDispose]());

@@ -1,4 +1,5 @@
 // A counter that misses a scan would let every test of costs pass.
+import { existsSync } from 'node:fs';
 import { systemRuntime } from '@quorate/runtime';
 import Database from 'better-sqlite3';
 import { Redis } from 'ioredis';
@@ -40,7 +41,7 @@ it('counts rows on MariaDB', async () => {
   await tellsScanFromLookup(counted.readsOf, (text) => counted.client.query(text));
 });
 
-it.runIf(process.platform === 'linux')('counts pages on SQLite', async () => {
+it.runIf(existsSync('/proc/thread-self/io'))('counts pages on SQLite', async () => {
   await using counted = countedSqlite((file) => new Database(file));
   await tellsScanFromLookup(counted.readsOf, (text) => counted.client.prepare(text).run());
 });
