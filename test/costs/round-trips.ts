@@ -139,7 +139,7 @@ export async function roundTripsOn(dialect: ServerDialect): Promise<Record<strin
   }
 
   let handled = 0;
-  await using relay = createRelay({ db, runtime, publish: { t() {}, hot: () => void handled++ } });
+  await using relay = createRelay({ db, runtime, publish: { t() {}, hot: () => ++handled } });
   await relay.drain();
   const events = range(0, 5_000).map((payload) => ({ topic: 'hot', key: 'hot', payload }));
   await db.transaction((tx) => outbox.publish(tx, events));

@@ -25,7 +25,10 @@ export function configOperations(backend: Backend) {
     renew: async () => assert.deepEqual(await backend.renew(['own/a'], 3_600_000), ['own/a']),
     get: async () => assert.equal((await backend.get('own/')).entries.length, 1),
     async watch() {
-      for await (const { type } of backend.watch('own/', revision - 1)) return assert.equal(type, 'change');
+      for await (const { type } of backend.watch('own/', revision - 1)) {
+        assert.equal(type, 'change');
+        break;
+      }
     },
   };
 }

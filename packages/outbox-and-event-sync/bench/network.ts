@@ -50,7 +50,9 @@ async function transactions(): Promise<void> {
     createInbox({ consumer: 'c' }),
     createBatchInbox({ consumer: 'c' }),
   ];
-  const work = async (tx: SqlTransaction): Promise<void> => void (await insert(tx));
+  const work = async (tx: SqlTransaction): Promise<void> => {
+    await insert(tx);
+  };
   const rates = await interleaved(3, {
     'one insert': inSequence(() => db.transaction(insert)),
     'and outbox.publish': inserting((tx) =>

@@ -117,7 +117,10 @@ export class LogState {
 
   /** The keys that begin with `prefix` in their order, with the deleted ones that are remembered. */
   below(prefix: string): (readonly [key: string, item: LogItem])[] {
-    return this.#keys.withPrefix(prefix).map((key) => [key, this.items.get(key) as LogItem]);
+    return this.#keys.withPrefix(prefix).flatMap((key) => {
+      const item = this.items.get(key);
+      return item === undefined ? [] : [[key, item] as const];
+    });
   }
 
   changesSince(position: number, prefix: string): LogChanges {
