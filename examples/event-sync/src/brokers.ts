@@ -23,6 +23,7 @@ interface Connection {
     topics: readonly 'product.changed'[],
     group: string,
     handler: (message: { readonly id: string; readonly payload: Change }) => Promise<void>,
+    options: { readonly partitioned: boolean; readonly concurrency: number },
   ) => Promise<unknown>;
 }
 
@@ -30,7 +31,9 @@ interface Choice {
   /** The server to start, with the settings that it needs to keep its messages when it is killed. */
   readonly server: ServiceName;
   readonly settings?: Readonly<Record<string, string>>;
-  readonly open: (url: string) => Promise<Connection>;
+  /** Whether a server that runs already will do, because the names of a run keep it apart from others. */
+  readonly isShared?: boolean;
+  readonly open: (url: string, run: string) => Promise<Connection>;
 }
 
 export const brokers: Readonly<Record<string, Choice>> = {
@@ -57,7 +60,7 @@ export const brokers: Readonly<Record<string, Choice>> = {
     settings: { max_queued_messages: '0', set_tcp_nodelay: 'true' },
     async open(url) {
       const { connect } = await import('mqtt');
-      return mqttBroker<ProductEvents>((options) => connect(url, options));
+      return mqttBroker<ProductEvents>((options) => connect(url, options), { leaseMs: 2_000 });
     },
   },
   kafka: {
@@ -91,9 +94,10 @@ export const brokers: Readonly<Record<string, Choice>> = {
   },
   rabbitmq: {
     server: 'rabbitmq',
-    async open(url) {
+    isShared: true,
+    async open(url, run) {
       const { connect } = await import('amqplib');
-      return rabbitmqBroker<ProductEvents>(() => connect(url, { noDelay: true }));
+      return rabbitmqBroker<ProductEvents>(() => connect(url), { exchange: `events-${run}`, leaseMs: 2_000 });
     },
   },
   redis: {

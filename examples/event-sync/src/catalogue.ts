@@ -32,12 +32,20 @@ async function change(): Promise<void> {
 const { rows: products } = await db.query<{ version: number }>('select version from product for share');
 let left = products.reduce((rest, { version }) => rest - version, changes);
 
-// Four clients at a time.
-await Promise.all(
-  Array.from({ length: 4 }, async () => {
-    while (left-- > 0) {
+/** Makes the changes that are left, with four clients at a time. */
+async function work(): Promise<void> {
+  const client = async (): Promise<void> => {
+    while (left > 0) {
+      left--;
       await change();
       relay.wake();
     }
-  }),
-);
+  };
+  await Promise.all(Array.from({ length: 4 }, client));
+}
+
+await work();
+process.on('message', (more: number) => {
+  left = more;
+  void work();
+});

@@ -1,10 +1,10 @@
-// Starts two databases, a broker and two services, kills the services while they work, and compares the databases.
+// Starts two databases, a broker, the catalogue and three storefronts, kills the services while they work, and compares the databases.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { seededRandom, sleep, systemRuntime } from '@quorate/runtime';
-import { compiled, freshDatabase, isolated } from '@quorate/testing';
+import { randomId, seededRandom, sleep, systemRuntime } from '@quorate/runtime';
+import { compiled, freshDatabase, isolated, service } from '@quorate/testing';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import pg from 'pg';
 import { brokers } from './brokers.js';
@@ -33,14 +33,17 @@ if (choice === undefined || !(changes >= 1) || !(killEvery >= 0) || !Number.isSa
 }
 
 /** The longest time without any progress before the run is given up. */
-const STUCK_MS = 60_000;
+const STUCK_MS = 90_000;
+const MORE = 10;
 const started = systemRuntime.monotonic();
 const [postgres, mariadb, server] = await Promise.all([
   freshDatabase('postgres'),
   freshDatabase('mysql'),
   choice.server === 'postgres'
     ? freshDatabase('postgres')
-    : isolated(choice.server, { settings: choice.settings ?? {} }),
+    : choice.isShared === true
+      ? service(choice.server).then((url) => ({ url, [Symbol.asyncDispose]: () => Promise.resolve() }))
+      : isolated(choice.server, { settings: choice.settings ?? {} }),
 ]);
 const source = new pg.Client({ connectionString: postgres.url });
 await source.connect();
@@ -54,21 +57,36 @@ await target.query(
   'create table product (id int primary key, name text, cents int, version int, events int, disordered int)',
 );
 
-const services = new Map<string, ChildProcess>();
+const STOREFRONTS = ['storefront 1', 'storefront 2', 'storefront 3'] as const;
+type Name = 'catalogue' | (typeof STOREFRONTS)[number];
+
+const run = randomId(systemRuntime).slice(0, 8);
+const services = new Map<Name, ChildProcess>();
 const kills = { catalogue: 0, storefront: 0 };
+/** The events that each storefront has handled, and the storefronts that have handled none since the last kill. */
+const shares = new Map<Name, number>();
+const idle = new Set<Name>(STOREFRONTS);
 let stopping = false;
 
-async function start(name: keyof typeof kills): Promise<ChildProcess> {
+async function start(name: Name): Promise<ChildProcess> {
   const given: ServiceArguments = {
     database: name === 'catalogue' ? postgres.url : mariadb.url,
     broker: values.broker,
     brokerUrl: server.url,
+    run,
     changes,
   };
-  const program = await compiled(join(import.meta.dirname, `${name}.ts`));
-  const service = fork(program, [JSON.stringify(given)], { execArgv: ['--enable-source-maps'] });
-  services.set(name, service);
-  service.on('exit', (code) => {
+  const program = await compiled(
+    join(import.meta.dirname, name === 'catalogue' ? 'catalogue.ts' : 'storefront.ts'),
+  );
+  const child = fork(program, [JSON.stringify(given)], { execArgv: [] });
+  services.set(name, child);
+  child.on('message', (message) => {
+    if (message !== 'applied') return;
+    shares.set(name, (shares.get(name) ?? 0) + 1);
+    if (!child.killed) idle.delete(name);
+  });
+  child.on('exit', (code) => {
     if (stopping) return;
     // A killed service has no exit code. One that fails by itself would fail again and again.
     if (code !== null) {
@@ -77,7 +95,14 @@ async function start(name: keyof typeof kills): Promise<ChildProcess> {
     }
     void start(name);
   });
-  return service;
+  return child;
+}
+
+function kill(name: Name): void {
+  if (services.get(name)?.kill('SIGKILL') !== true) return;
+  services.delete(name);
+  kills[name === 'catalogue' ? name : 'storefront']++;
+  for (const one of STOREFRONTS) idle.add(one);
 }
 
 async function count(): Promise<{ readonly made: number; readonly arrived: number }> {
@@ -86,32 +111,36 @@ async function count(): Promise<{ readonly made: number; readonly arrived: numbe
   return { made: Number(made.rows[0]?.n), arrived: Number(arrived[0]?.['n'] ?? 0) };
 }
 
-// The storefront first: its group has to exist before there is anything to publish.
-await once(await start('storefront'), 'message');
-await start('catalogue');
+// A storefront first: its group has to exist before there is anything to publish. The others join while it works.
+await once(await start('storefront 1'), 'message');
+for (const name of ['catalogue', ...STOREFRONTS.slice(1)] as const) await start(name);
 const random = seededRandom(seed);
 let killAt = killEvery;
+let wanted = changes;
 let progressAt = systemRuntime.monotonic();
-for (let last = { made: 0, arrived: 0 }; last.made < changes || last.arrived < last.made;) {
-  await sleep(systemRuntime, 50);
+for (let last = { made: 0, arrived: 0 }; last.made < wanted || last.arrived < last.made || idle.size > 0;) {
+  await sleep(systemRuntime, 100);
   const now = systemRuntime.monotonic();
   const next = await count();
-  if (next.made !== last.made || next.arrived !== last.arrived) progressAt = now;
+  if (wanted === changes && (next.made !== last.made || next.arrived !== last.arrived)) progressAt = now;
   if (now - progressAt > STUCK_MS) break;
   last = next;
   if (process.stdout.isTTY) process.stdout.write(`\r${next.made} changes made, ${next.arrived} arrived `);
   const progress = next.made + next.arrived;
-  if (killEvery === 0 || progress < killAt) continue;
-  killAt = progress + killEvery * (0.5 + random());
-  const name = random() < 0.5 ? 'catalogue' : 'storefront';
-  kills[name]++;
-  services.get(name)?.kill('SIGKILL');
+  if (next.arrived >= wanted && idle.size > 0) {
+    // The kills are over. A few more changes at a time show that all storefronts work again.
+    if (services.get('catalogue')?.send(MORE) !== undefined) wanted += MORE;
+    await sleep(systemRuntime, 400);
+  } else if (killEvery > 0 && progress >= killAt && next.arrived < changes) {
+    killAt = progress + killEvery * (0.5 + random());
+    kill(random() < 0.5 ? 'catalogue' : (STOREFRONTS[Math.floor(3 * random())] ?? 'catalogue'));
+  }
 }
 
 stopping = true;
-for (const service of services.values()) {
-  service.kill('SIGKILL');
-  if (service.exitCode === null && service.signalCode === null) await once(service, 'exit');
+for (const child of services.values()) {
+  child.kill('SIGKILL');
+  if (child.exitCode === null && child.signalCode === null) await once(child, 'exit');
 }
 const faults = await audit();
 await source.end();
@@ -120,17 +149,18 @@ await Promise.all([postgres, mariadb, server].map((one) => one[Symbol.asyncDispo
 
 if (process.stdout.isTTY) console.log();
 const seconds = ((systemRuntime.monotonic() - started) / 1_000).toFixed(1);
-console.log(`${values.broker}: ${changes} changes in ${seconds} s, seed ${seed}`);
-console.log(`killed: catalogue ${kills.catalogue} times, storefront ${kills.storefront} times`);
+console.log(`${values.broker}: ${wanted} changes in ${seconds} s, seed ${seed}`);
+console.log(`killed: catalogue ${kills.catalogue} times, storefronts ${kills.storefront} times`);
+console.log(`shares: ${STOREFRONTS.map((name) => shares.get(name) ?? 0).join(' / ')} events`);
 for (const fault of faults) console.log(`VIOLATION ${fault}`);
 console.log(
   faults.length === 0
-    ? 'audit passed: both databases are equal, each event took effect once, in order'
+    ? 'audit passed: both databases are equal, each event took effect once, in order, and all storefronts work'
     : 'audit FAILED',
 );
 process.exit(faults.length === 0 ? 0 : 1);
 
-/** Compares every product, and what its events have done. */
+/** Compares every product and what its events have done, and checks that the storefronts share the work. */
 async function audit(): Promise<string[]> {
   const { rows } = await source.query<{ id: number; cents: number; version: number }>(
     'select id, cents, version from product where version > 0 order by id',
@@ -155,5 +185,9 @@ async function audit(): Promise<string[]> {
     ];
   });
   const made = rows.reduce((sum, { version }) => sum + version, 0);
-  return made < changes ? [...problems, `only ${made} of ${changes} changes were made`] : problems;
+  if (made < wanted) problems.push(`only ${made} of ${wanted} changes were made`);
+  return [
+    ...problems,
+    ...[...idle].map((name) => `${name} has got no share of the events since the last kill`),
+  ];
 }

@@ -6,6 +6,8 @@ export interface ServiceArguments {
   readonly database: string;
   readonly broker: string;
   readonly brokerUrl: string;
+  /** A name of this run. */
+  readonly run: string;
   /** The number of changes that the catalogue makes. */
   readonly changes: number;
 }
@@ -14,7 +16,7 @@ export interface ServiceArguments {
 export async function serviceArguments() {
   const given = JSON.parse(process.argv[2] ?? '{}') as ServiceArguments;
   endWithParent();
-  const broker = await brokers[given.broker]?.open(given.brokerUrl);
+  const broker = await brokers[given.broker]?.open(given.brokerUrl, given.run);
   if (broker === undefined) throw new Error(`there is no broker ${given.broker}`);
   return { ...given, broker };
 }

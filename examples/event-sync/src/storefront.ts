@@ -1,17 +1,24 @@
-// The service that shows the products. It keeps a copy in MariaDB, in step with the events.
+// The service that shows the products. It keeps a copy in MariaDB, in step with the events. Several of it share the work.
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { createPool } from 'mysql2/promise';
+import type { ProductEvents } from './product.js';
 import { serviceArguments } from './service.js';
 
-const { broker, database } = await serviceArguments();
-const db = mysqlDatabase(createPool({ uri: database, connectionLimit: 20 }));
+const { broker, database, run } = await serviceArguments();
+const db = mysqlDatabase(createPool({ uri: database, connectionLimit: 8 }));
 await migrate(db, inboxSchema);
 const inbox = createInbox({ consumer: 'storefront' });
 
 // An event may arrive twice, and changes the copy once: the inbox commits with it.
-await broker.subscribe(['product.changed'], 'storefront', async ({ id: messageId, payload }) => {
+async function apply({
+  id: messageId,
+  payload,
+}: {
+  id: string;
+  payload: ProductEvents['product.changed'];
+}): Promise<void> {
   const { id, name, cents, version } = payload;
   await db.transaction((tx) =>
     inbox.once(tx, messageId, async () => {
@@ -24,5 +31,12 @@ await broker.subscribe(['product.changed'], 'storefront', async ({ id: messageId
       );
     }),
   );
+  process.send?.('applied');
+}
+
+// All storefronts work, each on its share of the products.
+await broker.subscribe(['product.changed'], `storefront-${run}`, apply, {
+  partitioned: true,
+  concurrency: 8,
 });
 process.send?.('subscribed');

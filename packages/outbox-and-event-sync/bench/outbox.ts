@@ -3,10 +3,11 @@
 import { choiceOption } from '@quorate/runtime';
 import { brokers } from './brokers.js';
 import { drain, million, peers, processes, snapshot } from './delivery.js';
+import { members } from './members.js';
 import { producer } from './producer.js';
 import { pool, server } from './stage.js';
 
-const PARTS = { producer, drain, processes, snapshot, peers, brokers, million };
+const PARTS = { producer, drain, processes, snapshot, peers, brokers, members, million };
 const names = Object.keys(PARTS) as (keyof typeof PARTS)[];
 const chosen = process.argv.slice(2).map((name) => choiceOption('part', name, names));
 const wanted = new Set(chosen.length > 0 ? chosen : names);

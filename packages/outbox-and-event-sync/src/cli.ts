@@ -23,6 +23,7 @@ import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
 import { NEVER, runPlain } from './plain-sql.js';
+import { groupCommands } from './admin/group-commands.js';
 import { syncCommand } from './admin/sync-command.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
@@ -147,7 +148,17 @@ const migrateTables: CliCommand = {
 export function main(args: readonly string[], output?: CliOutput): Promise<number> {
   return runCli(
     'quorate-outbox',
-    { status, list, show, retry, skip, replay, migrate: migrateTables, sync: syncCommand(output) },
+    {
+      status,
+      list,
+      show,
+      retry,
+      skip,
+      replay,
+      migrate: migrateTables,
+      sync: syncCommand(output),
+      ...groupCommands,
+    },
     args,
     output,
   );

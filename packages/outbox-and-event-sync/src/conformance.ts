@@ -8,6 +8,7 @@ import type { ReceivedMessage, Subscription } from '@quorate/outbox-and-event-sy
 import { strict as assert } from 'node:assert';
 import { type Check, type ConformancePlace, Context, Inbox, QUICK } from './brokers/conformance-context.js';
 import { groupChecks } from './brokers/conformance-groups.js';
+import { memberChecks } from './brokers/conformance-members.js';
 
 export type { ConformancePlace };
 
@@ -22,12 +23,13 @@ export interface ConformanceOptions {
   /** The name under which the checks are listed. */
   readonly name: string;
   /**
-   * The server of one check. `alone` asks for one that the check may kill. A check without `faults` accepts no copy of a
+   * The server of one check. `alone` asks for one that the check may kill, and `cluster` for several. A check without `faults` accepts no copy of a
    * message, so give its brokers leases and time limits that outlast any pause of the machine.
    */
   readonly setup: (options: {
     readonly alone: boolean;
     readonly faults: boolean;
+    readonly cluster?: boolean;
   }) => Promise<ConformancePlace> | ConformancePlace;
   readonly runner: ConformanceRunner;
   /**
@@ -35,6 +37,11 @@ export interface ConformanceOptions {
    * @defaultValue true
    */
   readonly restarts?: boolean;
+  /**
+   * Whether `setup` can start a cluster that outlives one of its servers.
+   * @defaultValue false
+   */
+  readonly cluster?: boolean;
   /**
    * How long a check waits for something that must happen, in milliseconds.
    * @defaultValue 60_000
@@ -357,13 +364,18 @@ const checks: readonly Check[] = [
 
 /** Defines one test for each check that every broker must pass. Import it in a test of your adapter. */
 export function conformance(options: ConformanceOptions): void {
-  const { name, runner, restarts = true, timeoutMs = 60_000 } = options;
+  const { name, runner, restarts = true, cluster = false, timeoutMs = 60_000 } = options;
   runner.describe(name, () => {
-    for (const check of [...checks, ...groupChecks]) {
+    for (const check of [...checks, ...groupChecks, ...memberChecks]) {
       const alone = check.fault === 'kill';
-      if (alone && !restarts) continue;
+      const needsCluster = check.fault === 'cluster';
+      if ((alone && !restarts) || (needsCluster && !cluster)) continue;
       runner.it(check.name, async () => {
-        const place = await options.setup({ alone, faults: check.fault !== undefined });
+        const place = await options.setup({
+          alone,
+          faults: check.fault !== undefined,
+          cluster: needsCluster,
+        });
         const context = new Context(place, timeoutMs);
         try {
           await check.run(context);

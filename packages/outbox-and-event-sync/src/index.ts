@@ -8,6 +8,9 @@ export type {
   ConsumeRequest,
   Delivery,
   DriverConsumer,
+  GroupTopics,
+  Mailbox,
+  Mailboxes,
   WaitingRecord,
 } from './brokers/contract.js';
 export { BrokerError, noSubscriber, UnusableMessageError } from './brokers/errors.js';

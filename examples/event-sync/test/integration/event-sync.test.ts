@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { it, vi } from 'vitest';
 
-// A run mostly waits for the leases of killed services, longest on Kafka, so two go side by side.
-vi.setConfig({ maxConcurrency: 2 });
+// A run mostly waits for the leases of killed services, longest on Kafka, so four go side by side.
+vi.setConfig({ maxConcurrency: 4 });
 
 it.concurrent.for(['kafka', 'rabbitmq', 'nats', 'redis', 'mqtt', 'bullmq', 'postgres'])(
-  'keeps two databases in step over %s, with services killed',
+  'keeps two databases in step over %s, with three consumers, and services killed',
   async (broker, { expect, signal }) => {
     const flags = ['--conditions=@quorate/source', '--import', 'tsx', 'src/main.ts'];
     const { stdout } = await promisify(execFile)(
@@ -16,7 +16,7 @@ it.concurrent.for(['kafka', 'rabbitmq', 'nats', 'redis', 'mqtt', 'bullmq', 'post
       { cwd: join(import.meta.dirname, '../..'), signal },
     ).catch((error: unknown) => expect.fail(`${String(error)}${(error as { stdout: string }).stdout}`));
     expect(stdout).toMatch(
-      /audit passed: both databases are equal, each event took effect once, in order\n$/,
+      /audit passed: both databases are equal, each event took effect once, in order, and all storefronts work\n$/,
     );
   },
 );

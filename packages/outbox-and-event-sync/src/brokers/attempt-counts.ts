@@ -1,5 +1,12 @@
 import type { BrokerRecord } from './contract.js';
 
+/** The failed attempts of a message. */
+export interface Failures {
+  readonly attempts: number;
+  /** When the next attempt is due, by `runtime.monotonic()`. */
+  readonly dueAtMs: number;
+}
+
 /** Bounds the memory for messages that another member has finished. */
 const REMEMBERED = 65_536;
 
@@ -8,15 +15,15 @@ const REMEMBERED = 65_536;
  * time, as RabbitMQ does after `consumer_timeout`, would otherwise keep it from ever becoming a dead letter.
  */
 export class AttemptCounts {
-  readonly #counts = new Map<string, number>();
+  readonly #counts = new Map<string, Failures>();
 
-  of(record: BrokerRecord): number {
-    return this.#counts.size === 0 ? 0 : (this.#counts.get(nameOf(record)) ?? 0);
+  of(record: BrokerRecord): Failures | undefined {
+    return this.#counts.size === 0 ? undefined : this.#counts.get(nameOf(record));
   }
 
-  remember(record: BrokerRecord, attempts: number): void {
+  remember(record: BrokerRecord, failures: Failures): void {
     this.forget(record);
-    this.#counts.set(nameOf(record), attempts);
+    this.#counts.set(nameOf(record), failures);
     const [oldest] = this.#counts.keys();
     if (oldest !== undefined && this.#counts.size > REMEMBERED) this.#counts.delete(oldest);
   }

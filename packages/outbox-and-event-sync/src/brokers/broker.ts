@@ -21,9 +21,9 @@ import type { Message, Topics } from '../message.js';
 import { stringifyPayload } from '../payload-json.js';
 import type { PublishBatch } from '../relay/publisher.js';
 import { batched, type BatchHandler, type BatchOptions } from './batches.js';
-import type { BrokerCapabilities, BrokerDriver, BrokerRecord } from './contract.js';
+import type { BrokerCapabilities, BrokerDriver, BrokerRecord, GroupTopics } from './contract.js';
 import { BrokerError } from './errors.js';
-import { type GroupAdmin, groupAdmin } from './group-admin.js';
+import { type GroupAdmin, groupAdmin, KnownGroups } from './group-admin.js';
 import { sizeOf } from './record-size.js';
 import {
   type ConsumerHandler,
@@ -91,6 +91,11 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
   ) => Promise<Subscription>;
   /** Runs a group: its lag, its dead letters, its removal. Asks the server nothing until one of them is called. */
   readonly group: (name: string) => GroupAdmin<T>;
+  /**
+   * Lists the groups that this object has subscribed or declared, and on PostgreSQL and NATS all on the server. Those that
+   * only keep dead letters, under a name that ends in `.dead`, are left out.
+   */
+  readonly groups: () => Promise<readonly GroupTopics[]>;
   /** Whether the last publish reached the server, and the subscriptions do. */
   readonly health: () => Health;
   /**
@@ -118,6 +123,7 @@ export function createBroker<T extends object = Topics>(
   const subscriptions = new Set<GroupSubscription>();
   /** The subscriptions that are open or about to be. */
   const members = new Set<Member>();
+  const known = new KnownGroups();
   const publishes = new HealthTracker(runtime);
   let closed: Promise<void> | undefined;
   const checkOpen = (): void => {
@@ -159,12 +165,19 @@ export function createBroker<T extends object = Topics>(
     health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),
     async declare(topics, group, { orderBy } = {}) {
       checkOpen();
-      await driver.declare(topicsOption(topics), identifierOption('group', group), isOrdered(orderBy));
+      const names = topicsOption(topics);
+      await driver.declare(names, identifierOption('group', group), isOrdered(orderBy));
+      known.add(group, names);
     },
     async subscribe(topics, group, handler, subscribeOptions = {}) {
       checkOpen();
       const names = topicsOption(topics);
-      const settings = subscribeSettings(identifierOption('group', group), handler, subscribeOptions);
+      const settings = subscribeSettings(
+        identifierOption('group', group),
+        handler,
+        subscribeOptions,
+        driver.mailboxes !== undefined,
+      );
       if (names.includes(settings.deadLetter))
         throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
       if (settings.partitioned && driver.capabilities.partitioned === undefined)
@@ -182,6 +195,7 @@ export function createBroker<T extends object = Topics>(
       const subscription = new GroupSubscription(driver, names, settings, runtime, report, forget);
       try {
         await driver.declare(names, settings.group, settings.ordered);
+        known.add(group, names);
         // The group of this name keeps them until somebody subscribes as it.
         await driver.declare([settings.deadLetter], settings.deadLetter, true);
         subscriptions.add(subscription);
@@ -197,8 +211,15 @@ export function createBroker<T extends object = Topics>(
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,
+        removed: (topics) => {
+          known.delete(name, topics);
+        },
         subscribed: () => [...members].flatMap(({ group, topics }) => (group === name ? topics : [])),
       }),
+    async groups() {
+      checkOpen();
+      return known.with((await driver.groups?.()) ?? []);
+    },
     close: ({ drainMs } = {}) => (closed ??= close(drainOption(drainMs))),
     [Symbol.asyncDispose]: () => broker.close(),
   };

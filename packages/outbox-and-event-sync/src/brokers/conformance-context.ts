@@ -4,8 +4,11 @@ import { strict as assert } from 'node:assert';
 
 /** A broker's server under check. */
 export interface ConformancePlace {
-  /** A broker as another process would make it: it shares nothing with the others but the server. */
-  readonly open: () => Broker | Promise<Broker>;
+  /**
+   * A broker as another process would make it: it shares nothing with the others but the server. With `differs`, give it
+   * other options than the rest, such as twice their `leaseMs`, as in a deployment.
+   */
+  readonly open: (options?: { readonly differs?: boolean }) => Broker | Promise<Broker>;
   /**
    * Stops the server as a power failure would. Without it the checks of restarts are left out, which is right only for a
    * broker that has no server.
@@ -13,6 +16,8 @@ export interface ConformancePlace {
   readonly kill?: () => Promise<void>;
   /** Starts the server again, with its data. */
   readonly restart?: () => Promise<void>;
+  /** Kills one server of a cluster for good, at best the leader. Needed with the option `cluster` of the kit. */
+  readonly loseServer?: () => Promise<void>;
   /** Cuts every connection to the server, as a network does. Without it that check is left out. */
   readonly cut?: () => void;
   /** Called after the check, when all brokers are closed. */
@@ -22,7 +27,7 @@ export interface ConformancePlace {
 /** One thing that every broker must do. */
 export interface Check {
   readonly name: string;
-  readonly fault?: 'cut' | 'kill';
+  readonly fault?: 'cut' | 'kill' | 'cluster';
   readonly run: (context: Context) => Promise<void>;
 }
 
@@ -38,8 +43,8 @@ export class Context {
     readonly timeoutMs: number,
   ) {}
 
-  async open(): Promise<Broker> {
-    const broker = await this.place.open();
+  async open(options?: { readonly differs?: boolean }): Promise<Broker> {
+    const broker = await this.place.open(options);
     this.#brokers.push(broker);
     return broker;
   }
@@ -117,3 +122,19 @@ export class Inbox {
 
 /** Delays between attempts that a check need not wait for. */
 export const QUICK = { minMs: 1, maxMs: 10 } as const;
+
+/** Options that report no errors. */
+export const QUIET = { onError: () => undefined } as const;
+
+/** The numbers from 0 to just below `count`. */
+export const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
+
+/** The payloads of a key, without copies. */
+export const firstsOf = (inbox: Inbox, key: string): unknown[] => [
+  ...new Set(inbox.messages.filter((message) => message.key === key).map(({ payload }) => payload)),
+];
+
+/** Repeats an assertion until it holds. */
+export async function eventually(context: Context, check: () => Promise<void>): Promise<void> {
+  await retry(systemRuntime, check, { attempts: Math.ceil(context.timeoutMs / 50), minMs: 50, maxMs: 100 });
+}

@@ -1,22 +1,8 @@
 // The checks of what happens between the members of a group, and of running one.
-import { errorCode, retry, sleep, systemRuntime } from '@quorate/runtime';
+import { errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import type { ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
-import { type Check, type Context, Inbox, QUICK } from './conformance-context.js';
-
-const QUIET = { onError: () => undefined } as const;
-
-const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
-
-/** The payloads of a key, without copies. */
-const firstsOf = (inbox: Inbox, key: string): unknown[] => [
-  ...new Set(inbox.messages.filter((message) => message.key === key).map(({ payload }) => payload)),
-];
-
-/** Repeats an assertion until it holds. */
-async function eventually(context: Context, check: () => Promise<void>): Promise<void> {
-  await retry(systemRuntime, check, { attempts: Math.ceil(context.timeoutMs / 50), minMs: 50, maxMs: 100 });
-}
+import { type Check, eventually, firstsOf, Inbox, QUICK, QUIET, range } from './conformance-context.js';
 
 /** Whether the broker has an operation; one that has not must say so. */
 async function isSupported(call: Promise<unknown>): Promise<boolean> {

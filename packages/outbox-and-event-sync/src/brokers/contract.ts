@@ -50,6 +50,10 @@ export interface Delivery {
   readonly signal: AbortSignal;
   /** Tells the broker that the group is done with it. After a rejection it is called again. */
   readonly acknowledge: () => Promise<void> | void;
+  /** Aborts when the driver wants the message back. No new attempt begins then, and one that runs may finish. */
+  readonly recalled?: AbortSignal;
+  /** Called once, when the subscription has let go of the message, acknowledged or not. */
+  readonly released?: () => void;
 }
 
 /** A subscription as a driver has to serve it. */
@@ -62,6 +66,8 @@ export interface ConsumeRequest {
   readonly partitioned?: boolean;
   /** The most deliveries that are not acknowledged at a time. */
   readonly maxInFlight: number;
+  /** The memory for deliveries beyond that number, which wait behind a failing one of their key, in bytes. */
+  readonly maxBlockedBytes?: number;
   /** Resolves with the number of deliveries that may come now, at least one: for drivers that fetch. */
   readonly room: () => Promise<number>;
   /** The keys whose messages would only wait now. A driver that can, leaves them on the server for the time being. */
@@ -90,6 +96,30 @@ export interface WaitingRecord {
   readonly remove: () => Promise<void>;
 }
 
+/** A group, and the topics that wait for it. */
+export interface GroupTopics {
+  /** The name under which its members subscribe. */
+  readonly name: string;
+  /** Its topics, in alphabetical order. */
+  readonly topics: readonly string[];
+}
+
+/** A member's address on the broker, for as long as it runs. Texts of one sender keep their order, and may be lost. */
+export interface Mailbox {
+  /** Sends a text of at most 32 kB to a member of the team; without one to all, the sender included. */
+  readonly send: (member: string | undefined, text: string) => Promise<unknown>;
+  /** Closes it, after what was sent. */
+  readonly close: () => Promise<void>;
+}
+
+/** The way between the members of a group, on a broker that delivers to one of them at a time. */
+export interface Mailboxes {
+  /** How long a silent member keeps its keys, in milliseconds. */
+  readonly leaseMs: number;
+  /** Opens the mailbox of a member of a team. Both names are of letters, digits, `-` and `_`. */
+  readonly open: (team: string, member: string, receive: (text: string) => void) => Promise<Mailbox>;
+}
+
 /**
  * A broker, for authors of adapters: pass it to `createBroker`, which adds everything that brokers have in common, and
  * check the result with `@quorate/outbox-and-event-sync/conformance`.
@@ -115,12 +145,23 @@ export interface BrokerDriver {
    * when the first attempt fails. The topics were declared before.
    */
   readonly consume: (request: ConsumeRequest) => Promise<DriverConsumer>;
+  /**
+   * Gives a driver the option `partitioned` that never sees it: the member that receives passes the keys on to the others
+   * through these. Its deliveries share one `signal` for as long as it receives.
+   */
+  readonly mailboxes?: Mailboxes;
   /** Whether a subscription to `pattern` asks for another `topic` too, on a server that knows wildcards. */
   readonly covers?: (pattern: string, topic: string) => boolean;
+  /** Lists the topics of all groups on the server. */
+  readonly groups?: () => Promise<readonly (readonly [group: string, topic: string])[]>;
   /** Counts the messages of the topics that the group has not acknowledged. */
   readonly lag?: (topics: readonly string[], group: string) => Promise<number>;
   /** The messages of a topic that the group has not acknowledged, the oldest first. Read in pages, and left where they are. */
   readonly waiting?: (topic: string, group: string) => AsyncIterable<WaitingRecord> | Iterable<WaitingRecord>;
+  /** Whether `waiting` ends with the messages that were there when it began. Otherwise `lag` limits it. */
+  readonly waitingEnds?: boolean;
+  /** Stores a dead letter's message for its group again. Without it the topic is declared, and the message published. */
+  readonly redrive?: (record: BrokerRecord, group: string) => Promise<void>;
   /** Undoes `declare`, and drops the messages of the topics that wait for the group. Repeating it changes nothing. */
   readonly remove?: (topics: readonly string[], group: string) => Promise<void>;
   /** Closes what the driver has opened, and nothing that it was given. */

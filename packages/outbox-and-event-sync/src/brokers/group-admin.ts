@@ -1,7 +1,7 @@
 import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import type { Topics } from '../message.js';
 import { parsePayload } from '../payload-json.js';
-import type { BrokerDriver, BrokerRecord, Delivery } from './contract.js';
+import type { BrokerDriver, BrokerRecord, Delivery, GroupTopics } from './contract.js';
 import { BrokerError } from './errors.js';
 import { topicsOption } from './subscribe-options.js';
 
@@ -39,7 +39,10 @@ export interface DeadLetterFilter {
 
 /** The operations on a group. A broker that lacks one rejects with `BROKER_UNSUPPORTED`. */
 export interface GroupAdmin<T extends object = Topics> {
-  /** Counts the messages of the topics that the group has not acknowledged. */
+  /**
+   * Counts the messages of the topics that the group has not acknowledged. RabbitMQ tells only how many of all its topics
+   * no member has got yet.
+   */
   readonly lag: (topics: readonly (keyof T & string)[]) => Promise<number>;
   /** Lists the dead letters that no subscription has taken, and leaves them where they are. */
   readonly listDead: (filter?: DeadLetterFilter) => Promise<DeadLetter[]>;
@@ -60,6 +63,35 @@ interface Owner {
   readonly checkOpen: () => void;
   /** The topics of the broker's own subscriptions of the group. */
   readonly subscribed: () => readonly string[];
+  readonly removed: (topics: readonly string[]) => void;
+}
+
+/** The groups that one broker object has declared. */
+export class KnownGroups {
+  readonly #topics = new Map<string, Set<string>>();
+
+  add(group: string, topics: Iterable<string>): void {
+    const known = this.#topics.get(group) ?? new Set();
+    this.#topics.set(group, known);
+    for (const topic of topics) known.add(topic);
+  }
+
+  delete(group: string, topics: readonly string[]): void {
+    const known = this.#topics.get(group);
+    for (const topic of topics) known?.delete(topic);
+    if (known?.size === 0) this.#topics.delete(group);
+  }
+
+  /** These and the server's, by name. */
+  with(onServer: readonly (readonly [group: string, topic: string])[]): GroupTopics[] {
+    const all = new KnownGroups();
+    for (const [group, topics] of this.#topics) all.add(group, topics);
+    for (const [group, topic] of onServer) all.add(group, [topic]);
+    return [...all.#topics]
+      .filter(([name, topics]) => !(name.endsWith('.dead') && topics.size === 1 && topics.has(name)))
+      .map(([name, topics]) => ({ name, topics: [...topics].sort() }))
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
 }
 
 /** The header of a redriven message: the one group that it is meant for. */
@@ -96,7 +128,7 @@ export function groupAdmin<T extends object>(
     if (driver.waiting === undefined || driver.lag === undefined)
       throw unsupported('look at dead letters', `subscribe to the topic ${JSON.stringify(place)}`);
     // A redriven message may fail again at once, and must not be met a second time.
-    let left = await driver.lag([place], place);
+    let left = driver.waitingEnds === true ? Infinity : await driver.lag([place], place);
     let count = 0;
     for await (const { record, remove } of driver.waiting(place, place)) {
       if (left-- === 0) break;
@@ -108,6 +140,16 @@ export function groupAdmin<T extends object>(
       if ((await visit({ ...record, topic }, remove)) && ++count === limit) break;
     }
     return count;
+  }
+
+  async function publishAgain(record: BrokerRecord): Promise<void> {
+    // Another group may take the topic while this one does not, and the message would be dropped.
+    await driver.declare([record.topic], group, true);
+    const [outcome] = await driver.publish([record], new AbortController().signal);
+    if (outcome === 'published') return;
+    throw typeof outcome === 'object'
+      ? outcome.failed
+      : new BrokerError('BROKER_REFUSED', `${driver.name} skipped the message`);
   }
 
   return {
@@ -132,15 +174,9 @@ export function groupAdmin<T extends object>(
     redrive: (filter = {}) =>
       eachLetter(filter, Number.POSITIVE_INFINITY, async (record, remove) => {
         if (['part', 'payload', 'origin'].some((name) => VERDICT + name in record.headers)) return false;
-        // Another group may take the topic while this one does not, and the message would be dropped.
-        await driver.declare([record.topic], group, true);
         const own = Object.entries(record.headers).filter(([name]) => !name.startsWith(VERDICT));
         const headers = { ...Object.fromEntries(own), [REDRIVEN_HEADER]: group };
-        const [outcome] = await driver.publish([{ ...record, headers }], new AbortController().signal);
-        if (outcome !== 'published')
-          throw typeof outcome === 'object'
-            ? outcome.failed
-            : new BrokerError('BROKER_REFUSED', `${driver.name} skipped the message`);
+        await (driver.redrive ?? publishAgain)({ ...record, headers }, group);
         await remove();
         return true;
       }),
@@ -155,6 +191,7 @@ export function groupAdmin<T extends object>(
           `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(used)}; close it first`,
         );
       await driver.remove(names, group);
+      owner.removed(names);
     },
   };
 }

@@ -1,14 +1,12 @@
+import { type Deferred, deferred } from '@quorate/runtime';
 import type { BrokerRecord } from './contract.js';
-import { sizeOf } from './record-size.js';
+import { memoryOf } from './record-size.js';
 
 /** The messages of one key that a member holds. */
 interface Lane {
   count: number;
   bytes: number;
 }
-
-/** The rough overhead of a waiting message: its promises and the client's objects. */
-const OVERHEAD_BYTES = 2_048;
 
 /**
  * Counts what a member holds. Messages that wait behind a failing one of their key have a limit of their own, so they take
@@ -19,6 +17,8 @@ export class HeldMessages {
   /** From a failure until the lane is empty: its backlog also takes time once the handler works again. */
   readonly #blocked = new Map<string, Lane>();
   #count = 0;
+  /** Shared by all who wait for room: a driver may ask once for each topic. */
+  #changed: Deferred<void> | undefined;
   /** Called when a key has left {@link blockedKeys}. */
   onUnblocked: (() => void) | undefined;
 
@@ -38,6 +38,21 @@ export class HeldMessages {
     return this.maxInFlight - this.#count + Math.floor(waiting * share);
   }
 
+  /** Resolves with the room once there is some, or after `closing` has aborted and {@link wake} was called. */
+  async whenRoom(closing: AbortSignal): Promise<number> {
+    while (this.room <= 0 && !closing.aborted) {
+      this.#changed ??= deferred();
+      await this.#changed.promise;
+    }
+    return Math.max(1, this.room);
+  }
+
+  /** Lets those who wait for room check again. */
+  wake(): void {
+    this.#changed?.resolve();
+    this.#changed = undefined;
+  }
+
   /** The keys that have failed and still have messages here. */
   blockedKeys(): string[] {
     return [...this.#blocked.keys()];
@@ -46,7 +61,7 @@ export class HeldMessages {
   /** Counts a message, until the returned function is called. */
   add(record: BrokerRecord): () => void {
     const { key } = record;
-    const bytes = sizeOf(record) + OVERHEAD_BYTES;
+    const bytes = memoryOf(record);
     const lane = this.#lanes.get(key) ?? { count: 0, bytes: 0 };
     this.#lanes.set(key, lane);
     this.#count++;
@@ -55,6 +70,7 @@ export class HeldMessages {
     return () => {
       this.#count--;
       lane.bytes -= bytes;
+      this.wake();
       if (--lane.count > 0) return;
       this.#lanes.delete(key);
       if (this.#blocked.delete(key)) this.onUnblocked?.();
@@ -65,5 +81,6 @@ export class HeldMessages {
   block(key: string): void {
     const lane = this.#lanes.get(key);
     if (lane !== undefined) this.#blocked.set(key, lane);
+    this.wake();
   }
 }

@@ -22,10 +22,11 @@ import {
   type PublishOutcome,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
-import type { KafkaClient, KafkaRecord } from './kafka/client.js';
+import type { KafkaClient, KafkaPosition, KafkaRecord } from './kafka/client.js';
 import { KafkaConsumer } from './kafka/consumer.js';
 import { bytesOf, toKafka } from './kafka/records.js';
 import { timeoutOption } from './timeout.js';
+import { unavailable } from './unavailable.js';
 
 export type {
   FetchedRecord,
@@ -132,6 +133,15 @@ export function kafkaBroker<T extends object = Topics>(
       await consumer.start();
       return consumer;
     },
+    async lag(topics, group) {
+      const read = (topic: string): Promise<readonly KafkaPosition[]> =>
+        withDeadline(runtime, limit, async () => (await client.positions?.(group, topic)) ?? []).catch(
+          (cause: unknown) => {
+            throw unavailable('Kafka did not tell the offsets', cause);
+          },
+        );
+      return lagOf((await Promise.all(topics.map(read))).flat());
+    },
     async close() {
       // A client that closes fails its calls, also those whose records are stored.
       await settleWithin(runtime, LAST_CALLS_MS, Promise.all(underWay));
@@ -139,6 +149,19 @@ export function kafkaBroker<T extends object = Topics>(
     },
   };
   return createBroker<T>(driver, options);
+}
+
+/** Counts offsets, so also the gaps of compaction and transactions. */
+function lagOf(positions: readonly KafkaPosition[]): number {
+  if (positions.length === 0 || positions.some(({ next }) => next === undefined))
+    throw new BrokerError(
+      'BROKER_UNSUPPORTED',
+      'this client of Kafka does not tell offsets; pass on its admin',
+    );
+  const counts = positions.map(
+    ({ committed, oldest, next = oldest }) => next - (committed > oldest ? committed : oldest),
+  );
+  return counts.reduce((sum, count) => sum + Math.max(0, Number(count)), 0);
 }
 
 async function send(

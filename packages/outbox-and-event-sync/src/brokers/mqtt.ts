@@ -29,6 +29,8 @@ import {
   type ConsumeRequest,
   createBroker,
   GroupMember,
+  type Mailbox,
+  type Mailboxes,
   type MemberPort,
   noSubscriber,
   publishByKey,
@@ -38,6 +40,7 @@ import { fromEnvelope, toEnvelope } from './envelope.js';
 import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
 import { Presence } from './mqtt-presence.js';
 import { timeoutOption } from './timeout.js';
+import { widening } from './window.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
 export interface MqttConnectOptions {
@@ -152,6 +155,7 @@ interface Settings {
 class MqttDriver implements BrokerDriver {
   readonly name = 'MQTT';
   readonly capabilities;
+  readonly mailboxes: Mailboxes;
   readonly #lines = new Set<Line>();
   readonly #deadlines: Deadlines;
   readonly #presence: Presence;
@@ -176,8 +180,13 @@ class MqttDriver implements BrokerDriver {
       order: 'group',
       maxBytes: settings.maxBytes - ENVELOPE_BYTES,
       mixedTopics: false,
-      passesFailingKeys: 'window',
+      partitioned: 'optional',
+      passesFailingKeys: 'buffered',
     } as const;
+    this.mailboxes = {
+      leaseMs: settings.leaseMs,
+      open: (team, member, receive) => this.#openMailbox(team, member, receive),
+    };
   }
 
   readonly publish: BrokerDriver['publish'] = async (records) => {
@@ -217,10 +226,23 @@ class MqttDriver implements BrokerDriver {
     const { leaseMs, member } = this.settings;
     // A member with a session of its own needs no lease.
     const ordered = request.ordered || member === undefined;
-    return Promise.resolve(
-      new GroupMember(this.#port(request), { ...request, ordered }, leaseMs, this.runtime),
-    );
+    const join = (one: ConsumeRequest): Promise<GroupMember> =>
+      Promise.resolve(new GroupMember(this.#port(one), { ...one, ordered }, leaseMs, this.runtime));
+    return widening(join, request, this.runtime);
   };
+
+  /** A connection without a session, which listens to the topics of the team and of the member. */
+  async #openMailbox(team: string, member: string, receive: (text: string) => void): Promise<Mailbox> {
+    const topicOf = (name = 'all'): string => `${this.settings.prefix}-members/teams/${team}/${name}`;
+    const line = await this.#open({ receiveMaximum: 65_535 });
+    try {
+      await line.listen([topicOf(), topicOf(member)], receive);
+    } catch (error) {
+      await line.close();
+      throw error;
+    }
+    return { send: (to, text) => line.publish(topicOf(to), text), close: () => line.close() };
+  }
 
   readonly close = async (): Promise<void> => {
     await Promise.all([...this.#lines].map((line) => line.close()));

@@ -1,25 +1,6 @@
 // The streams and consumers of the broker on the server, and the subjects that their filters match.
 import { BrokerError } from '@quorate/outbox-and-event-sync';
-
-/** The methods of the manager of `@nats-io/jetstream` that the broker calls. */
-export interface JetStreamAdmin {
-  readonly streams: {
-    names?(subject: string): AsyncIterable<string>;
-    info(stream: string): Promise<unknown>;
-    add(config: Readonly<Record<string, unknown>> & { name: string }): Promise<unknown>;
-    update?(stream: string, config: object): Promise<unknown>;
-    getMessage(
-      stream: string,
-      query: { last_by_subj: string },
-    ): Promise<{ readonly seq: number; readonly data: Uint8Array } | null>;
-  };
-  readonly consumers: {
-    add(stream: string, config: object): Promise<unknown>;
-    update?(stream: string, consumer: string, config: object): Promise<unknown>;
-    delete?(stream: string, consumer: string): Promise<unknown>;
-    list(stream: string): AsyncIterable<{ readonly config: { readonly filter_subject?: string } }>;
-  };
-}
+import type { JetStreamAdmin } from './nats-client.js';
 
 interface StreamInfo {
   readonly config: { readonly num_replicas: number };
@@ -27,9 +8,9 @@ interface StreamInfo {
 }
 
 interface ConsumerCounts {
-  readonly name: string;
   readonly num_pending: number;
   readonly num_ack_pending: number;
+  readonly ack_floor: { readonly stream_seq: number };
 }
 
 /** The fewest replicas that outlive a server. */
@@ -38,6 +19,7 @@ const SAFE_REPLICAS = 3;
 const TOO_FEW_SERVERS: readonly unknown[] = [10_005, 10_023, 10_074];
 const STREAM_EXISTS = 10_058;
 const NO_CONSUMER = 10_014;
+const NO_STREAM = 10_059;
 const CONSUMER_EXISTS = 10_148;
 
 const codeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
@@ -89,18 +71,33 @@ export async function ensureConsumer(
   }
 }
 
-/** Counts the messages that these consumers have not acknowledged. */
-export async function lagOf(
+/** The state of a consumer; nothing if it does not exist. */
+export async function consumerCounts(
   { consumers }: JetStreamAdmin,
   stream: string,
-  names: readonly string[],
-): Promise<number> {
-  let count = 0;
-  for await (const info of consumers.list(stream)) {
-    const { name, num_pending: unread, num_ack_pending: held } = info as unknown as ConsumerCounts;
-    if (names.includes(name)) count += unread + held;
+  name: string,
+): Promise<ConsumerCounts | undefined> {
+  if (consumers.info === undefined)
+    throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot describe consumers');
+  try {
+    return (await consumers.info(stream, name)) as ConsumerCounts;
+  } catch (error) {
+    if (codeOf(error) === NO_CONSUMER || codeOf(error) === NO_STREAM) return undefined;
+    throw error;
   }
-  return count;
+}
+
+/** Reads a message of a subject: the last, or the first from a number on. */
+export async function storedMessage(
+  { streams }: JetStreamAdmin,
+  stream: string,
+  query: { readonly seq: number; readonly next_by_subj: string } | { readonly last_by_subj: string },
+): Promise<{ readonly seq: number; readonly data: Uint8Array } | null> {
+  // The client passes any query on, and its types lack `next_by_subj`.
+  return streams.getMessage(stream, query as { last_by_subj: string }).catch((error: unknown) => {
+    if (String(error).includes('no message found')) return null;
+    throw error;
+  });
 }
 
 /** Deletes a consumer if it exists. The stream then drops the messages that only it waited for. */
@@ -112,7 +109,7 @@ export async function removeConsumer(
   if (consumers.delete === undefined)
     throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete consumers');
   await consumers.delete(stream, name).catch((error: unknown) => {
-    if (codeOf(error) !== NO_CONSUMER) throw error;
+    if (codeOf(error) !== NO_CONSUMER && codeOf(error) !== NO_STREAM) throw error;
   });
 }
 

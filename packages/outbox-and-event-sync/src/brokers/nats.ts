@@ -9,9 +9,7 @@ import {
   identifierOption,
   integerOption,
   numberOption,
-  onAbort,
   optionNames,
-  sleep,
   systemRuntime,
 } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
@@ -20,62 +18,36 @@ import {
   type BrokerDriver,
   BrokerError,
   type BrokerOptions,
-  type ConsumeRequest,
+  type BrokerRecord,
   createBroker,
-  type Delivery,
   GroupMember,
-  type MemberPort,
   noSubscriber,
   publishByKey,
-  TopicLeases,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
+import {
+  ADVICE,
+  type JetStream,
+  type JetStreamAdmin,
+  type JetStreamMessage,
+  NANOSECONDS,
+} from './nats-client.js';
 import { natsLease } from './nats-lease.js';
+import { MAILBOX_STREAM, openMailbox } from './nats-mailbox.js';
+import { natsMember } from './nats-member.js';
 import {
   awaitedSubjects,
+  consumerCounts,
   ensureConsumer,
   ensureStream,
-  type JetStreamAdmin,
-  lagOf,
   removeConsumer,
+  storedMessage,
 } from './nats-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
-/** A message of `@nats-io/jetstream`. */
-export interface JetStreamMessage {
-  readonly seq: number;
-  readonly data: Uint8Array;
-  readonly info: { readonly deliverySequence: number };
-  ack(): void;
-  nak(): void;
-  working(): void;
-}
-
-export type { JetStreamAdmin };
-
-/** The methods of `jetstream(connection)` of `@nats-io/jetstream` (3) that the broker calls. */
-export interface JetStream {
-  publish(
-    subject: string,
-    payload: Uint8Array | string,
-    options?: { timeout?: number; expect?: { lastSubjectSequence: number } },
-  ): Promise<unknown>;
-  jetstreamManager(): Promise<JetStreamAdmin>;
-  readonly consumers: {
-    get(
-      stream: string,
-      consumer: string,
-    ): Promise<{
-      info(): Promise<{
-        readonly num_ack_pending: number;
-        readonly delivered: { readonly consumer_seq: number };
-      }>;
-      fetch(options: { max_messages: number; expires: number }): Promise<AsyncIterable<JetStreamMessage>>;
-    }>;
-  };
-}
+export type { JetStream, JetStreamAdmin, JetStreamMessage };
 
 /** Options of {@link natsBroker}. */
 export interface NatsBrokerOptions extends BrokerOptions {
@@ -85,7 +57,7 @@ export interface NatsBrokerOptions extends BrokerOptions {
    */
   readonly stream?: string;
   /**
-   * How long a consumer that is silent keeps its messages, in milliseconds. After a crash the others wait up to twice as long.
+   * How long a consumer that is silent keeps its messages, in milliseconds. After a crash the others wait this long.
    * @defaultValue 10_000
    */
   readonly leaseMs?: number;
@@ -98,22 +70,10 @@ export interface NatsBrokerOptions extends BrokerOptions {
 
 /** The default limit of a NATS server. */
 const MAX_BYTES = 2 ** 20;
-const NANOSECONDS = 1e6;
 /** The client drops what is published while it connects again, so an answer is awaited for half a lease, or for this long. */
 const MIN_PUBLISH_MS = 2_000;
-/** The shortest time for which the client fetches. */
-const FETCH_MS = 1_000;
-/** Small, because a fetch that comes before the redeliveries brings new messages, which then wait in memory. */
-const COLLECT_BATCH = 32;
 /** A publisher notices within this time that a topic has lost its last consumer. */
 const CONSUMERS_MS = 1_000;
-
-/** A stop waits this long for the fetch in flight, whose messages can then be given back. */
-const LAST_FETCH_MS = 300;
-const ADVICE =
-  'the client replaces a silent connection after three times its pingInterval, so set that to a few seconds';
-
-type Consumer = Awaited<ReturnType<JetStream['consumers']['get']>>;
 
 /**
  * NATS JetStream as a broker: `natsBroker(jetstream(connection))`. It needs NATS 2.9 or newer.
@@ -144,40 +104,39 @@ export function natsBroker<T extends object = Topics>(
 
   /** The lease of a group is the last message of its subject, and expires with it. */
   const leases = `${stream}-leases-${leaseMs}`;
-  let ready: Promise<JetStreamAdmin> | undefined;
+  const manager = remembered(() => client.jetstreamManager());
   let hasWarned = false;
-  const prepare = async (): Promise<JetStreamAdmin> => {
-    const admin = await client.jetstreamManager();
-    const warning = [
-      await ensureStream(admin, stream, { retention: 'interest' }, replicas),
-      await ensureStream(
-        admin,
-        leases,
-        { max_msgs_per_subject: 1, max_age: leaseMs * NANOSECONDS },
-        replicas,
-      ),
-    ].find((one) => one !== undefined);
+  const ensure = async (name: string, config: object): Promise<JetStreamAdmin> => {
+    const admin = await manager.get();
+    const warning = await ensureStream(admin, name, config, replicas);
     if (warning !== undefined && !hasWarned) report(warning, 'NATS can lose messages');
     hasWarned ||= warning !== undefined;
     return admin;
   };
-  const manager = (): Promise<JetStreamAdmin> => {
-    ready ??= prepare();
-    ready.catch(() => (ready = undefined));
-    return ready;
-  };
+  const withStream = remembered(() => ensure(stream, { retention: 'interest' }));
+  const withLeases = remembered(() =>
+    ensure(leases, { max_msgs_per_subject: 1, max_age: leaseMs * NANOSECONDS }),
+  );
 
+  const declareTopic = async (topic: string, group: string, ackWaitMs = leaseMs): Promise<void> =>
+    ensureConsumer(await withStream.get(), stream, consumerName(group, topic), {
+      description: `${group} receives ${topic}`,
+      filter_subject: subjectOf(stream, topic),
+      ack_policy: 'explicit',
+      ack_wait: ackWaitMs * NANOSECONDS,
+      max_ack_pending: -1,
+    });
   const declare: BrokerDriver['declare'] = async (topics, group) => {
-    const admin = await manager();
-    for (const topic of topics) {
-      await ensureConsumer(admin, stream, consumerName(group, topic), {
-        description: `${group} receives ${topic}`,
-        filter_subject: subjectOf(stream, topic),
-        ack_policy: 'explicit',
-        ack_wait: leaseMs * NANOSECONDS,
-        max_ack_pending: -1,
-      });
-    }
+    await withLeases.get();
+    for (const topic of topics) await declareTopic(topic, group);
+  };
+  const countsOf = async (topic: string, group: string): ReturnType<typeof consumerCounts> =>
+    consumerCounts(await manager.get(), stream, consumerName(group, topic));
+  const store = async (record: BrokerRecord): Promise<void> => {
+    // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
+    await client
+      .publish(subjectOf(stream, record.topic), toEnvelope(record), { timeout })
+      .catch(throwBrokerError);
   };
 
   /** Whether some consumer waits for a subject. JetStream confirms others too, and drops them. */
@@ -185,7 +144,7 @@ export function natsBroker<T extends object = Topics>(
   let listedAt = Number.NEGATIVE_INFINITY;
   const listConsumers = async (): Promise<void> => {
     const begun = runtime.monotonic();
-    [isAwaited, listedAt] = [await awaitedSubjects(await manager(), stream), begun];
+    [isAwaited, listedAt] = [await awaitedSubjects(await withStream.get(), stream), begun];
   };
 
   const driver: BrokerDriver = {
@@ -194,167 +153,122 @@ export function natsBroker<T extends object = Topics>(
       order: 'group',
       maxBytes: MAX_BYTES - 4_096,
       mixedTopics: true,
+      partitioned: 'optional',
       passesFailingKeys: 'buffered',
     },
     async publish(records) {
       const topics = new Set(records.map(({ topic }) => topic));
       const subjects = new Map([...topics].map((topic) => [topic, subjectOf(stream, topic)]));
-      if (
-        runtime.monotonic() - listedAt >= CONSUMERS_MS ||
-        [...subjects.values()].some((subject) => !isAwaited(subject))
-      )
-        await withDeadline(
-          runtime,
-          { timeoutMs: timeout, what: 'listing the consumers' },
-          listConsumers,
-        ).catch(throwBrokerError);
+      const list = (): Promise<void> =>
+        withDeadline(runtime, { timeoutMs: timeout, what: 'listing the consumers' }, listConsumers).catch(
+          throwBrokerError,
+        );
+      if ([...subjects.values()].some((subject) => !isAwaited(subject))) await list();
+      // A list that is merely old is renewed beside the first messages, and decides their outcome.
+      const listed = runtime.monotonic() - listedAt >= CONSUMERS_MS ? list() : undefined;
+      listed?.catch(() => undefined);
       return publishByKey(records, async (record) => {
-        const subject = subjects.get(record.topic);
-        if (subject === undefined || !isAwaited(subject)) throw noSubscriber(record.topic);
-        // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
-        await client.publish(subject, toEnvelope(record), { timeout }).catch(throwBrokerError);
+        const subject = subjects.get(record.topic) ?? '';
+        if (!isAwaited(subject)) throw noSubscriber(record.topic);
+        await Promise.all([store(record), listed]);
+        if (!isAwaited(subject)) throw noSubscriber(record.topic);
       });
     },
     declare,
     consume(request) {
-      const port = memberPort(request, manager);
+      const { topics, group, ordered, failed } = request;
+      const subjectIn = (name: string): string => subjectOf(name, group);
+      const port = natsMember(request, {
+        runtime,
+        leaseMs,
+        record: natsLease({ client, admin: withLeases.get, stream: leases, subjectIn, runtime, failed }),
+        consumer: (topic) => client.consumers.get(stream, consumerName(group, topic)),
+        setAckWait: (topic, ms) => declareTopic(topic, group, ms),
+        ping: async () => (await manager.get()).streams.info(stream),
+        declare() {
+          // The streams may be gone too.
+          withStream.forget();
+          withLeases.forget();
+          return declare(topics, group, ordered);
+        },
+      });
       return Promise.resolve(new GroupMember(port, request, leaseMs, runtime));
     },
-    lag: async (topics, group) =>
-      lagOf(
-        await manager(),
-        stream,
-        topics.map((topic) => consumerName(group, topic)),
-      ),
+    mailboxes: {
+      leaseMs,
+      async open(team, member, receive) {
+        const name = `${stream}-members`;
+        const admin = await ensure(name, MAILBOX_STREAM);
+        return openMailbox({ client, admin, stream: name, runtime, leaseMs, timeout }, team, member, receive);
+      },
+    },
+    async groups() {
+      const found: [group: string, topic: string][] = [];
+      for await (const { config } of (await withStream.get()).consumers.list(stream)) {
+        const { description = '', durable_name: name } = config as {
+          description?: string;
+          durable_name?: string;
+        };
+        // Both names may contain the word.
+        for (const { index } of description.matchAll(/(?= receives )/g)) {
+          const [group, topic] = [
+            description.slice(0, index),
+            description.slice(index + ' receives '.length),
+          ];
+          if (consumerName(group, topic) === name) found.push([group, topic]);
+        }
+      }
+      return found;
+    },
+    async lag(topics, group) {
+      const counts = await Promise.all(topics.map((topic) => countsOf(topic, group)));
+      return counts.reduce((sum, one) => sum + (one?.num_pending ?? 0) + (one?.num_ack_pending ?? 0), 0);
+    },
+    async *waiting(topic, group) {
+      const [admin, counts] = [await manager.get(), await countsOf(topic, group)];
+      if (counts === undefined) return;
+      for (let after = counts.ack_floor.stream_seq; ;) {
+        const query = { seq: after + 1, next_by_subj: subjectOf(stream, topic) };
+        const message = await storedMessage(admin, stream, query);
+        if (message === null) return;
+        const remove = async (): Promise<void> => {
+          if (admin.streams.deleteMessage === undefined)
+            throw new BrokerError('BROKER_UNSUPPORTED', 'this client of NATS cannot delete messages');
+          await admin.streams.deleteMessage(stream, message.seq, false);
+        };
+        yield { record: fromEnvelope(message.data, topic), remove };
+        after = message.seq;
+      }
+    },
+    async redrive(record, group) {
+      // A consumer that exists keeps the leaseMs of its members.
+      if ((await countsOf(record.topic, group)) === undefined) await declareTopic(record.topic, group);
+      await store(record);
+    },
     async remove(topics, group) {
-      for (const topic of topics) await removeConsumer(await manager(), stream, consumerName(group, topic));
+      for (const topic of topics)
+        await removeConsumer(await manager.get(), stream, consumerName(group, topic));
       listedAt = Number.NEGATIVE_INFINITY;
     },
     close: () => Promise.resolve(),
   };
   return createBroker<T>(driver, common);
+}
 
-  /**
-   * Fetches until `own` has every message that was delivered and never acknowledged, and returns the number of the last
-   * delivery. JetStream redelivers each when its own time is over, in any order and between newer ones, so none can be handled
-   * before all are here.
-   */
-  async function collectPending(
-    consumer: Consumer,
-    own: Map<number, JetStreamMessage>,
-    signal: AbortSignal,
-  ): Promise<number> {
-    for (let fewest = Number.POSITIVE_INFINITY, waits = 0; ;) {
-      signal.throwIfAborted();
-      const { num_ack_pending: pending, delivered } = await consumer.info();
-      const missing = pending - own.size;
-      waits = missing < fewest ? 0 : waits + 1;
-      fewest = Math.min(fewest, missing);
-      // A message that stays away for three leases was deleted from the stream.
-      if (missing <= 0 || waits > 6) return delivered.consumer_seq;
-      if (waits > 0) await sleep(runtime, leaseMs / 2, { signal });
-      const batch = { max_messages: Math.min(missing, COLLECT_BATCH), expires: FETCH_MS };
-      for await (const message of await consumer.fetch(batch)) own.set(message.seq, message);
-    }
-  }
-
-  function memberPort(request: ConsumeRequest, admin: () => Promise<JetStreamAdmin>): MemberPort {
-    const { topics, group, ordered, room, deliver } = request;
-    /** Messages that are not acknowledged, by topic and number. */
-    const held = new Map<string, Map<number, JetStreamMessage>>(topics.map((topic) => [topic, new Map()]));
-    const record = natsLease({ client, admin, stream: leases, subjectIn: (name) => subjectOf(name, group) });
-    const topicLeases = new TopicLeases(record, request, runtime);
-    let heldUnder: AbortSignal | undefined;
-    /** Held messages that the subscription has got. The others came while it took none, or wait for earlier ones. */
-    const delivered = new WeakSet<JetStreamMessage>();
-
-    const receiveTopic = async (
-      topic: string,
-      open: AbortSignal,
-      signal: AbortSignal,
-      answered?: () => void,
-    ): Promise<void> => {
-      const own = held.get(topic) ?? new Map<number, JetStreamMessage>();
-      const consumer = await client.consumers.get(stream, consumerName(group, topic));
-      const handOver = (message: JetStreamMessage): void => {
-        if (open.aborted || delivered.has(message)) return;
-        delivered.add(message);
-        deliver(deliveryOf(message, topic, own, signal));
-      };
-      let last = ordered ? await collectPending(consumer, own, open) : 0;
-      for (const message of inOrder(own)) {
-        await room();
-        handOver(message);
-      }
-      while (!open.aborted) {
-        const count = Math.ceil((await room()) / topics.length);
-        open.throwIfAborted();
-        const before = last;
-        const messages = await consumer.fetch({ max_messages: count, expires: FETCH_MS });
-        const ignore = onAbort(open, () => {
-          runtime.setTimer(LAST_FETCH_MS, () => (messages as { stop?(): void }).stop?.());
-        });
-        for await (const message of messages) {
-          const { deliverySequence } = message.info;
-          if (ordered && deliverySequence !== last + 1) throw new Error('deliveries were lost on their way');
-          last = deliverySequence;
-          own.set(message.seq, message);
-          handOver(message);
-        }
-        ignore();
-        // Fails if somebody has deleted the consumer, which a fetch does not tell.
-        if (last === before) await consumer.info();
-        answered?.();
-      }
-    };
-
-    return {
-      advice: ADVICE,
-      lease: topicLeases.lease,
-      async receive(open, signal, answered) {
-        // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
-        if (heldUnder !== signal) for (const own of held.values()) own.clear();
-        heldUnder = signal;
-        const ended = new AbortController();
-        const any = AbortSignal.any([open, ended.signal]);
-        const readers = new Map<string, Promise<void>>();
-        // The first failure ends the other topics.
-        const fail = (error: unknown): void => {
-          ended.abort(error);
-        };
-        const begin = (): void => {
-          for (const topic of ordered ? topicLeases.held : topics)
-            if (!readers.has(topic))
-              readers.set(topic, receiveTopic(topic, any, signal, answered).catch(fail));
-        };
-        // Another member may have some of the topics, until it leaves.
-        begin();
-        while (readers.size < topics.length && !any.aborted) {
-          await sleep(runtime, FETCH_MS / 4, { signal: any }).catch(() => undefined);
-          begin();
-        }
-        await Promise.all(readers.values());
-        ended.signal.throwIfAborted();
-      },
-      async keep() {
-        for (const own of held.values()) for (const message of own.values()) message.working();
-        // Those have no answer. The answer to a later request shows that they have arrived.
-        if (!ordered) await (await admin()).streams.info(stream);
-      },
-      release() {
-        for (const own of held.values()) {
-          for (const message of inOrder(own)) message.nak();
-          own.clear();
-        }
-        return Promise.resolve();
-      },
-      declare() {
-        // The streams may be gone too.
-        ready = undefined;
-        return declare(topics, group, ordered);
-      },
-    };
-  }
+/** Keeps the result of `make` until it is forgotten. A failure is not kept. */
+function remembered<T>(make: () => Promise<T>): {
+  readonly get: () => Promise<T>;
+  readonly forget: () => void;
+} {
+  let made: Promise<T> | undefined;
+  const forget = (): void => {
+    made = undefined;
+  };
+  const get = (): Promise<T> => {
+    if (made === undefined) (made = make()).catch(forget);
+    return made;
+  };
+  return { get, forget };
 }
 
 /** Tells a refusal, such as that of a full stream or of a message over `max_payload`, from a missing answer. */
@@ -362,28 +276,6 @@ function throwBrokerError(cause: unknown): never {
   if (cause instanceof Error && ['JetStreamApiError', 'InvalidArgumentError'].includes(cause.name))
     throw new BrokerError('BROKER_REFUSED', `NATS did not take the message: ${cause.message}`, { cause });
   throw unavailable(`NATS did not confirm the message (${ADVICE})`, cause);
-}
-
-function inOrder(messages: ReadonlyMap<number, JetStreamMessage>): JetStreamMessage[] {
-  return [...messages.values()].sort((a, b) => a.seq - b.seq);
-}
-
-function deliveryOf(
-  message: JetStreamMessage,
-  topic: string,
-  held: Map<number, JetStreamMessage>,
-  signal: AbortSignal,
-): Delivery {
-  return {
-    record: fromEnvelope(message.data, topic),
-    signal,
-    acknowledge() {
-      // An answer after the time would settle the message for its next holder.
-      if (signal.aborted) return;
-      message.ack();
-      held.delete(message.seq);
-    },
-  };
 }
 
 /** A subject has no spaces or wildcards, and no empty parts. */

@@ -146,6 +146,10 @@ export function postgresBroker<T extends object = Topics>(
         await (listening ??= listener.listen(channelOf(db, 'quorate_queue'), wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
+    async groups() {
+      const { rows } = await db.query<{ name: string; topic: string }>('select name, topic from queue_group');
+      return rows.map(({ name, topic }) => [name, topic]);
+    },
     async lag(topics, group) {
       const { rows } = await db.query<{ count: string }>(
         'select count(*)::text as count from queue_message where group_name = $1 and topic = any ($2::text[])',

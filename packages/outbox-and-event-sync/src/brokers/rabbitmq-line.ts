@@ -1,4 +1,4 @@
-import { abortable, DeadlineError, onAbort } from '@quorate/runtime';
+import { abortable, DeadlineError, describeError, onAbort } from '@quorate/runtime';
 import type { Deadlines } from '@quorate/runtime/internal';
 import { BrokerError } from '@quorate/outbox-and-event-sync';
 import { unavailable } from './unavailable.js';
@@ -20,10 +20,13 @@ export interface AmqpBrokerChannel {
   assertQueue(name: string, options: object): Promise<unknown>;
   bindQueue(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
   bindExchange(destination: string, source: string, key: string): Promise<unknown>;
+  unbindQueue?(queue: string, exchange: string, key: string, args?: object): Promise<unknown>;
+  checkQueue?(name: string): Promise<{ readonly messageCount: number; readonly consumerCount: number }>;
   prefetch(count: number): Promise<unknown>;
   consume(
     queue: string,
     receive: (message: AmqpMessage | null) => void,
+    options?: object,
   ): Promise<{ readonly consumerTag: string }>;
   cancel(consumerTag: string): Promise<unknown>;
   ack(message: AmqpMessage): void;
@@ -59,6 +62,9 @@ export interface Line {
   readonly close: () => Promise<void>;
 }
 
+/** A reply code of AMQP. */
+const ACCESS_REFUSED = 403;
+
 /** Opens a connection with a channel. */
 export async function openLine(
   connect: () => Promise<AmqpBrokerConnection>,
@@ -90,6 +96,8 @@ export async function openLine(
   let disconnected: Promise<void> | undefined;
   const open = async (): Promise<AmqpConfirmChannel> => {
     const connection = await connect();
+    // Most frames are small and awaited, so Nagle's algorithm would only delay them.
+    socketOf(connection)?.setNoDelay?.();
     connection.on('error', () => undefined); // `close` follows
     connection.on('close', end);
     connection.on('blocked', () => (isBlocked = true));
@@ -123,7 +131,28 @@ export async function openLine(
 
 /** amqplib has no public way to drop a connection. An error of its socket fails its calls and stops its heartbeats. */
 function destroySocket(model: object): void {
-  const { stream } =
-    (model as { connection?: { stream?: { destroy(error: Error): void } } }).connection ?? {};
-  stream?.destroy(new Error('RabbitMQ does not answer'));
+  socketOf(model)?.destroy(new Error('RabbitMQ does not answer'));
+}
+
+interface Socket {
+  destroy(error: Error): void;
+  setNoDelay?(): unknown;
+}
+
+function socketOf(model: object): Socket | undefined {
+  return (model as { connection?: { stream?: Socket } }).connection?.stream;
+}
+
+/** The reply code of AMQP in an error of the client. */
+export const replyCodeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
+
+/** Tells a permission that is missing from a request whose outcome is unknown. */
+export function failureOf(cause: unknown, what = 'RabbitMQ cannot be used'): BrokerError {
+  if (replyCodeOf(cause) !== ACCESS_REFUSED) return unavailable(what, cause);
+  return new BrokerError(
+    'BROKER_REFUSED',
+    'RabbitMQ denies access; the user needs the permissions configure, write and read on the exchange and on the queues of ' +
+      `the group and of its dead letters: ${describeError(cause)}`,
+    { cause },
+  );
 }

@@ -4,19 +4,17 @@
  * @packageDocumentation
  */
 import {
-  abortable,
   choiceOption,
   deferred,
   describeError,
-  type Health,
   identifierOption,
-  linkSignals,
+  numberOption,
   optionNames,
+  randomId,
   type Runtime,
-  sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import { Deadlines, type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
+import { Deadlines } from '@quorate/runtime/internal';
 import {
   type Broker,
   type BrokerDriver,
@@ -25,22 +23,28 @@ import {
   type BrokerRecord,
   type ConsumeRequest,
   createBroker,
-  type DriverConsumer,
+  type Mailbox,
+  type Mailboxes,
   publishByKey,
   type Topics,
+  type WaitingRecord,
 } from '@quorate/outbox-and-event-sync';
-import { stringsOf } from './headers.js';
+import { matchesBinding } from './rabbitmq-binding.js';
+import { RabbitmqConsumer } from './rabbitmq-consumer.js';
 import {
   type AmqpBrokerChannel,
   type AmqpBrokerConnection,
   type AmqpConfirmChannel,
   type AmqpMessage,
+  failureOf,
   type Line,
   openLine,
+  replyCodeOf,
 } from './rabbitmq-line.js';
-import { matchesBinding } from './rabbitmq-binding.js';
+import { Queues } from './rabbitmq-queues.js';
+import { propertiesOf } from './rabbitmq-records.js';
 import { timeoutOption } from './timeout.js';
-import { unavailable } from './unavailable.js';
+import { widening } from './window.js';
 
 export type { AmqpBrokerChannel, AmqpBrokerConnection, AmqpConfirmChannel, AmqpMessage };
 
@@ -72,6 +76,11 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    * @defaultValue 'fail'
    */
   readonly withoutSubscriber?: 'fail' | 'drop';
+  /**
+   * How long a member of a `partitioned` group that is silent keeps its keys, in milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly leaseMs?: number;
 }
 
 /** The default limit of RabbitMQ 4. */
@@ -81,23 +90,7 @@ const MAX_BYTES = 2 ** 24;
  * there is one that is never reached.
  */
 const NO_DELIVERY_LIMIT = 2 ** 31 - 1;
-const KEY_HEADER = 'quorate-key';
-/** In milliseconds; AMQP's own timestamp has seconds. */
-const CREATED_HEADER = 'quorate-created-at';
-/** Goes before the names of users' headers that mean something to RabbitMQ or to us. */
-const ESCAPE = 'quorate-header-';
-/** RabbitMQ routes by `CC` and `BCC`, and ends the channel if one is a string. Quorum queues write their counts. */
-const RESERVED = new Set([
-  'CC',
-  'BCC',
-  'x-delivery-count',
-  'x-acquired-count',
-  'topic',
-  KEY_HEADER,
-  CREATED_HEADER,
-]);
-/** Reply codes of AMQP. */
-const ACCESS_REFUSED = 403;
+/** A reply code of AMQP. */
 const PRECONDITION_FAILED = 406;
 
 /**
@@ -112,13 +105,15 @@ export function rabbitmqBroker<T extends object = Topics>(
   connect: () => Promise<AmqpBrokerConnection>,
   options: RabbitmqBrokerOptions = {},
 ): Broker<T> {
-  const { exchange, exchangeType, queueType, queueArguments, withoutSubscriber, ...common } = options;
+  const { exchange, exchangeType, queueType, queueArguments, withoutSubscriber, leaseMs, ...common } =
+    options;
   optionNames('options', options, {
     exchange: true,
     exchangeType: true,
     queueType: true,
     queueArguments: true,
     withoutSubscriber: true,
+    leaseMs: true,
     timeoutMs: true,
     runtime: true,
     onError: true,
@@ -135,6 +130,7 @@ export function rabbitmqBroker<T extends object = Topics>(
     queueType: choiceOption('queueType', queueType ?? 'quorum', ['quorum', 'classic']),
     queueArguments: queueArguments ?? {},
     withoutSubscriber: choiceOption('withoutSubscriber', withoutSubscriber ?? 'fail', ['fail', 'drop']),
+    leaseMs: numberOption('leaseMs', leaseMs ?? 10_000, { min: 1_000, max: 3_600_000 }),
     timeoutMs: timeoutOption(common),
   });
   return createBroker<T>(driver, common);
@@ -148,14 +144,18 @@ class RabbitmqDriver implements BrokerDriver {
     order: 'group',
     maxBytes: MAX_BYTES,
     mixedTopics: false,
-    passesFailingKeys: 'window',
+    partitioned: 'optional',
+    passesFailingKeys: 'buffered',
   } as const;
+  readonly mailboxes: Mailboxes;
+  readonly waitingEnds = true;
   readonly covers = (pattern: string, topic: string): boolean =>
     this.layout.exchangeType === 'topic' && matchesBinding(pattern, topic);
   /** Messages that no queue wants, once for each copy. RabbitMQ returns a message just before it confirms it. */
   readonly #returned: AmqpMessage[] = [];
   readonly #underWay = new Set<Promise<unknown>>();
   readonly #deadlines: Deadlines;
+  readonly #queues: Queues;
   #publisher: Promise<Line> | undefined;
 
   constructor(
@@ -164,6 +164,11 @@ class RabbitmqDriver implements BrokerDriver {
     readonly layout: Layout,
   ) {
     this.#deadlines = new Deadlines(runtime);
+    this.#queues = new Queues(() => openLine(connect, this.#deadlines, layout.timeoutMs), runtime);
+    this.mailboxes = {
+      leaseMs: layout.leaseMs,
+      open: (team, member, receive) => this.#openMailbox(team, member, receive),
+    };
   }
 
   readonly publish: BrokerDriver['publish'] = (records) => {
@@ -175,18 +180,19 @@ class RabbitmqDriver implements BrokerDriver {
   };
 
   /** Whether a copy of the record came back. Each return counts once. */
-  #takeReturn({ id, topic }: BrokerRecord): boolean {
+  #takeReturn(id: string, routingKey: string): boolean {
     const index = this.#returned.findIndex(
-      ({ fields, properties }) => properties.messageId === id && fields.routingKey === topic,
+      ({ fields, properties }) => properties.messageId === id && fields.routingKey === routingKey,
     );
     if (index !== -1) this.#returned.splice(index, 1);
     return index !== -1;
   }
 
-  /** Resolves when a queue has the record. */
-  #send({ channel, lost }: Line, record: BrokerRecord): Promise<void> {
+  /** Resolves when a queue has the record. With `queue` it goes to that one alone. */
+  #send({ channel, lost }: Line, record: BrokerRecord, queue?: string): Promise<void> {
     const confirmed = deferred();
-    const { exchange, withoutSubscriber } = this.layout;
+    const { withoutSubscriber } = this.layout;
+    const [exchange, routingKey] = queue === undefined ? [this.layout.exchange, record.topic] : ['', queue];
     const fail = (cause: unknown): void => {
       // The client tells each publish only that the channel has closed, and the channel's listeners why.
       const reason = lost.aborted ? ((lost.reason as Error).cause ?? cause) : cause;
@@ -200,24 +206,12 @@ class RabbitmqDriver implements BrokerDriver {
       );
     };
     const options = {
-      messageId: record.id,
-      type: record.topic,
-      timestamp: Math.floor(record.createdAt / 1_000),
-      contentType: 'application/json',
-      persistent: true,
-      mandatory: withoutSubscriber === 'fail',
-      headers: {
-        ...renamed(record.headers, (name) =>
-          RESERVED.has(name) || name.startsWith(ESCAPE) ? ESCAPE + name : name,
-        ),
-        topic: record.topic,
-        [KEY_HEADER]: record.key,
-        [CREATED_HEADER]: record.createdAt,
-      },
+      ...propertiesOf(record),
+      mandatory: queue !== undefined || withoutSubscriber === 'fail',
     };
     try {
-      channel.publish(exchange, record.topic, Buffer.from(record.payload), options, (error) => {
-        const returned = this.#takeReturn(record);
+      channel.publish(exchange, routingKey, Buffer.from(record.payload), options, (error) => {
+        const returned = this.#takeReturn(record.id, routingKey);
         if (error !== null && error !== undefined) fail(error);
         else if (returned)
           confirmed.reject(
@@ -251,7 +245,7 @@ class RabbitmqDriver implements BrokerDriver {
     group: string,
     ordered: boolean,
   ): Promise<void> {
-    const { exchange, exchangeType, queueType, queueArguments } = this.layout;
+    const { exchange, queueType, queueArguments } = this.layout;
     const isLimited = 'x-max-length' in queueArguments || 'x-max-length-bytes' in queueArguments;
     try {
       await channel.assertQueue(group, {
@@ -278,20 +272,26 @@ class RabbitmqDriver implements BrokerDriver {
         { cause },
       );
     }
-    // A fanout would bring every topic to every group, also a dead letter back to the group that gave it up.
-    const source = exchangeType === 'fanout' ? `${exchange}.topics` : exchange;
+    const source = this.#source();
     try {
       if (source !== exchange) {
         await channel.assertExchange(source, 'direct', { durable: true, internal: true });
         await channel.bindExchange(source, exchange, '');
       }
-      for (const topic of topics) {
-        const matching = exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
-        await channel.bindQueue(group, source, topic, matching);
-      }
+      for (const topic of topics) await channel.bindQueue(group, source, topic, this.#matching(topic));
     } catch (cause) {
       throw failureOf(cause);
     }
+  }
+
+  /** The exchange of the groups. A fanout would bring them every topic, also a dead letter back to the group that gave it up. */
+  #source(): string {
+    const { exchange, exchangeType } = this.layout;
+    return exchangeType === 'fanout' ? `${exchange}.topics` : exchange;
+  }
+
+  #matching(topic: string): object {
+    return this.layout.exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
   }
 
   readonly consume: BrokerDriver['consume'] = async (request) => {
@@ -307,10 +307,79 @@ class RabbitmqDriver implements BrokerDriver {
       }
       return line;
     };
-    const consumer = new RabbitmqConsumer(open, request, this.runtime, this.layout.timeoutMs);
-    await consumer.start();
-    return consumer;
+    const join = async (one: ConsumeRequest): Promise<RabbitmqConsumer> => {
+      const consumer = new RabbitmqConsumer(open, one, this.runtime, this.layout.timeoutMs);
+      await consumer.start();
+      return consumer;
+    };
+    return await widening(join, request, this.runtime);
   };
+
+  /** A queue that ends with its connection, on the exchange `<exchange>.members`. */
+  async #openMailbox(team: string, member: string, receive: (text: string) => void): Promise<Mailbox> {
+    const exchange = `${this.layout.exchange}.members`;
+    const keyOf = (name = 'all'): string => `${team}.${name}`;
+    // The server may still have the queue of a connection that has fallen silent.
+    const queue = `${exchange}.${randomId(this.runtime)}`;
+    const { channel, answer, close } = await openLine(this.connect, this.#deadlines, this.layout.timeoutMs);
+    try {
+      await answer(channel.assertExchange(exchange, 'direct', { durable: true }));
+      await answer(
+        channel.assertQueue(queue, {
+          durable: false,
+          exclusive: true,
+          arguments: { 'x-queue-type': 'classic' },
+        }),
+      );
+      for (const key of [keyOf(), keyOf(member)]) await answer(channel.bindQueue(queue, exchange, key));
+      const take = (message: AmqpMessage | null): void => {
+        if (message !== null) receive(message.content.toString());
+      };
+      await answer(channel.consume(queue, take, { noAck: true }));
+    } catch (error) {
+      await close();
+      throw failureOf(error);
+    }
+    const send = (to: string | undefined, text: string): Promise<void> =>
+      new Promise((resolve, reject) => {
+        channel.publish(exchange, keyOf(to), Buffer.from(text), {}, (error) => {
+          if (error === null || error === undefined) resolve();
+          else reject(failureOf(error));
+        });
+      });
+    return { send: (to, text) => answer(send(to, text)), close };
+  }
+
+  readonly lag: NonNullable<BrokerDriver['lag']> = (_topics, group) => this.#queues.ready(group);
+
+  async *waiting(topic: string, group: string): AsyncGenerator<WaitingRecord> {
+    this.#checkBrowsable();
+    for await (const one of this.#queues.browse(group)) if (one.record.topic === topic) yield one;
+  }
+
+  readonly redrive = async (record: BrokerRecord, group: string): Promise<void> => {
+    const line = await this.#publishing();
+    await line.answer(this.#send(line, record, group));
+  };
+
+  /** Leaves the queue: AMQP does not tell whether it has other bindings. */
+  async remove(topics: readonly string[], group: string): Promise<void> {
+    this.#checkBrowsable();
+    await this.#queues.unbind(
+      group,
+      topics.map((topic) => [this.#source(), topic, this.#matching(topic)]),
+    );
+    for await (const { record, remove } of this.#queues.browse(group))
+      if (topics.some((topic) => topic === record.topic || this.covers(topic, record.topic))) await remove();
+  }
+
+  #checkBrowsable(): void {
+    if ('x-delivery-limit' in this.layout.queueArguments)
+      throw new BrokerError(
+        'BROKER_UNSUPPORTED',
+        'RabbitMQ counts each look at a message against x-delivery-limit, and then drops it; subscribe to the queue instead',
+      );
+  }
 
   readonly close = async (): Promise<void> => {
     // A channel that closes stores its last messages without confirming them.
@@ -347,122 +416,4 @@ class RabbitmqDriver implements BrokerDriver {
       throw failureOf(error);
     }
   }
-}
-
-class RabbitmqConsumer implements DriverConsumer {
-  readonly #loop: Loop;
-  readonly #started = deferred();
-  #hasStarted = false;
-  #line: Line | undefined;
-  #tag = '';
-
-  constructor(
-    readonly open: () => Promise<Line>,
-    readonly request: ConsumeRequest,
-    readonly runtime: Runtime,
-    readonly timeoutMs: number,
-  ) {
-    this.#loop = startLoop({
-      runtime,
-      what: 'receiving',
-      // Each request has its own deadline, and several come before the first delivery.
-      turnTimeoutMs: 6 * timeoutMs,
-      backoff: { maxMs: 5_000 },
-      turn: (turn) => this.#receive(turn),
-      report: (error) => {
-        if (this.#hasStarted) request.failed(error);
-        else this.#started.reject(error);
-      },
-    });
-  }
-
-  /** Resolves once it receives, and rejects when the first attempt fails. */
-  async start(): Promise<void> {
-    await this.#started.promise.catch(async (error: unknown) => {
-      await this.close();
-      throw error;
-    });
-  }
-
-  /** Receives on one line, until it is lost or falls silent. A stop leaves it open for the last acknowledgements. */
-  async #receive({ stopping, progress }: Turn): Promise<number> {
-    await this.#line?.close();
-    const line = (this.#line = await this.open());
-    const { channel, lost, answer } = line;
-    const { maxInFlight, group, deliver } = this.request;
-    const receive = (message: AmqpMessage | null): void => {
-      // The server has cancelled the consumer, as when somebody deletes the queue.
-      if (message === null) void line.close();
-      else if (!stopping.aborted) {
-        const acknowledge = (): void => {
-          channel.ack(message);
-        };
-        deliver({ record: toRecord(message), signal: lost, acknowledge });
-      }
-    };
-    await answer(channel.prefetch(maxInFlight));
-    const consuming = channel.consume(group, receive).catch((cause: unknown) => {
-      throw failureOf(cause);
-    });
-    this.#tag = (await answer(consuming)).consumerTag;
-    this.#hasStarted = true;
-    this.#started.resolve();
-    using open = linkSignals(stopping, lost);
-    for (;;) {
-      progress();
-      await sleep(this.runtime, this.timeoutMs / 3, { signal: open.signal });
-      // A ping: the client's own heartbeats notice silence only after two minutes by default.
-      await abortable(answer(channel.prefetch(maxInFlight)), open.signal);
-    }
-  }
-
-  readonly health = (): Health => this.#loop.health();
-
-  readonly stop = async (): Promise<void> => {
-    await this.#loop.stop(Infinity);
-    // A cancel would activate a standby, which would get later messages while this member still holds earlier ones.
-    if (this.request.ordered) return;
-    if (this.#line?.lost.aborted === false) await this.#line.answer(this.#line.channel.cancel(this.#tag));
-  };
-
-  readonly close = async (): Promise<void> => {
-    await this.#loop.stop(Infinity);
-    await this.#line?.close();
-  };
-}
-
-const replyCodeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
-
-/** Tells a permission that is missing from a request whose outcome is unknown. */
-function failureOf(cause: unknown, what = 'RabbitMQ cannot be used'): BrokerError {
-  if (replyCodeOf(cause) !== ACCESS_REFUSED) return unavailable(what, cause);
-  return new BrokerError(
-    'BROKER_REFUSED',
-    'RabbitMQ denies access; the user needs the permissions configure, write and read on the exchange and on the queues of ' +
-      `the group and of its dead letters: ${describeError(cause)}`,
-    { cause },
-  );
-}
-
-function renamed(
-  headers: BrokerRecord['headers'],
-  rename: (name: string) => string,
-): BrokerRecord['headers'] {
-  return Object.fromEntries(Object.entries(headers).map(([name, value]) => [rename(name), value]));
-}
-
-/** A message as the broker contract has it, whoever has published it. */
-function toRecord({ content, fields, properties }: AmqpMessage): BrokerRecord {
-  const { topic, [KEY_HEADER]: key, [CREATED_HEADER]: createdAt, ...headers } = properties.headers ?? {};
-  const id = typeof properties.messageId === 'string' ? properties.messageId : '';
-  return {
-    id,
-    topic: typeof topic === 'string' ? topic : fields.routingKey,
-    key: typeof key === 'string' ? key : id,
-    payload: content.toString(),
-    headers: renamed(stringsOf(headers), (name) =>
-      name.startsWith(ESCAPE) ? name.slice(ESCAPE.length) : name,
-    ),
-    createdAt: typeof createdAt === 'number' ? createdAt : 1_000 * Number(properties.timestamp ?? 0),
-  };
 }

@@ -7,3 +7,11 @@ export function sizeOf({ payload, headers }: BrokerRecord): number {
     bytes += Buffer.byteLength(name) + Buffer.byteLength(value);
   return bytes;
 }
+
+/** The rough overhead of a waiting message: its promises and the client's objects. */
+const OVERHEAD_BYTES = 2_048;
+
+/** The memory that a waiting message takes, which `maxBlockedBytes` limits. */
+export function memoryOf(record: BrokerRecord): number {
+  return sizeOf(record) + OVERHEAD_BYTES;
+}

@@ -225,10 +225,15 @@ export class RedisMember implements MemberPort {
 
   readonly #acknowledge = coalesce<{ readonly stream: string; readonly id: string }, undefined>(
     async (entries) => {
-      for (const stream of new Set(entries.map((entry) => entry.stream))) {
-        const ids = entries.filter((entry) => entry.stream === stream).map(({ id }) => id);
-        await this.#group.control.command(['xack', stream, this.#group.group, ...ids]);
-      }
+      const { control, group } = this.#group;
+      const acknowledge = (stream: string): Promise<unknown> =>
+        control.command([
+          'xack',
+          stream,
+          group,
+          ...entries.filter((one) => one.stream === stream).map(({ id }) => id),
+        ]);
+      await Promise.all([...new Set(entries.map(({ stream }) => stream))].map(acknowledge));
       return [];
     },
     { maxItems: 1_000 },
@@ -239,9 +244,7 @@ export class RedisMember implements MemberPort {
     const { control, group, ordered, leaseMs, failed } = this.#group;
     for (const [stream, ids] of this.#held) {
       if (!ordered) await this.#setIdle(stream, this.#name, [...ids], 0, signal);
-      trim(control, stream)
-        .then(() => forgetConsumers(control, stream, group, leaseMs))
-        .catch(failed);
+      Promise.all([trim(control, stream), forgetConsumers(control, stream, group, leaseMs)]).catch(failed);
     }
   };
 

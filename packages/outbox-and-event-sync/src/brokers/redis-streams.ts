@@ -20,6 +20,22 @@ for _, fields in ipairs(redis.call('xinfo', 'CONSUMERS', KEYS[1], ARGV[1])) do
 end
 return 0`);
 
+/** Trims a stream to the oldest entry that a group needs. Ids have two numbers of 64 bits, so they are compared as padded text. */
+const TRIM = redisScript(`
+if redis.call('exists', KEYS[1]) == 0 then return 0 end
+local function padded(id)
+  return (string.gsub(id, '%d+', function(digits) return string.rep('0', 20 - #digits) .. digits end))
+end
+local oldest
+for _, fields in ipairs(redis.call('xinfo', 'GROUPS', KEYS[1])) do
+  local one = {}
+  for at = 1, #fields, 2 do one[fields[at]] = fields[at + 1] end
+  local needed = redis.call('xpending', KEYS[1], one.name)[2] or one['last-delivered-id']
+  if not oldest or padded(needed) < padded(oldest) then oldest = needed end
+end
+if oldest then redis.call('xtrim', KEYS[1], 'MINID', oldest) end
+return 0`);
+
 /** Destroys a group, and the stream with its last one. */
 const DESTROY_GROUP = redisScript(`
 if redis.call('exists', KEYS[1]) == 0 or redis.call('xgroup', 'DESTROY', KEYS[1], ARGV[1]) == 0 then return 0 end
@@ -45,12 +61,7 @@ export async function destroyGroup(redis: RedisConnection, stream: string, group
 
 /** Removes the entries that every group is done with. */
 export async function trim(redis: RedisConnection, stream: string): Promise<void> {
-  let oldest: string | undefined;
-  for (const [name, delivered] of await groupsOf(redis, stream)) {
-    const [, pending] = (await redis.command(['xpending', stream, name])) as [number, string | null];
-    oldest = lowerOf(pending ?? delivered, oldest);
-  }
-  if (oldest !== undefined) await redis.command(['xtrim', stream, 'MINID', oldest]);
+  await redis.run(TRIM, [stream], []);
 }
 
 /** The entries that a group has not acknowledged: those that are pending, then those that it has not read. */

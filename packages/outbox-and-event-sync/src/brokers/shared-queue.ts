@@ -101,6 +101,7 @@ export class SharedQueueConsumer implements DriverConsumer {
     const ids = this.#foreign.get(topic) ?? [];
     this.#foreign.set(topic, ids);
     ids.push(id);
+    delivery.released?.();
   };
 
   #tracked(delivery: Delivery): Delivery {

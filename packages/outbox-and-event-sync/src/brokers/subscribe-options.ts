@@ -62,8 +62,8 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   readonly deadLetter?: string;
   /**
    * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt,
-   * besides those that fit `maxBlockedBytes`.
-   * @defaultValue 16 times `concurrency`
+   * besides those that fit `maxBlockedBytes`. With `partitioned` on NATS, RabbitMQ and MQTT it is the limit of the whole group.
+   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group
    */
   readonly maxInFlight?: number;
   /**
@@ -93,12 +93,14 @@ export interface SubscribeSettings {
 }
 
 const BLOCKED_BYTES = 2 ** 26;
+const MAX_IN_FLIGHT = 65_535;
 
 /** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
 export function subscribeSettings<T extends object>(
   group: string,
   handler: ConsumerHandler<T>,
   options: SubscribeOptions<T>,
+  hasMailboxes: boolean,
 ): SubscribeSettings {
   optionNames('options', options, {
     concurrency: true,
@@ -122,16 +124,14 @@ export function subscribeSettings<T extends object>(
       "left out with orderBy: 'none', where all members work anyway",
     );
   const attempts = options.retry?.attempts ?? 10;
+  const window = Math.min(MAX_IN_FLIGHT, (partitioned && hasMailboxes ? 64 : 16) * concurrency);
   return {
     group,
     handler: functionOption('handler', handler),
     concurrency,
     ordered,
     partitioned,
-    maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? 16 * concurrency, {
-      min: 1,
-      max: 65_535,
-    }),
+    maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? window, { min: 1, max: MAX_IN_FLIGHT }),
     maxBlockedBytes: integerOption('maxBlockedBytes', options.maxBlockedBytes ?? BLOCKED_BYTES, { min: 0 }),
     attempts:
       attempts === Number.POSITIVE_INFINITY

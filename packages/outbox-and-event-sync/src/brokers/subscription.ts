@@ -1,7 +1,6 @@
 import {
   abortable,
   deadline,
-  type Deferred,
   deferred,
   describeError,
   errorReporter,
@@ -30,6 +29,7 @@ import { processSpan } from '../spans.js';
 import type { BrokerDriver, BrokerRecord, ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
 import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterPublisher } from './dead-letter.js';
+import { DispatchingMember } from './dispatch/member.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 import { forGroup } from './group-admin.js';
 import { HeldMessages } from './held-messages.js';
@@ -74,8 +74,6 @@ export class GroupSubscription implements Subscription {
   readonly #closing = new AbortController();
   /** Aborts when handlers have to end. */
   readonly #ending = new AbortController();
-  /** Shared by all who wait for room: a driver may ask once for each topic. */
-  #roomChanged: Deferred<void> | undefined;
   #consumer: DriverConsumer | undefined;
   #closed: Promise<void> | undefined;
 
@@ -111,14 +109,15 @@ export class GroupSubscription implements Subscription {
   }
 
   async start(): Promise<void> {
-    const { group, ordered, partitioned, maxInFlight, attempts, growth } = this.#settings;
+    const { group, ordered, partitioned, maxInFlight, maxBlockedBytes, attempts, growth } = this.#settings;
     const request: ConsumeRequest = {
       topics: this.#topics,
       group,
       ordered,
       partitioned,
       maxInFlight,
-      room: () => this.#room(),
+      maxBlockedBytes,
+      room: () => this.#held.whenRoom(this.#closing.signal),
       blockedKeys: () => this.#held.blockedKeys(),
       onUnblocked: (wake) => {
         this.#held.onUnblocked = wake;
@@ -133,15 +132,16 @@ export class GroupSubscription implements Subscription {
         );
       },
     };
-    const refuse = this.#accept.bind(this);
-    this.#consumer = await (this.#driver.capabilities.mixedTopics === false
-      ? new SharedQueueConsumer(this.#driver, request, {
-          runtime: this.#runtime,
-          attempts,
-          growth,
-          refuse,
-        }).start()
-      : this.#driver.consume(request));
+    const [driver, runtime, refuse] = [this.#driver, this.#runtime, this.#accept.bind(this)];
+    const { mailboxes, capabilities } = driver;
+    const consume = (one: ConsumeRequest): Promise<DriverConsumer> =>
+      capabilities.mixedTopics === false
+        ? new SharedQueueConsumer(driver, one, { runtime, attempts, growth, refuse }).start()
+        : driver.consume(one);
+    const dispatch = { runtime, consume, maxBytes: capabilities.maxBytes, drained: this.#ending.signal };
+    this.#consumer = await (partitioned && mailboxes !== undefined
+      ? new DispatchingMember(request, { ...dispatch, mailboxes }).start()
+      : consume(request));
   }
 
   close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
@@ -156,7 +156,7 @@ export class GroupSubscription implements Subscription {
 
   async #close(drainMs: number): Promise<void> {
     this.#closing.abort(new BrokerError('BROKER_CLOSED', 'the subscription closes'));
-    this.#roomChanged?.resolve();
+    this.#held.wake();
     // They see that it is too late to begin, and give their messages back.
     for (const go of [...this.#waiting.values()].flat()) go();
     this.#waiting.clear();
@@ -184,19 +184,6 @@ export class GroupSubscription implements Subscription {
     }
   }
 
-  async #room(): Promise<number> {
-    while (this.#held.room <= 0 && !this.#closing.signal.aborted) {
-      this.#roomChanged ??= deferred();
-      await this.#roomChanged.promise;
-    }
-    return Math.max(1, this.#held.room);
-  }
-
-  #tellOfRoom(): void {
-    this.#roomChanged?.resolve();
-    this.#roomChanged = undefined;
-  }
-
   /** Lets a message begin when its predecessor of the same key has ended. With a `refusal` no handler sees it. */
   #accept(delivery: Delivery, refusal?: UnusableMessageError): void {
     const { key } = delivery.record;
@@ -206,7 +193,7 @@ export class GroupSubscription implements Subscription {
       if (this.#tails.get(key) === end) this.#tails.delete(key);
       this.#underWay.delete(end);
       forget();
-      this.#tellOfRoom();
+      delivery.released?.();
     });
     this.#underWay.add(end);
     if (this.#settings.ordered) this.#tails.set(key, end);
@@ -226,7 +213,7 @@ export class GroupSubscription implements Subscription {
       await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
-      if (!delivery.signal.aborted && !this.#closing.signal.aborted)
+      if (![delivery.signal, delivery.recalled, this.#closing.signal].some((one) => one?.aborted === true))
         this.#report(error, `acknowledging message ${describeValue(delivery.record.id)} failed`);
     }
   }
@@ -247,34 +234,47 @@ export class GroupSubscription implements Subscription {
   /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
   async #handle(delivery: Delivery, refusal: UnusableMessageError | undefined): Promise<void> {
     const { attempts, growth } = this.#settings;
-    for (let attempt = this.#failed.of(delivery.record) + 1; ; attempt++) {
+    const { record, signal, recalled } = delivery;
+    const before = this.#failed.of(record);
+    if (before !== undefined) await this.#waitUntil(before.dueAtMs, delivery);
+    for (let attempt = (before?.attempts ?? 0) + 1; ; attempt++) {
       const failure = refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
       if (failure === undefined) return;
-      using open = linkSignals(delivery.signal, this.#closing.signal);
+      using open = linkSignals(signal, recalled, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
-      this.#failed.remember(delivery.record, attempt);
-      if (this.#settings.ordered) this.#held.block(delivery.record.key);
-      this.#tellOfRoom();
-      if (attempt >= attempts || error instanceof UnusableMessageError) {
+      const isLast = attempt >= attempts || error instanceof UnusableMessageError;
+      const dueAtMs =
+        this.#runtime.monotonic() + (isLast ? 0 : backoffDelayMs(this.#runtime, attempt, growth));
+      this.#failed.remember(record, { attempts: attempt, dueAtMs });
+      if (isLast) {
+        if (this.#settings.ordered) this.#held.block(record.key);
         await this.#bury(delivery, attempt, error, open.signal);
         return;
       }
-      this.#report(error, `handling ${describeValue(delivery.record.topic)} failed, and will be repeated`);
-      await sleep(this.#runtime, backoffDelayMs(this.#runtime, attempt, growth), { signal: open.signal });
+      this.#report(error, `handling ${describeValue(record.topic)} failed, and will be repeated`);
+      await this.#waitUntil(dueAtMs, delivery);
     }
+  }
+
+  /** Waits for the next attempt of a message that has failed. */
+  async #waitUntil(dueAtMs: number, { record, signal, recalled }: Delivery): Promise<void> {
+    if (this.#settings.ordered) this.#held.block(record.key);
+    using open = linkSignals(signal, recalled, this.#closing.signal);
+    await sleep(this.#runtime, Math.max(0, dueAtMs - this.#runtime.monotonic()), { signal: open.signal });
   }
 
   /** Runs the handler once, as soon as there is a slot for it. */
   async #attempt(
-    { record, signal }: Delivery,
+    { record, signal, recalled }: Delivery,
     attempt: number,
   ): Promise<{ readonly error: unknown } | undefined> {
     const slot = await this.#slot(record.topic);
     using ending = linkSignals(signal, this.#ending.signal);
     try {
       signal.throwIfAborted();
+      recalled?.throwIfAborted();
       this.#closing.signal.throwIfAborted();
       const message = await this.#read(record, attempt);
       await withSpan(

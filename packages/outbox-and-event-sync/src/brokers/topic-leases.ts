@@ -17,6 +17,8 @@ interface Holder {
   readonly leaseMs: number;
   /** Changes with each renewal. */
   readonly renewal: number;
+  /** All its topics as one text. */
+  readonly wants?: string;
   /** Of a partitioned member: all its topics as one text. Members with the same hold them together, and divide the partitions. */
   readonly team?: string;
   readonly partitions?: readonly number[];
@@ -38,7 +40,10 @@ export class TopicLeases {
   #seen = new Map<string, { readonly renewal: number; readonly atMs: number }>();
   #held: readonly string[] = [];
   #renewals = 0;
+  /** The record as this member has left it, if it was alone there. A renewal then needs no read. */
+  #alone: string | undefined;
   #lastCall: Promise<unknown> = Promise.resolve();
+  readonly #wants: string;
   readonly #team: string | undefined;
   /** The partitions of the held topics that are this member's, if the request is partitioned. */
   readonly share: PartitionShare | undefined;
@@ -51,7 +56,8 @@ export class TopicLeases {
     this.#record = record;
     this.#wanted = request.topics;
     this.share = request.partitioned === true ? new PartitionShare(request, runtime) : undefined;
-    this.#team = this.share && JSON.stringify(request.topics.toSorted());
+    this.#wants = JSON.stringify(request.topics.toSorted());
+    this.#team = this.share && this.#wants;
     this.#runtime = runtime;
   }
 
@@ -82,7 +88,9 @@ export class TopicLeases {
   async #claim(token: string, leaseMs: number, signal: AbortSignal | undefined): Promise<Holder | undefined> {
     for (let swaps = 0; swaps < MAX_SWAPS; swaps++) {
       const askedAtMs = this.#runtime.monotonic();
-      const stored = await this.#record.read(signal);
+      const known = this.#alone;
+      this.#alone = undefined;
+      const stored = known ?? (await this.#record.read(signal));
       if (stored !== '' && !stored.startsWith(MARK)) return undefined;
       const all = stored === '' ? [] : (JSON.parse(stored.slice(MARK.length)) as Holder[]);
       const holders = this.#living(
@@ -94,7 +102,9 @@ export class TopicLeases {
       else if (!all.some((one) => one.token === token)) return undefined;
       const next = holders.length === 0 ? '' : MARK + JSON.stringify(holders);
       const forMs = Math.ceil(Math.max(0, ...holders.map((one) => one.leaseMs)));
-      if (await this.#record.swap(stored, next, forMs, signal)) return own;
+      if (!(await this.#record.swap(stored, next, forMs, signal))) continue;
+      if (own !== undefined && holders.length === 1) this.#alone = next;
+      return own;
     }
     throw new Error(`other members changed the group's lease ${MAX_SWAPS} times in a row`);
   }
@@ -106,8 +116,12 @@ export class TopicLeases {
     const mates = others.filter((one) => team !== undefined && one.team === team);
     const taken = new Set(others.flatMap((one) => (mates.includes(one) ? [] : one.topics)));
     const topics = this.#wanted.filter((topic) => !taken.has(topic));
-    if (topics.length === 0) return undefined;
-    const holder = { token, topics, leaseMs, renewal: ++this.#renewals };
+    const wants = this.#wants;
+    // The member that has some of the same topics also gets those that become free.
+    const hasTwin =
+      this.#held.length === 0 && others.some((one) => one.wants === wants && !mates.includes(one));
+    if (topics.length === 0 || hasTwin) return undefined;
+    const holder = { token, topics, wants, leaseMs, renewal: ++this.#renewals };
     if (share === undefined || team === undefined) return holder;
     const theirs = new Set(mates.flatMap((one) => one.partitions ?? []));
     if (share.overlaps(theirs)) return undefined;

@@ -243,3 +243,72 @@ it('changes the consumer of a group whose leaseMs changes, where creating it aga
   await after.declare(['placed'], 'mailer');
   expect((await mailerOf(stream)).config.ack_wait).toBe(800_000e6);
 });
+
+it('runs each message once while a standby with a shorter lease makes the server repeat it', async () => {
+  const stream = newName();
+  await using holder = natsBroker(client, { ...PATIENT, stream });
+  const finish = deferred();
+  const seen: unknown[] = [];
+  const subscription = await holder.subscribe(['placed'], 'mailer', ({ payload }) =>
+    finish.promise.then(() => seen.push(payload)),
+  );
+  await holder.publish(placed(3, 'a'), NEVER);
+  await expect.poll(() => subscription.inFlight).toBe(3);
+  await using standby = natsBroker(client, { ...PATIENT, stream, leaseMs: 1_000 });
+  await standby.subscribe(['placed'], 'mailer', () => seen.push('standby'));
+  await expect.poll(async () => (await mailerOf(stream)).delivered.consumer_seq).toBeGreaterThanOrEqual(6);
+  finish.resolve();
+  await holder.publish([message('placed', 'a', 3)], NEVER);
+  await expect.poll(() => seen).toContain(3);
+  expect(seen).toEqual([0, 1, 2, 3]);
+});
+
+it('takes over what a former member has not given back, without waiting for its time', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.declare(['placed'], 'mailer');
+  await broker.publish(placed(100, 'a'), NEVER);
+  const former = await client.consumers.get(stream, (await mailerOf(stream)).name);
+  for await (const one of await former.fetch({ max_messages: 70 })) expect(one.redelivered).toBe(false);
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+  await expect.poll(() => seen).toEqual(placed(100).map(({ payload }) => payload));
+  expect((await mailerOf(stream)).config.ack_wait).toBe(PATIENT.leaseMs * 1e6);
+});
+
+it('keeps a member of an earlier release with another leaseMs on standby, or gives way to it', async () => {
+  const stream = newName();
+  /** Such a member receives once the last text of its own stream is empty, and writes a token there. */
+  const leasesOf = async (leaseMs: number) => {
+    const name = `${stream}-leases-${leaseMs}`;
+    await streams.add({ name, subjects: [`${name}.>`], max_msgs_per_subject: 1 });
+    const text = async () => (await streams.getMessage(name, { last_by_subj: `${name}.mailer` }))?.string();
+    return { text, take: () => client.publish(`${name}.mailer`, 'token') };
+  };
+  const standby = await leasesOf(800_000);
+  const runtime = createVirtualRuntime({ seed: 1 });
+  await using broker = natsBroker(client, { ...PATIENT, stream, runtime });
+  const subscription = await broker.subscribe(['placed'], 'mailer', () => undefined);
+  await expect.poll(standby.text).toBeTruthy();
+  await subscription.close();
+  expect(await standby.text()).toBe('');
+
+  const signals: AbortSignal[] = [];
+  await broker.subscribe(['placed'], 'mailer', (_, signal) => {
+    signals.push(signal);
+    return new Promise((resolve) => signal.addEventListener('abort', resolve));
+  });
+  await broker.publish(placed(1), NEVER);
+  await expect.poll(() => signals).toHaveLength(1);
+  await (await leasesOf(700_000)).take();
+  await runtime.advance(PATIENT.leaseMs / 3);
+  await expect.poll(() => signals[0]?.aborted).toBe(true);
+});
+
+it('lists the groups of the server, without those of dead letters', async () => {
+  const stream = newName();
+  await using broker = natsBroker(client, { ...PATIENT, stream });
+  await broker.subscribe(['placed', 'paid'], 'who receives mail', () => undefined);
+  await using other = natsBroker(client, { ...PATIENT, stream });
+  expect(await other.groups()).toEqual([{ name: 'who receives mail', topics: ['paid', 'placed'] }]);
+});

@@ -65,3 +65,22 @@ it('goes on counting the attempts of a message that comes again on a new channel
   expect(counts.slice(0, 2)).toEqual([0, 1]);
   expect(counts.slice(2).filter((count) => count < 2)).toEqual([]);
 });
+
+it('browses more dead letters than it holds at first, and leaves them in their order', async () => {
+  const group = newName();
+  await using broker = open({ exchange: newName() });
+  await broker.subscribe(['placed'], group, () => Promise.reject(new Error('broken')), {
+    retry: { attempts: 1 },
+  });
+  await broker.publish(placed(140), NEVER);
+  const [admin, letters] = [broker.group(group), broker.group(`${group}.dead`)];
+  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(140);
+  const ids = (await admin.listDead({ limit: 200 })).map(({ id }) => id);
+  expect(new Set(ids).size).toBe(140);
+  expect(await admin.redrive({ id: ids[135] })).toBe(1);
+  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(140);
+  expect((await admin.listDead({ limit: 200 })).map(({ id }) => id)).toEqual([
+    ...ids.toSpliced(135, 1),
+    ids[135],
+  ]);
+});

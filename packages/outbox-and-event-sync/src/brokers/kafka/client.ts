@@ -29,6 +29,8 @@ export interface KafkaPosition extends KafkaPartition {
   readonly committed: bigint;
   /** The oldest offset that the server still has. */
   readonly oldest: bigint;
+  /** The offset of the next record that the server will store. Without it a group has no `lag`. */
+  readonly next?: bigint;
 }
 
 /** A request to join a consumer group, and the callbacks of the member. */

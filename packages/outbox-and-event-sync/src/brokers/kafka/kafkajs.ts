@@ -37,7 +37,7 @@ interface Consumer extends Connected {
 
 interface Admin extends Connected {
   fetchOffsets(request: object): Promise<{ partitions: { partition: number; offset: string }[] }[]>;
-  fetchTopicOffsets(topic: string): Promise<{ partition: number; low: string }[]>;
+  fetchTopicOffsets(topic: string): Promise<{ partition: number; low: string; high: string }[]>;
 }
 
 interface EachMessage extends KafkaPartition {
@@ -115,11 +115,12 @@ function positionReader(kafka: KafkaFactory, settings: object): NonNullable<Kafk
       await admin.connect();
       const [ofGroup] = await admin.fetchOffsets({ groupId, topics: [topic] });
       const committed = new Map(ofGroup?.partitions.map(({ partition, offset }) => [partition, offset]));
-      return (await admin.fetchTopicOffsets(topic)).map(({ partition, low }) => ({
+      return (await admin.fetchTopicOffsets(topic)).map(({ partition, low, high }) => ({
         topic,
         partition,
         committed: BigInt(committed.get(partition) ?? -1),
         oldest: BigInt(low),
+        next: BigInt(high),
       }));
     } finally {
       await admin.disconnect();

@@ -73,19 +73,22 @@ export function platformaticClient(classes: PlatformaticClasses, options: Platfo
   };
 }
 
-/** The timestamp that asks for the oldest offset. */
+/** The timestamps that ask for the oldest offset, and for the next. */
 const EARLIEST = -2n;
+const LATEST = -1n;
 
 async function positionsOf(consumer: Consumer, topic: string): Promise<KafkaPosition[]> {
   const oldest = (await consumer.listOffsets({ topics: [topic], timestamp: EARLIEST })).get(topic) ?? [];
   const committed = await consumer.listCommittedOffsets({
     topics: [{ topic, partitions: [...oldest.keys()] }],
   });
+  const next = (await consumer.listOffsets({ topics: [topic], timestamp: LATEST })).get(topic);
   return oldest.map((offset, partition) => ({
     topic,
     partition,
     committed: committed.get(topic)?.[partition] ?? -1n,
     oldest: offset,
+    next: next?.[partition] ?? offset,
   }));
 }
 

@@ -1,0 +1,51 @@
+// A process of the benchmark of members. It answers each request of its parent with what it has handled.
+import { sleep, systemRuntime } from '@quorate/runtime';
+import { endWithParent } from '@quorate/testing/child';
+import { OPEN } from './member-brokers.js';
+
+/** A request of the parent. */
+export type Request = 'join' | 'tell' | { readonly from: number; readonly count: number };
+/** The number of messages that the process has handled, and their keys since it was last asked. */
+export interface Answer {
+  readonly handled: number;
+  readonly keys: readonly string[];
+}
+
+const KEYS = 2_000;
+const [name = '', url = ''] = process.argv.slice(2);
+endWithParent();
+const broker = await OPEN[name as keyof typeof OPEN](url);
+let handled = 0;
+const keys: string[] = [];
+
+async function handle({ key }: { readonly key: string }): Promise<void> {
+  await sleep(systemRuntime, 5);
+  handled++;
+  keys.push(key);
+}
+
+async function serve(request: Request): Promise<void> {
+  if (request === 'join')
+    await broker.subscribe(['bench'], 'group', handle, { partitioned: true, concurrency: 4 });
+  if (typeof request === 'object') {
+    const fields = {
+      topic: 'bench',
+      payload: 'x'.repeat(180),
+      headers: {},
+      createdAt: 0,
+      attempts: 0,
+      partition: 0,
+    };
+    const messages = Array.from({ length: request.count }, (_, n) => request.from + n).map((seq) => ({
+      ...fields,
+      id: String(seq),
+      key: `k${seq % KEYS}`,
+      seq,
+    }));
+    const outcomes = await broker.publish(messages, new AbortController().signal);
+    if (outcomes.some((one) => one !== 'published')) throw new Error('a message was not published');
+  }
+  process.send?.({ handled, keys: keys.splice(0) } satisfies Answer);
+}
+
+process.on('message', (request: Request) => void serve(request));

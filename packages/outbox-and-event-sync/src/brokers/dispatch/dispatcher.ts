@@ -1,0 +1,221 @@
+import { deferred, randomId, type Timer } from '@quorate/runtime';
+import { coalesce } from '@quorate/runtime/internal';
+import type { Delivery } from '../contract.js';
+import type { HeldMessages } from '../held-messages.js';
+import { keyHash } from '../kafka/client.js';
+import { Link, type LinkHeader, type Order, type Report } from './link.js';
+import type { Mate, Team } from './team.js';
+
+/** A message that the broker has delivered, and the group has not finished. */
+interface Item {
+  readonly number: number;
+  readonly delivery: Delivery;
+  readonly release: () => void;
+}
+
+/** The unfinished messages of a key. Those that were sent are all with one worker, and older than those that wait. */
+interface Lane {
+  readonly hash: number;
+  waiting: Item[];
+  sent: number;
+  worker?: Seat;
+}
+
+/** A worker as the dispatcher sees it. */
+interface Seat {
+  readonly link: Link<Order, Report>;
+  readonly leaseMs: number;
+  /** The messages that it has, by their numbers, in their order. */
+  readonly items: Map<number, Item>;
+  unsent: Item[];
+  state: 'offered' | 'working' | 'leaving';
+  expiry?: Timer;
+}
+
+/** Passes on the messages of one connection or lease, and acknowledges those that the workers have done. */
+export class Dispatcher {
+  readonly #seats = new Map<string, Seat>();
+  readonly #lanes = new Map<string, Lane>();
+  /** The workers that may still run messages of the dispatcher before this one. */
+  readonly #awaited = new Set<Seat>();
+  readonly #ended = deferred();
+  readonly #listening: Timer;
+  /** The workers that divide the keys, in an order that every dispatcher would choose. */
+  #working: readonly Seat[] = [];
+  #state: 'listening' | 'open' | 'ending' = 'listening';
+  #count = 0;
+  /** Resolves after {@link end}, when no worker has a message any more. */
+  readonly ended = this.#ended.promise;
+
+  constructor(
+    readonly team: Team,
+    readonly held: HeldMessages,
+  ) {
+    for (const mate of team.mates.values()) this.present(mate);
+    this.#listening = team.runtime.setTimer(Math.max(0, team.completeAtMs - team.runtime.monotonic()), () => {
+      this.#state = 'open';
+      this.#rearrange();
+    });
+  }
+
+  get isEnding(): boolean {
+    return this.#state === 'ending';
+  }
+
+  /** Offers a link to a member that has none. */
+  present({ from, leaseMs, state, heardAtMs }: Mate): void {
+    const known = this.#seats.get(from);
+    if (state === 'gone' && known?.state === 'offered') this.#remove(known);
+    if (state === 'gone' || known !== undefined || this.isEnding) return;
+    const { team } = this;
+    const link = new Link<Order, Report>(
+      { link: randomId(team.runtime), from: team.id, to: 'worker' },
+      from,
+      team,
+    );
+    const seat: Seat = { link, leaseMs, items: new Map(), unsent: [], state: 'offered' };
+    this.#seats.set(from, seat);
+    // The broker itself has taken the messages from a former dispatcher.
+    if (this.#state === 'listening' && (state === 'worker' || from === team.id)) this.#awaited.add(seat);
+    this.#renew(seat, heardAtMs);
+    link.send({});
+  }
+
+  #renew(seat: Seat, heardAtMs: number): void {
+    const { runtime } = this.team;
+    seat.expiry?.cancel();
+    seat.expiry = runtime.setTimer(Math.max(0, heardAtMs + seat.leaseMs - runtime.monotonic()), () => {
+      this.#remove(seat);
+    });
+  }
+
+  /** Takes a message from the broker. */
+  add(delivery: Delivery): void {
+    if (this.isEnding) {
+      delivery.released?.();
+      return;
+    }
+    const { key } = delivery.record;
+    const forget = this.held.add(delivery.record);
+    const release = (): void => {
+      forget();
+      delivery.released?.();
+    };
+    const lane = this.#lanes.get(key) ?? { hash: keyHash(Buffer.from(key)), waiting: [], sent: 0 };
+    this.#lanes.set(key, lane);
+    lane.waiting.push({ number: ++this.#count, delivery, release });
+    this.#advance(lane);
+  }
+
+  /** Sends the waiting messages of a key to its worker, unless another still has earlier ones. */
+  #advance(lane: Lane): void {
+    const due = this.#working[lane.hash % this.#working.length];
+    if (due === undefined || lane.waiting.length === 0 || (lane.sent > 0 && lane.worker !== due)) return;
+    if (due.unsent.length === 0) void this.#flush(due);
+    lane.worker = due;
+    lane.sent += lane.waiting.length;
+    for (const item of lane.waiting.splice(0)) {
+      due.items.set(item.number, item);
+      due.unsent.push(item);
+    }
+  }
+
+  /** The messages of one turn of the event loop share a frame. */
+  readonly #flush = coalesce<Seat, undefined>((seats) => {
+    for (const { link, unsent } of seats)
+      if (unsent.length > 0 && !this.isEnding)
+        link.send({ messages: unsent.splice(0).map(({ number, delivery }) => [number, delivery.record]) });
+    return Promise.resolve([]);
+  });
+
+  /** Takes a text from a worker. */
+  receive(header: LinkHeader, part: string): void {
+    const seat = this.#seats.get(header.from);
+    const report = seat?.link.receive(header, part);
+    if (seat === undefined || report === undefined) return;
+    const { ping, blocked = [], done = [], state } = report;
+    for (const number of done) this.#finish(seat, number);
+    for (const key of blocked) this.held.block(key);
+    if (ping !== undefined) {
+      this.#renew(seat, this.team.runtime.monotonic());
+      seat.link.send({ pong: ping });
+    }
+    if (state === 'left') this.#remove(seat);
+    else if (state === 'leaving' || seat.state === 'offered') {
+      seat.state = state ?? 'working';
+      this.#awaited.delete(seat);
+      this.#rearrange();
+    }
+  }
+
+  #finish(seat: Seat, number: number): void {
+    const item = seat.items.get(number);
+    if (item === undefined) return;
+    seat.items.delete(number);
+    this.#acknowledgements.add(item);
+    void this.#acknowledge(item);
+    const { key } = item.delivery.record;
+    const lane = this.#lanes.get(key);
+    if (lane === undefined || --lane.sent > 0) return;
+    if (lane.waiting.length === 0) this.#lanes.delete(key);
+    else this.#advance(lane);
+  }
+
+  readonly #acknowledgements = new Set<Item>();
+
+  async #acknowledge(item: Item): Promise<void> {
+    const { acknowledge, signal } = item.delivery;
+    try {
+      await acknowledge();
+    } catch (error) {
+      // The brokers with mailboxes fail an acknowledgement only with its connection, and then deliver again.
+      if (!signal.aborted) this.team.request.failed(error);
+    }
+    item.release();
+    this.#acknowledgements.delete(item);
+    this.#endIfEmpty();
+  }
+
+  /** Takes back the messages of a worker that has left, or whose lease has ended. */
+  #remove(seat: Seat): void {
+    seat.expiry?.cancel();
+    seat.unsent = [];
+    this.#seats.delete(seat.link.peer);
+    this.#awaited.delete(seat);
+    for (const item of [...seat.items.values()].reverse()) {
+      const lane = this.#lanes.get(item.delivery.record.key);
+      if (lane === undefined) continue;
+      lane.waiting.unshift(item);
+      lane.sent--;
+    }
+    this.#rearrange();
+    this.#endIfEmpty();
+  }
+
+  #rearrange(): void {
+    const isOpen = this.#state === 'open' && this.#awaited.size === 0;
+    this.#working = [...this.#seats.values()]
+      .filter(({ state }) => isOpen && state === 'working')
+      .sort((a, b) => (a.link.peer < b.link.peer ? -1 : 1));
+    for (const lane of this.#lanes.values()) this.#advance(lane);
+  }
+
+  /** Passes on no more. A recall waits for the workers' running handlers; an abort waits for nothing. */
+  end(how: NonNullable<Order['end']>): void {
+    this.#state = 'ending';
+    this.#listening.cancel();
+    this.#working = [];
+    for (const seat of [...this.#seats.values()]) {
+      seat.link.send({ end: how });
+      if (how === 'abort' || seat.items.size === 0) this.#remove(seat);
+    }
+    this.#endIfEmpty();
+  }
+
+  #endIfEmpty(): void {
+    if (!this.isEnding || this.#seats.size > 0 || this.#acknowledgements.size > 0) return;
+    for (const { waiting } of this.#lanes.values()) for (const { release } of waiting) release();
+    this.#lanes.clear();
+    this.#ended.resolve();
+  }
+}

@@ -1,0 +1,88 @@
+import { abortable, deferred, type Health, linkSignals, type Runtime, sleep } from '@quorate/runtime';
+import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
+import type { ConsumeRequest, DriverConsumer } from '@quorate/outbox-and-event-sync';
+import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';
+import { toRecord } from './rabbitmq-records.js';
+
+/** Receives from the queue of a group, on one line after the other. */
+export class RabbitmqConsumer implements DriverConsumer {
+  readonly #loop: Loop;
+  readonly #started = deferred();
+  #hasStarted = false;
+  #line: Line | undefined;
+  #tag = '';
+
+  constructor(
+    readonly open: () => Promise<Line>,
+    readonly request: ConsumeRequest,
+    readonly runtime: Runtime,
+    readonly timeoutMs: number,
+  ) {
+    this.#loop = startLoop({
+      runtime,
+      what: 'receiving',
+      // Each request has its own deadline, and several come before the first delivery.
+      turnTimeoutMs: 6 * timeoutMs,
+      backoff: { maxMs: 5_000 },
+      turn: (turn) => this.#receive(turn),
+      report: (error) => {
+        if (this.#hasStarted) request.failed(error);
+        else this.#started.reject(error);
+      },
+    });
+  }
+
+  /** Resolves once it receives, and rejects when the first attempt fails. */
+  async start(): Promise<void> {
+    await this.#started.promise.catch(async (error: unknown) => {
+      await this.close();
+      throw error;
+    });
+  }
+
+  /** Receives on one line, until it is lost or falls silent. A stop leaves it open for the last acknowledgements. */
+  async #receive({ stopping, progress }: Turn): Promise<number> {
+    await this.#line?.close();
+    const line = (this.#line = await this.open());
+    const { channel, lost, answer } = line;
+    const { maxInFlight, group, deliver } = this.request;
+    const receive = (message: AmqpMessage | null): void => {
+      // The server has cancelled the consumer, as when somebody deletes the queue.
+      if (message === null) void line.close();
+      else if (!stopping.aborted) {
+        const acknowledge = (): void => {
+          channel.ack(message);
+        };
+        deliver({ record: toRecord(message), signal: lost, acknowledge });
+      }
+    };
+    await answer(channel.prefetch(maxInFlight));
+    const consuming = channel.consume(group, receive).catch((cause: unknown) => {
+      throw failureOf(cause);
+    });
+    this.#tag = (await answer(consuming)).consumerTag;
+    this.#hasStarted = true;
+    this.#started.resolve();
+    using open = linkSignals(stopping, lost);
+    for (;;) {
+      progress();
+      await sleep(this.runtime, this.timeoutMs / 3, { signal: open.signal });
+      // A ping: the client's own heartbeats notice silence only after two minutes by default.
+      await abortable(answer(channel.prefetch(maxInFlight)), open.signal);
+    }
+  }
+
+  readonly health = (): Health => this.#loop.health();
+
+  readonly stop = async (): Promise<void> => {
+    await this.#loop.stop(Infinity);
+    // A cancel would activate a standby, which would get later messages while this member still holds earlier ones.
+    if (this.request.ordered) return;
+    if (this.#line?.lost.aborted === false) await this.#line.answer(this.#line.channel.cancel(this.#tag));
+  };
+
+  readonly close = async (): Promise<void> => {
+    await this.#loop.stop(Infinity);
+    await this.#line?.close();
+  };
+}

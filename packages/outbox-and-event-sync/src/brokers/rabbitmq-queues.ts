@@ -1,0 +1,146 @@
+// Operations on the queue of a group that need no membership. AMQP shows a message only to a consumer, so a queue is browsed
+// by receiving from it and giving everything back, which keeps its order.
+import { deferred, onAbort, type Runtime, sleep } from '@quorate/runtime';
+import { BrokerError, type WaitingRecord } from '@quorate/outbox-and-event-sync';
+import { type AmqpMessage, failureOf, type Line, replyCodeOf } from './rabbitmq-line.js';
+import { toRecord } from './rabbitmq-records.js';
+
+interface Counts {
+  readonly messageCount: number;
+  readonly consumerCount: number;
+}
+
+/** A reply code of AMQP. */
+const NOT_FOUND = 404;
+/** The numbers of messages that a browser holds. It begins again with the next when one is full. */
+const WINDOWS = [128, 1_024, 8_192, 65_535];
+/** Another browser, or a member that has just closed, is awaited for so many polls. */
+const POLLS = 60;
+const POLL_MS = 50;
+
+/** The queues of groups. Each call has a line of its own, because RabbitMQ ends the channel when a queue is missing. */
+export class Queues {
+  constructor(
+    readonly open: () => Promise<Line>,
+    readonly runtime: Runtime,
+  ) {}
+
+  /** Counts the messages that no consumer holds. */
+  async ready(queue: string): Promise<number> {
+    return (await this.#onLine(async (line) => (await countsOf(line, queue)).messageCount)) ?? 0;
+  }
+
+  /** Removes bindings of a queue that has no consumer. */
+  async unbind(
+    queue: string,
+    bindings: readonly (readonly [exchange: string, key: string, matching: object])[],
+  ): Promise<void> {
+    await this.#onLine(async (line) => {
+      await this.#whenUnused(line, queue);
+      if (line.channel.unbindQueue === undefined) throw unsupported('unbindQueue');
+      for (const binding of bindings) await line.answer(line.channel.unbindQueue(queue, ...binding));
+    });
+  }
+
+  /** The messages that a queue without consumers has now, the oldest first. */
+  async *browse(queue: string): AsyncGenerator<WaitingRecord> {
+    /** The messages that were seen and stay, and those that are not seen yet. */
+    let [kept, unseen] = [0, Infinity];
+    for (const window of WINDOWS) {
+      const line = await this.open();
+      let held = 0;
+      try {
+        const count = (await this.#whenUnused(line, queue)).messageCount;
+        unseen = Math.min(unseen, count - kept);
+        if (unseen <= 0) return;
+        const next = await receiver(line, queue, window);
+        for (; held < kept; held++) await next();
+        for (; unseen > 0 && held < window; unseen--) {
+          const message = await next();
+          kept = ++held;
+          const remove = (): Promise<void> => {
+            line.channel.ack(message);
+            kept = --held;
+            return Promise.resolve();
+          };
+          yield { record: toRecord(message), remove };
+        }
+        if (unseen === 0) return;
+      } catch (error) {
+        if (replyCodeOf(error) === NOT_FOUND) return;
+        throw error instanceof BrokerError ? error : failureOf(error);
+      } finally {
+        await line.close();
+      }
+    }
+    throw new BrokerError(
+      'BROKER_REFUSED',
+      `RabbitMQ shows no more than the oldest ${kept} messages of queue ${JSON.stringify(queue)}; take some of those first`,
+    );
+  }
+
+  /** Waits until a queue has no consumer, and has got back what the last one held. */
+  async #whenUnused(line: Line, queue: string): Promise<Counts> {
+    for (let poll = 0; poll < POLLS; poll++) {
+      const counts = await countsOf(line, queue);
+      // The server reads the two numbers one after the other.
+      if (counts.consumerCount === 0) return countsOf(line, queue);
+      await sleep(this.runtime, POLL_MS);
+    }
+    throw new BrokerError(
+      'GROUP_IN_USE',
+      `RabbitMQ shows the messages of queue ${JSON.stringify(queue)} only to its consumer, and it has one; close that first`,
+    );
+  }
+
+  /** Resolves with nothing if the queue is missing. */
+  async #onLine<T>(work: (line: Line) => Promise<T>): Promise<T | undefined> {
+    const line = await this.open();
+    try {
+      return await work(line);
+    } catch (error) {
+      if (replyCodeOf(error) === NOT_FOUND) return undefined;
+      throw error instanceof BrokerError ? error : failureOf(error);
+    } finally {
+      await line.close();
+    }
+  }
+}
+
+function countsOf({ channel, answer }: Line, queue: string): Promise<Counts> {
+  if (channel.checkQueue === undefined) throw unsupported('checkQueue');
+  return answer(channel.checkQueue(queue));
+}
+
+/** Begins to consume, and returns the function that waits for the next message. */
+async function receiver(
+  { channel, answer, lost }: Line,
+  queue: string,
+  window: number,
+): Promise<() => Promise<AmqpMessage>> {
+  const arrived: AmqpMessage[] = [];
+  let changed = deferred();
+  onAbort(lost, () => {
+    changed.resolve();
+  });
+  await answer(channel.prefetch(window));
+  await answer(
+    channel.consume(queue, (message) => {
+      if (message !== null) arrived.push(message);
+      changed.resolve();
+    }),
+  );
+  return async () => {
+    for (;;) {
+      lost.throwIfAborted();
+      const message = arrived.shift();
+      if (message !== undefined) return message;
+      changed = deferred();
+      await answer(changed.promise);
+    }
+  };
+}
+
+function unsupported(method: string): BrokerError {
+  return new BrokerError('BROKER_UNSUPPORTED', `the channels of this client lack ${method}; use amqplib`);
+}

@@ -1,0 +1,192 @@
+// RabbitMQ and MQTT send a consumer a fixed number of unacknowledged messages: its window. The backlog of a failing key fills
+// it, and stops all other keys. Neither protocol can change the window of a consumer, so the member joins again with a wider one.
+import { abortable, deferred, type Health, retry, type Runtime } from '@quorate/runtime';
+import { HealthTracker, type Loop, settleWithin, startLoop, worstHealth } from '@quorate/runtime/internal';
+import type { ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
+import { memoryOf } from './record-size.js';
+
+/** The limit of both protocols. */
+const MAX_WINDOW = 65_535;
+const GROWTH = 8;
+const CHECK_MS = 250;
+/** A wide window narrows after messages have been finished for so long without a failing key. */
+const CALM_MS = 30_000;
+/** Running handlers have this long to end before the member leaves. */
+const DRAIN_MS = 30_000;
+/** Joining again is repeated for as long as the server is away. */
+const NO_DEADLINE_MS = 2 ** 40;
+
+/** The messages of one connection. */
+class Stay {
+  readonly recall = new AbortController();
+  /** Resolves after the recall, when no handler runs any more. */
+  readonly idle = deferred();
+  /** The number of messages that the subscription has, by key. */
+  readonly handed = new Map<string, number>();
+  /** The keys that have finished a message since the last check. */
+  readonly moved = new Set<string>();
+  /** Messages for which the subscription has no room yet. */
+  readonly waiting: Delivery[] = [];
+  count = 0;
+  bytes = 0;
+  calmSinceMs: number | undefined;
+
+  constructor(readonly signal?: AbortSignal) {}
+}
+
+/** Consumes with a window of `maxInFlight`, which grows while the backlog of failing keys fits `maxBlockedBytes`. */
+export function widening(
+  consume: (request: ConsumeRequest) => Promise<DriverConsumer>,
+  request: ConsumeRequest,
+  runtime: Runtime,
+): Promise<DriverConsumer> {
+  return request.ordered ? new WideningConsumer(consume, request, runtime).start() : consume(request);
+}
+
+class WideningConsumer implements DriverConsumer {
+  readonly #joins: HealthTracker;
+  #loop: Loop | undefined;
+  #consumer: DriverConsumer | undefined;
+  #stay = new Stay();
+  #window: number;
+  /** The widest window whose messages fit the memory, as far as is known. */
+  #ceiling = MAX_WINDOW;
+  #isLeaving = false;
+
+  constructor(
+    readonly consume: (request: ConsumeRequest) => Promise<DriverConsumer>,
+    readonly request: ConsumeRequest,
+    readonly runtime: Runtime,
+  ) {
+    this.#window = request.maxInFlight;
+    this.#joins = new HealthTracker(runtime);
+  }
+
+  async start(): Promise<this> {
+    await this.#join();
+    this.#loop = startLoop({
+      runtime: this.runtime,
+      what: 'changing the window',
+      turnTimeoutMs: NO_DEADLINE_MS,
+      keepAlive: false,
+      report: this.request.failed,
+      turn: async ({ stopping }) => {
+        const window = this.#wantedWindow();
+        if (window !== this.#window) await this.#rejoin(window, stopping);
+        return this.#stay.count > 0 || this.#window > this.request.maxInFlight ? CHECK_MS : Infinity;
+      },
+    });
+    return this;
+  }
+
+  async #join(): Promise<void> {
+    try {
+      this.#consumer = await this.consume({
+        ...this.request,
+        maxInFlight: this.#window,
+        deliver: this.#deliver,
+      });
+      this.#joins.succeeded();
+    } catch (error) {
+      this.#joins.failed(error);
+      throw error;
+    }
+  }
+
+  readonly #deliver = (delivery: Delivery): void => {
+    if (this.#isLeaving) return;
+    if (delivery.signal !== this.#stay.signal) this.#stay = new Stay(delivery.signal);
+    const stay = this.#stay;
+    const { maxInFlight, maxBlockedBytes = 0 } = this.request;
+    stay.bytes += memoryOf(delivery.record);
+    if (++stay.count === 1) this.#loop?.wake(CHECK_MS);
+    if (this.#window === maxInFlight) this.#hand(stay, delivery);
+    else if (stay.count > maxInFlight && stay.bytes > maxBlockedBytes) {
+      // This message and all after it come again.
+      this.#ceiling = Math.max(maxInFlight, Math.floor(0.9 * Math.min(stay.count, this.#window)));
+      this.#isLeaving = true;
+    } else if (stay.waiting.push(delivery) === 1) void this.#handWaiting(stay);
+  };
+
+  async #handWaiting(stay: Stay): Promise<void> {
+    while (stay.waiting.length > 0) {
+      const room = await this.request.room();
+      if (stay.recall.signal.aborted || stay.signal?.aborted === true) return;
+      for (const delivery of stay.waiting.splice(0, room)) this.#hand(stay, delivery);
+    }
+  }
+
+  #hand(stay: Stay, delivery: Delivery): void {
+    const { key } = delivery.record;
+    const { handed } = stay;
+    handed.set(key, (handed.get(key) ?? 0) + 1);
+    const released = (): void => {
+      stay.count--;
+      stay.bytes -= memoryOf(delivery.record);
+      stay.moved.add(key);
+      const left = (handed.get(key) ?? 0) - 1;
+      if (left > 0) handed.set(key, left);
+      else handed.delete(key);
+      if (handed.size === 0 && stay.recall.signal.aborted) stay.idle.resolve();
+    };
+    this.request.deliver({ ...delivery, recalled: stay.recall.signal, released });
+  }
+
+  #wantedWindow(): number {
+    const { maxInFlight, maxBlockedBytes = 0, blockedKeys } = this.request;
+    const stay = this.#stay;
+    const window = this.#window;
+    const blocked = blockedKeys?.() ?? [];
+    const nowMs = this.runtime.monotonic();
+    const backlog = blocked
+      .filter((key) => !stay.moved.has(key))
+      .reduce((sum, key) => sum + (stay.handed.get(key) ?? 1) - 1, 0);
+    // A standby keeps its window: it may be next to get the backlog.
+    if (blocked.length > 0) stay.calmSinceMs = undefined;
+    else if (stay.moved.size > 0) stay.calmSinceMs ??= nowMs;
+    stay.moved.clear();
+    if (nowMs - (stay.calmSinceMs ?? nowMs) >= CALM_MS) {
+      this.#ceiling = MAX_WINDOW;
+      return maxInFlight;
+    }
+    const isStalled = stay.count >= window && backlog > window - maxInFlight / 2 - blocked.length;
+    // Where most keys fail, more of them would only use up their attempts.
+    const mayGrow = stay.bytes < maxBlockedBytes && blocked.length < maxInFlight / 2;
+    return Math.min(this.#ceiling, isStalled && mayGrow ? GROWTH * window : window);
+  }
+
+  /** Leaves when the running handlers have ended, so that the messages come again in their order, and joins anew. */
+  async #rejoin(window: number, stopping: AbortSignal): Promise<void> {
+    const { runtime } = this;
+    const { failed } = this.request;
+    const stay = this.#stay;
+    this.#isLeaving = true;
+    stay.recall.abort();
+    if (stay.handed.size === 0) stay.idle.resolve();
+    await this.#consumer?.stop().catch(failed);
+    await settleWithin(runtime, DRAIN_MS, abortable(stay.idle.promise, stopping));
+    // The subscription's own close goes on from here.
+    stopping.throwIfAborted();
+    await this.#consumer?.close().catch(failed);
+    this.#consumer = undefined;
+    [this.#window, this.#stay, this.#isLeaving] = [window, new Stay(), false];
+    await retry(runtime, () => this.#join(), {
+      attempts: Infinity,
+      maxMs: 5_000,
+      signal: stopping,
+      onRetry: failed,
+    });
+  }
+
+  readonly health = (): Health => worstHealth(this.#joins.health(), this.#consumer?.health?.());
+
+  readonly stop = async (): Promise<void> => {
+    await this.#loop?.stop(Infinity);
+    await this.#consumer?.stop();
+  };
+
+  readonly close = async (): Promise<void> => {
+    await this.#loop?.stop(Infinity);
+    await this.#consumer?.close();
+  };
+}
