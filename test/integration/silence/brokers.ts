@@ -33,10 +33,11 @@ const BROKERS = {
   },
   mqtt: ({ name, leaseMs }, url, options) =>
     mqttBroker((settings) => connectMqtt(url, settings), { ...options, prefix: name, leaseMs }),
-  rabbitmq: ({ name }, url, options) =>
+  rabbitmq: ({ name, leaseMs }, url, options) =>
     rabbitmqBroker(() => connectAmqp(`${url}?heartbeat=2`), {
       ...options,
       exchange: name,
+      leaseMs,
       queueType: 'classic',
     }),
   kafka({ directUrl, leaseMs }, url, options) {
@@ -54,7 +55,7 @@ const BROKERS = {
 } satisfies Record<string, Open>;
 
 /** One side is behind the relay, and the other on the server itself. */
-function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber'): Row {
+function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber', partitioned = false): Row {
   return {
     parts:
       side === 'publisher' ? ['Broker', 'BrokerDriver'] : ['Subscription', 'DriverConsumer', 'GroupMember'],
@@ -71,7 +72,8 @@ function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber'): Ro
       defer(() => (ended.abort(), far.close({ drainMs: 0 })));
       const [publisher, subscriber] = side === 'publisher' ? [near, far] : [far, near];
       const seen = new Set<unknown>();
-      const subscribe = () => subscriber.subscribe([name], name, ({ payload }) => seen.add(payload));
+      const subscribe = () =>
+        subscriber.subscribe([name], name, ({ payload }) => seen.add(payload), { partitioned });
       // On a busy machine the short deadline can pass before any fault.
       await retry(systemRuntime, subscribe, { attempts: 20, maxMs: 1_000 });
       let count = 0;
@@ -96,7 +98,10 @@ function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber'): Ro
   };
 }
 
-export const rows: Row[] = (Object.keys(BROKERS) as (keyof typeof BROKERS)[]).flatMap((server) => [
-  row(server, 'publisher'),
-  row(server, 'subscriber'),
-]);
+export const rows: Row[] = [
+  ...(Object.keys(BROKERS) as (keyof typeof BROKERS)[]).flatMap((server) => [
+    row(server, 'publisher'),
+    row(server, 'subscriber'),
+  ]),
+  { ...row('rabbitmq', 'subscriber', true), parts: ['Mailbox'] },
+];

@@ -1,6 +1,11 @@
 import { type Deferred, deferred, functionOption, integerOption, linkSignals } from '@quorate/runtime';
 import type { Topics } from '../message.js';
-import type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './subscribe-options.js';
+import {
+  type ConsumerHandler,
+  MAX_IN_FLIGHT,
+  type ReceivedMessage,
+  type SubscribeOptions,
+} from './subscribe-options.js';
 
 /** Handles several messages, which are acknowledged when this resolves. `signal` aborts with that of any of them. */
 export type BatchHandler<T extends object = Topics> = (
@@ -25,7 +30,7 @@ export interface BatchOptions<T extends object = Topics> extends Omit<
   readonly concurrency?: number;
   /**
    * The most messages that are held and not acknowledged.
-   * @defaultValue twice `concurrency` times `maxBatch`
+   * @defaultValue twice `concurrency` times `maxBatch`; eight times where it is the limit of a `partitioned` group
    */
   readonly maxInFlight?: number;
 }
@@ -46,6 +51,7 @@ const MAX_MESSAGES = 10_000;
 export function batched<T extends object>(
   handler: BatchHandler<T>,
   { maxBatch = 100, concurrency = 4, ...options }: BatchOptions<T>,
+  hasMailboxes: boolean,
 ): [ConsumerHandler<T>, SubscribeOptions<T>] {
   functionOption('handler', handler);
   integerOption('concurrency', concurrency, { min: 1, max: MAX_MESSAGES });
@@ -97,7 +103,8 @@ export function batched<T extends object>(
     return done.promise;
   };
   const messages = concurrency * maxBatch;
-  return [join, { ...options, concurrency: messages, maxInFlight: options.maxInFlight ?? 2 * messages }];
+  const window = Math.min(MAX_IN_FLIGHT, (options.partitioned === true && hasMailboxes ? 8 : 2) * messages);
+  return [join, { ...options, concurrency: messages, maxInFlight: options.maxInFlight ?? window }];
 }
 
 function halves<M>(list: readonly M[]): (readonly M[])[] {

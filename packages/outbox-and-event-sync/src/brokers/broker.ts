@@ -207,7 +207,7 @@ export function createBroker<T extends object = Topics>(
       return subscription;
     },
     subscribeBatch: async (topics, group, handler, batchOptions = {}) =>
-      broker.subscribe(topics, group, ...batched(handler, batchOptions)),
+      broker.subscribe(topics, group, ...batched(handler, batchOptions, driver.mailboxes !== undefined)),
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,

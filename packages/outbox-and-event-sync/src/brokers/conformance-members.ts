@@ -1,6 +1,6 @@
 // The checks of members that differ in their options, or lose their connections or a server while they share the work.
 import { sleep, systemRuntime } from '@quorate/runtime';
-import type { Broker, ReceivedMessage, SubscribeOptions } from '@quorate/outbox-and-event-sync';
+import type { Broker, ReceivedMessage, SubscribeOptions, Subscription } from '@quorate/outbox-and-event-sync';
 import { strict as assert } from 'node:assert';
 import {
   type Check,
@@ -26,7 +26,7 @@ class Crew {
 
   constructor(readonly context: Context) {}
 
-  async join(broker: Broker, options: SubscribeOptions = {}): Promise<void> {
+  async join(broker: Broker, options: SubscribeOptions = {}): Promise<Subscription> {
     const member = this.#members++;
     const handle = async (message: ReceivedMessage): Promise<void> => {
       if (this.#inWork.has(message.key)) this.overlaps++;
@@ -36,7 +36,7 @@ class Crew {
       this.workers.add(member);
       this.inbox.add(message);
     };
-    await broker.subscribe([this.context.topic], this.context.group, handle, { ...QUIET, ...options });
+    return await broker.subscribe([this.context.topic], this.context.group, handle, { ...QUIET, ...options });
   }
 
   /** Joins two members that divide the keys if the broker can, and publishes until they do. */
@@ -70,8 +70,8 @@ export const memberChecks: readonly Check[] = [
     name: 'keeps the order between members whose options differ, also when one takes over',
     async run(context) {
       const crew = new Crew(context);
-      const [publisher, first] = [await context.open(), await context.open()];
-      await crew.join(first);
+      const publisher = await context.open();
+      const first = await crew.join(await context.open());
       await crew.publish(publisher, 1);
       await crew.finish();
       await crew.join(await context.open({ differs: true }), { concurrency: 4, maxInFlight: 10 });

@@ -197,11 +197,15 @@ export class Line {
     const done = ahead.filter(({ isDone }) => isDone);
     this.#overtakeSoon();
     this.#received = [...ahead.filter(({ isDone }) => !isDone), ...this.#received];
-    // PUBACK with two bytes that follow, and no reason code: success.
-    if (done.length > 0 && this.#closed === undefined)
-      this.client.stream.write(Buffer.from(done.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
+    this.#acknowledge(done);
     return Promise.resolve([]);
   });
+
+  #acknowledge(messages: readonly Received[]): void {
+    // PUBACK with two bytes that follow, and no reason code: success.
+    if (messages.length > 0 && this.#closed === undefined && !this.lost.aborted)
+      this.client.stream.write(Buffer.from(messages.flatMap(({ id }) => [0x40, 2, id >> 8, id & 0xff])));
+  }
 
   /** Lets the acknowledgements that wait now pass their predecessors, if those take long. */
   #overtakeSoon(): void {
@@ -218,6 +222,8 @@ export class Line {
 
   close(): Promise<void> {
     this.#overtaking?.cancel();
+    // Those that wait for a predecessor would come again.
+    this.#acknowledge(this.#received.splice(0).filter(({ isDone }) => isDone));
     // The client may never report its own end when the connection is lost meanwhile.
     this.#closed ??= this.#answer(this.client.endAsync(this.lost.aborted)).catch(() => undefined);
     return this.#closed;

@@ -93,7 +93,8 @@ export interface SubscribeSettings {
 }
 
 const BLOCKED_BYTES = 2 ** 26;
-const MAX_IN_FLIGHT = 65_535;
+/** The limit of `maxInFlight`, which is that of AMQP and MQTT. */
+export const MAX_IN_FLIGHT = 65_535;
 
 /** Checks the options and fills in the defaults. Throws `InvalidOptionError`, which names the option. */
 export function subscribeSettings<T extends object>(

@@ -30,7 +30,7 @@ it.for(range(count).map((n) => from + n))(
 
 it('divides the keys, and repeats nothing while members close and the group changes over and back', async () => {
   const { runtime, state, join, publish, drain, disordered } = simulatedGroup(1);
-  for (const n of range(1_500)) publish(`k${n % 100}`);
+  for (const n of range(1_600)) publish(`k${n % 100}`);
   const members = [await join('plain')];
   for (const name of ['a', 'b', 'c']) members.push(await join(name, PARTITIONED));
   members.push(await join('plain again'));
@@ -39,7 +39,7 @@ it('divides the keys, and repeats nothing while members close and the group chan
     void member.close();
   }
   await drain();
-  expect([disordered(), state.overlaps, state.runs.length]).toEqual([[], 0, 1_500]);
+  expect([disordered(), state.overlaps, state.runs.length]).toEqual([[], 0, 1_600]);
   for (const { name } of members)
     expect(state.runs.filter(({ member }) => member === name).length).toBeGreaterThan(100);
 });
