@@ -26,7 +26,11 @@ async function handle({ key }: { readonly key: string }): Promise<void> {
 
 async function serve(request: Request): Promise<void> {
   if (request === 'join')
-    await broker.subscribe(['bench'], 'group', handle, { partitioned: true, concurrency: 4 });
+    await broker.subscribe(['bench'], 'group', handle, {
+      partitioned: true,
+      concurrency: 4,
+      maxInFlight: 256,
+    });
   if (typeof request === 'object') {
     const fields = {
       topic: 'bench',

@@ -30,7 +30,7 @@ export interface BatchOptions<T extends object = Topics> extends Omit<
   readonly concurrency?: number;
   /**
    * The most messages that are held and not acknowledged.
-   * @defaultValue twice `concurrency` times `maxBatch`; eight times where it is the limit of a `partitioned` group
+   * @defaultValue twice `concurrency` times `maxBatch`; in a `partitioned` group it grows as that of `subscribe` does
    */
   readonly maxInFlight?: number;
 }
@@ -51,7 +51,8 @@ const MAX_MESSAGES = 10_000;
 export function batched<T extends object>(
   handler: BatchHandler<T>,
   { maxBatch = 100, concurrency = 4, ...options }: BatchOptions<T>,
-  hasMailboxes: boolean,
+  /** Multiplies the default of `maxInFlight` in a partitioned group. */
+  windowFactor: number,
 ): [ConsumerHandler<T>, SubscribeOptions<T>] {
   functionOption('handler', handler);
   integerOption('concurrency', concurrency, { min: 1, max: MAX_MESSAGES });
@@ -103,7 +104,7 @@ export function batched<T extends object>(
     return done.promise;
   };
   const messages = concurrency * maxBatch;
-  const window = Math.min(MAX_IN_FLIGHT, (options.partitioned === true && hasMailboxes ? 8 : 2) * messages);
+  const window = Math.min(MAX_IN_FLIGHT, (options.partitioned === true ? windowFactor : 1) * 2 * messages);
   return [join, { ...options, concurrency: messages, maxInFlight: options.maxInFlight ?? window }];
 }
 

@@ -123,6 +123,7 @@ export function createBroker<T extends object = Topics>(
   const subscriptions = new Set<GroupSubscription>();
   /** The subscriptions that are open or about to be. */
   const members = new Set<Member>();
+  const windowFactor = driver.mailboxes === undefined ? 1 : (driver.mailboxes.windowFactor ?? 4);
   const known = new KnownGroups();
   const publishes = new HealthTracker(runtime);
   let closed: Promise<void> | undefined;
@@ -176,7 +177,7 @@ export function createBroker<T extends object = Topics>(
         identifierOption('group', group),
         handler,
         subscribeOptions,
-        driver.mailboxes !== undefined,
+        windowFactor,
       );
       if (names.includes(settings.deadLetter))
         throw new InvalidOptionError('deadLetter', settings.deadLetter, 'a topic outside this subscription');
@@ -207,7 +208,7 @@ export function createBroker<T extends object = Topics>(
       return subscription;
     },
     subscribeBatch: async (topics, group, handler, batchOptions = {}) =>
-      broker.subscribe(topics, group, ...batched(handler, batchOptions, driver.mailboxes !== undefined)),
+      broker.subscribe(topics, group, ...batched(handler, batchOptions, windowFactor)),
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,

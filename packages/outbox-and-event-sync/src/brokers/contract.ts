@@ -116,6 +116,11 @@ export interface Mailbox {
 export interface Mailboxes {
   /** How long a silent member keeps its keys, in milliseconds. */
   readonly leaseMs: number;
+  /**
+   * Multiplies the default of `maxInFlight`, which limits the whole group there.
+   * @defaultValue 4
+   */
+  readonly windowFactor?: number;
   /** Opens the mailbox of a member of a team. Both names are of letters, digits, `-` and `_`. */
   readonly open: (team: string, member: string, receive: (text: string) => void) => Promise<Mailbox>;
 }

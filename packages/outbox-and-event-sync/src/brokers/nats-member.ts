@@ -100,6 +100,8 @@ class TopicReader {
       let repeated = 0;
       for await (const message of await consumer.fetch({ max_messages: count, expires: FETCH_MS })) {
         this.held.set(message.seq, message);
+        // One that is done must not count as a pending one.
+        if (this.#done.has(message.seq)) this.#hand(message, signal);
         if (message.seq <= (delivered.stream_seq ?? 0)) repeated++;
       }
       isComing = repeated === count;

@@ -12,8 +12,8 @@ interface Counts {
 
 /** A reply code of AMQP. */
 const NOT_FOUND = 404;
-/** The numbers of messages that a browser holds. It begins again with the next when one is full. */
-const WINDOWS = [128, 1_024, 8_192, 65_535];
+/** A quorum queue changes the order if a consumer takes only some of what others gave back, so a browser takes all it can. */
+const WINDOW = 65_535;
 /** Another browser, or a member that has just closed, is awaited for so many polls. */
 const POLLS = 60;
 const POLL_MS = 50;
@@ -44,39 +44,31 @@ export class Queues {
 
   /** The messages that a queue without consumers has now, the oldest first. */
   async *browse(queue: string): AsyncGenerator<WaitingRecord> {
-    /** The messages that were seen and stay, and those that are not seen yet. */
-    let [kept, unseen] = [0, Infinity];
-    for (const window of WINDOWS) {
-      const line = await this.open();
-      let held = 0;
-      try {
-        const count = (await this.#whenUnused(line, queue)).messageCount;
-        unseen = Math.min(unseen, count - kept);
-        if (unseen <= 0) return;
-        const next = await receiver(line, queue, window);
-        for (; held < kept; held++) await next();
-        for (; unseen > 0 && held < window; unseen--) {
-          const message = await next();
-          kept = ++held;
-          const remove = (): Promise<void> => {
-            line.channel.ack(message);
-            kept = --held;
-            return Promise.resolve();
-          };
-          yield { record: toRecord(message), remove };
-        }
-        if (unseen === 0) return;
-      } catch (error) {
-        if (replyCodeOf(error) === NOT_FOUND) return;
-        throw error instanceof BrokerError ? error : failureOf(error);
-      } finally {
-        await line.close();
+    const line = await this.open();
+    try {
+      const { messageCount } = await this.#whenUnused(line, queue);
+      if (messageCount === 0) return;
+      const next = await receiver(line, queue);
+      let kept = 0;
+      const removal = (message: AmqpMessage) => (): Promise<void> => {
+        line.channel.ack(message);
+        kept--;
+        return Promise.resolve();
+      };
+      for (let seen = 0; seen < messageCount; seen++) {
+        if (kept++ === WINDOW)
+          throw new BrokerError(
+            'BROKER_REFUSED',
+            `RabbitMQ shows only the oldest ${WINDOW} messages of queue ${JSON.stringify(queue)}; take some of those first`,
+          );
+        const message = await next();
+        yield { record: toRecord(message), remove: removal(message) };
       }
+    } catch (error) {
+      if (replyCodeOf(error) !== NOT_FOUND) throw error instanceof BrokerError ? error : failureOf(error);
+    } finally {
+      await line.close();
     }
-    throw new BrokerError(
-      'BROKER_REFUSED',
-      `RabbitMQ shows no more than the oldest ${kept} messages of queue ${JSON.stringify(queue)}; take some of those first`,
-    );
   }
 
   /** Waits until a queue has no consumer, and has got back what the last one held. */
@@ -113,17 +105,13 @@ function countsOf({ channel, answer }: Line, queue: string): Promise<Counts> {
 }
 
 /** Begins to consume, and returns the function that waits for the next message. */
-async function receiver(
-  { channel, answer, lost }: Line,
-  queue: string,
-  window: number,
-): Promise<() => Promise<AmqpMessage>> {
+async function receiver({ channel, answer, lost }: Line, queue: string): Promise<() => Promise<AmqpMessage>> {
   const arrived: AmqpMessage[] = [];
   let changed = deferred();
   onAbort(lost, () => {
     changed.resolve();
   });
-  await answer(channel.prefetch(window));
+  await answer(channel.prefetch(WINDOW));
   await answer(
     channel.consume(queue, (message) => {
       if (message !== null) arrived.push(message);

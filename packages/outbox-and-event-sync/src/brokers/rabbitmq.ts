@@ -17,6 +17,7 @@ import {
 import { Deadlines } from '@quorate/runtime/internal';
 import {
   type Broker,
+  type BrokerCapabilities,
   type BrokerDriver,
   BrokerError,
   type BrokerOptions,
@@ -62,7 +63,8 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    */
   readonly exchangeType?: 'topic' | 'direct' | 'fanout' | 'headers';
   /**
-   * The type of the groups' queues. `quorum` queues are replicated in a cluster.
+   * The type of the groups' queues. `quorum` queues are replicated in a cluster, and need the same `maxInFlight` in all members
+   * of an ordered group.
    * @defaultValue 'quorum'
    */
   readonly queueType?: 'quorum' | 'classic';
@@ -140,13 +142,7 @@ type Layout = Required<Omit<RabbitmqBrokerOptions, keyof BrokerOptions>> & { rea
 
 class RabbitmqDriver implements BrokerDriver {
   readonly name = 'RabbitMQ';
-  readonly capabilities = {
-    order: 'group',
-    maxBytes: MAX_BYTES,
-    mixedTopics: false,
-    partitioned: 'optional',
-    passesFailingKeys: 'buffered',
-  } as const;
+  readonly capabilities: BrokerCapabilities;
   readonly mailboxes: Mailboxes;
   readonly waitingEnds = true;
   readonly covers = (pattern: string, topic: string): boolean =>
@@ -165,7 +161,18 @@ class RabbitmqDriver implements BrokerDriver {
   ) {
     this.#deadlines = new Deadlines(runtime);
     this.#queues = new Queues(() => openLine(connect, this.#deadlines, layout.timeoutMs), runtime);
+    // A quorum queue puts what a consumer gives back behind what others gave back before. So it keeps the order only while
+    // each member takes all of that at once: all windows must be the same.
+    const mayWiden = layout.queueType === 'classic';
+    this.capabilities = {
+      order: 'group',
+      maxBytes: MAX_BYTES,
+      mixedTopics: false,
+      partitioned: 'optional',
+      passesFailingKeys: mayWiden ? 'buffered' : 'window',
+    };
     this.mailboxes = {
+      ...(!mayWiden && { windowFactor: 1 }),
       leaseMs: layout.leaseMs,
       open: (team, member, receive) => this.#openMailbox(team, member, receive),
     };
@@ -312,7 +319,9 @@ class RabbitmqDriver implements BrokerDriver {
       await consumer.start();
       return consumer;
     };
-    return await widening(join, request, this.runtime);
+    return await (this.capabilities.passesFailingKeys === 'window'
+      ? join(request)
+      : widening(join, request, this.runtime));
   };
 
   /** A queue that ends with its connection, on the exchange `<exchange>.members`. */

@@ -63,7 +63,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   /**
    * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt,
    * besides those that fit `maxBlockedBytes`. With `partitioned` on NATS, RabbitMQ and MQTT it is the limit of the whole group.
-   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group
+   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group, except on quorum queues
    */
   readonly maxInFlight?: number;
   /**
@@ -101,7 +101,8 @@ export function subscribeSettings<T extends object>(
   group: string,
   handler: ConsumerHandler<T>,
   options: SubscribeOptions<T>,
-  hasMailboxes: boolean,
+  /** Multiplies the default of `maxInFlight` in a partitioned group. */
+  windowFactor: number,
 ): SubscribeSettings {
   optionNames('options', options, {
     concurrency: true,
@@ -125,7 +126,7 @@ export function subscribeSettings<T extends object>(
       "left out with orderBy: 'none', where all members work anyway",
     );
   const attempts = options.retry?.attempts ?? 10;
-  const window = Math.min(MAX_IN_FLIGHT, (partitioned && hasMailboxes ? 64 : 16) * concurrency);
+  const window = Math.min(MAX_IN_FLIGHT, (partitioned ? windowFactor : 1) * 16 * concurrency);
   return {
     group,
     handler: functionOption('handler', handler),

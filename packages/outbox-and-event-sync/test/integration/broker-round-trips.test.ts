@@ -105,7 +105,7 @@ it.for([
   const runtime = createVirtualRuntime({ seed: 1 });
   await using broker = (await brokers[kind]?.(trips, { runtime })) ?? expect.fail(kind);
   const group = newName();
-  await broker.declare(['placed'], group);
+  await broker.declare(['placed'], group, { orderBy: 'none' });
   await broker.publish(placed(1), NEVER);
   // The list of NATS's consumers is old now.
   await runtime.advance(1_000);

@@ -27,8 +27,7 @@ for (const name of ['rabbitmq', 'redis', 'nats', 'mqtt', 'postgres'] as const) {
       const opened: Opened[] = [];
       return {
         async open({ differs = false } = {}) {
-          // An MQTT server notices a lost connection at once.
-          const leaseMs = faults && name !== 'mqtt' ? LEASE_MS.faults : LEASE_MS.calm;
+          const leaseMs = faults ? LEASE_MS.faults : LEASE_MS.calm;
           const one = await brokers[name](proxy.url, differs ? 2 * leaseMs : leaseMs);
           opened.push(one);
           return one.broker;

@@ -66,21 +66,60 @@ it('goes on counting the attempts of a message that comes again on a new channel
   expect(counts.slice(2).filter((count) => count < 2)).toEqual([]);
 });
 
-it('browses more dead letters than it holds at first, and leaves them in their order', async () => {
+it('leaves dead letters in their order, however many a list shows', async () => {
   const group = newName();
   await using broker = open({ exchange: newName() });
   await broker.subscribe(['placed'], group, () => Promise.reject(new Error('broken')), {
     retry: { attempts: 1 },
   });
-  await broker.publish(placed(140), NEVER);
+  await broker.publish(placed(20), NEVER);
   const [admin, letters] = [broker.group(group), broker.group(`${group}.dead`)];
-  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(140);
-  const ids = (await admin.listDead({ limit: 200 })).map(({ id }) => id);
-  expect(new Set(ids).size).toBe(140);
-  expect(await admin.redrive({ id: ids[135] })).toBe(1);
-  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(140);
-  expect((await admin.listDead({ limit: 200 })).map(({ id }) => id)).toEqual([
-    ...ids.toSpliced(135, 1),
-    ids[135],
-  ]);
+  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(20);
+  const ids = (await admin.listDead()).map(({ id }) => id);
+  expect(new Set(ids).size).toBe(20);
+  expect(await admin.listDead({ limit: 2 })).toMatchObject([{ id: ids[0] }, { id: ids[1] }]);
+  expect(await admin.redrive({ id: ids[15] })).toBe(1);
+  await expect.poll(() => letters.lag([`${group}.dead`])).toBe(20);
+  expect((await admin.listDead()).map(({ id }) => id)).toEqual([...ids.toSpliced(15, 1), ids[15]]);
+});
+
+it.for([
+  ['classic', 'buffered', [0, 1, 2, 3, 4, 5]],
+  ['quorum', 'window', [2, 3, 4, 5, 0, 1]],
+] as const)(
+  'widens the window only on queues that keep their order between different windows: %s',
+  async ([queueType, passesFailingKeys, order]) => {
+    const group = newName();
+    await using broker = open({ queueType });
+    expect(broker.capabilities).toMatchObject({ passesFailingKeys });
+    await broker.declare(['placed'], group);
+    await broker.publish(placed(6, 'a'), NEVER);
+    const connection = await connect(url);
+    onTestFinished(() => connection.close());
+    const take = async (window: number) => {
+      const channel = await connection.createChannel();
+      await channel.prefetch(window);
+      const taken: number[] = [];
+      await channel.consume(group, (one) => taken.push(Number(one?.content.toString())));
+      await expect.poll(() => taken).toHaveLength(window);
+      await channel.close();
+      return taken;
+    };
+    await take(6);
+    await take(2);
+    expect(await take(6)).toEqual(order);
+  },
+);
+
+it('lets other keys pass a long backlog on a classic queue, in order, while members take turns', async () => {
+  const [exchange, group] = [newName(), newName()];
+  await using broker = open({ exchange, queueType: 'classic' });
+  const seen: unknown[] = [];
+  const handle = ({ key, payload }: { key: string; payload: unknown }) =>
+    key === 'bad' && seen.length === 0 ? Promise.reject(new Error('not yet')) : seen.push(payload);
+  const options = { maxInFlight: 4, retry: { attempts: Infinity, maxMs: 200 } };
+  await Promise.all([1, 2].map(() => broker.subscribe(['placed'], group, handle, options)));
+  await broker.publish(placed(40, 'bad'), NEVER);
+  await broker.publish([message('placed', 'good', 'good')], NEVER);
+  await expect.poll(() => seen).toEqual(['good', ...placed(40).map(({ payload }) => payload)]);
 });

@@ -1,4 +1,4 @@
-// A group on a broker like RabbitMQ, in virtual time: one queue, one active consumer with a fixed window, and mailboxes
+// A group on a broker like RabbitMQ with a classic queue, in virtual time: one queue, one active consumer with a fixed window, and mailboxes
 // that delay texts and may lose them.
 import {
   type BrokerDriver,
@@ -28,7 +28,7 @@ export interface Run {
   readonly atMs: number;
 }
 
-export function simulatedGroup(seed: number) {
+export function simulatedGroup(seed: number, maxBytes = 2_000) {
   const runtime = createVirtualRuntime({ seed });
   const queue = new Set<BrokerRecord>();
   const consumers: Consumer[] = [];
@@ -40,7 +40,7 @@ export function simulatedGroup(seed: number) {
     runs: [] as Run[],
     overlaps: 0,
     windows: [] as number[],
-    mostHeld: 0,
+    mostInTransit: 0,
     loss: 0,
     fails: (_key: string): boolean => false,
   };
@@ -60,7 +60,6 @@ export function simulatedGroup(seed: number) {
       };
       active.request.deliver({ record, signal: active.lost.signal, acknowledge });
     }
-    state.mostHeld = Math.max(state.mostHeld, active.held.size);
   }
 
   function drop(consumer: Consumer): void {
@@ -90,9 +89,10 @@ export function simulatedGroup(seed: number) {
     };
     /** Texts of one sender keep their order. */
     const outbox: (() => void)[] = [];
+    let inTransit = 0;
     const driver: BrokerDriver = {
       name: 'simulated',
-      capabilities: { order: 'group', maxBytes: 2_000, partitioned: 'optional' },
+      capabilities: { order: 'group', maxBytes, partitioned: 'optional' },
       publish: (records) => Promise.resolve(records.map(() => 'published')),
       declare: () => Promise.resolve(),
       consume: (request) => widening(consume, request, runtime),
@@ -103,7 +103,10 @@ export function simulatedGroup(seed: number) {
           boxes.set(member, { team, receive: (text) => (dead.signal.aborted ? undefined : receive(text)) });
           const send = (to: string | undefined, text: string): Promise<void> => {
             if (dead.signal.aborted) return Promise.resolve();
+            inTransit += text.length;
+            state.mostInTransit = Math.max(state.mostInTransit, inTransit);
             outbox.push(() => {
+              inTransit -= text.length;
               for (const [id, box] of boxes)
                 if (box.team === team && (to ?? id) === id && runtime.random() >= state.loss)
                   box.receive(Buffer.from(text).toString());

@@ -44,6 +44,16 @@ it('divides the keys, and repeats nothing while members close and the group chan
     expect(state.runs.filter(({ member }) => member === name).length).toBeGreaterThan(100);
 });
 
+it('passes on large messages a megabyte at a time', async () => {
+  const { state, join, publish, drain, disordered } = simulatedGroup(1, 2 ** 20);
+  await Promise.all(['a', 'b'].map((name) => join(name, PARTITIONED)));
+  for (const n of range(40)) publish(`k${n}`, 'x'.repeat(200_000));
+  await drain();
+  expect(disordered()).toEqual([]);
+  expect(state.mostInTransit).toBeGreaterThan(1_000_000);
+  expect(state.mostInTransit).toBeLessThan(1_300_000);
+});
+
 it.for([
   ['the dispatcher', 0],
   ['a worker', 1],

@@ -1,9 +1,10 @@
 import { deferred, randomId, type Timer } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
-import type { Delivery } from '../contract.js';
+import type { BrokerRecord, Delivery } from '../contract.js';
 import type { HeldMessages } from '../held-messages.js';
 import { keyHash } from '../kafka/client.js';
-import { Link, type LinkHeader, type Order, type Report } from './link.js';
+import { sizeOf } from '../record-size.js';
+import { LEFT, Link, type LinkHeader, type Order, type Report } from './link.js';
 import type { Mate, Team } from './team.js';
 
 /** A message that the broker has delivered, and the group has not finished. */
@@ -28,9 +29,13 @@ interface Seat {
   /** The messages that it has, by their numbers, in their order. */
   readonly items: Map<number, Item>;
   unsent: Item[];
+  unconfirmedBytes: number;
   state: 'offered' | 'working' | 'leaving';
   expiry?: Timer;
 }
+
+/** The most bytes on their way to a worker. The renewals of its lease have to wait behind them. */
+const TRANSIT_BYTES = 2 ** 20;
 
 /** Passes on the messages of one connection or lease, and acknowledges those that the workers have done. */
 export class Dispatcher {
@@ -38,6 +43,7 @@ export class Dispatcher {
   readonly #lanes = new Map<string, Lane>();
   /** The workers that may still run messages of the dispatcher before this one. */
   readonly #awaited = new Set<Seat>();
+  readonly #acknowledgements = new Set<Item>();
   readonly #ended = deferred();
   readonly #listening: Timer;
   /** The workers that divide the keys, in an order that every dispatcher would choose. */
@@ -66,6 +72,7 @@ export class Dispatcher {
   present({ from, leaseMs, state, heardAtMs }: Mate): void {
     const known = this.#seats.get(from);
     if (state === 'gone' && known?.state === 'offered') this.#remove(known);
+    else if (known?.state === 'offered') known.link.offer();
     if (state === 'gone' || known !== undefined || this.isEnding) return;
     const { team } = this;
     const link = new Link<Order, Report>(
@@ -73,12 +80,12 @@ export class Dispatcher {
       from,
       team,
     );
-    const seat: Seat = { link, leaseMs, items: new Map(), unsent: [], state: 'offered' };
+    const seat: Seat = { link, leaseMs, items: new Map(), unsent: [], unconfirmedBytes: 0, state: 'offered' };
     this.#seats.set(from, seat);
     // The broker itself has taken the messages from a former dispatcher.
     if (this.#state === 'listening' && (state === 'worker' || from === team.id)) this.#awaited.add(seat);
     this.#renew(seat, heardAtMs);
-    link.send({});
+    link.offer();
   }
 
   #renew(seat: Seat, heardAtMs: number): void {
@@ -122,9 +129,16 @@ export class Dispatcher {
 
   /** The messages of one turn of the event loop share a frame. */
   readonly #flush = coalesce<Seat, undefined>((seats) => {
-    for (const { link, unsent } of seats)
-      if (unsent.length > 0 && !this.isEnding)
-        link.send({ messages: unsent.splice(0).map(({ number, delivery }) => [number, delivery.record]) });
+    for (const seat of this.isEnding ? [] : seats) {
+      const messages: [number, BrokerRecord][] = [];
+      for (const { number, delivery } of seat.unsent) {
+        if (seat.unconfirmedBytes >= TRANSIT_BYTES) break;
+        seat.unconfirmedBytes += sizeOf(delivery.record);
+        messages.push([number, delivery.record]);
+      }
+      seat.unsent.splice(0, messages.length);
+      if (messages.length > 0) seat.link.send({ messages, confirm: seat.unconfirmedBytes >= TRANSIT_BYTES });
+    }
     return Promise.resolve([]);
   });
 
@@ -133,9 +147,18 @@ export class Dispatcher {
     const seat = this.#seats.get(header.from);
     const report = seat?.link.receive(header, part);
     if (seat === undefined || report === undefined) return;
-    const { ping, blocked = [], done = [], state } = report;
+    if (report === 'broken') {
+      if (part === JSON.stringify(LEFT)) this.#remove(seat);
+      else seat.link.send({ end: 'abort' });
+      return;
+    }
+    const { ping, confirmed, blocked = [], done = [], state } = report;
     for (const number of done) this.#finish(seat, number);
     for (const key of blocked) this.held.block(key);
+    if (confirmed === true) {
+      seat.unconfirmedBytes = 0;
+      void this.#flush(seat);
+    }
     if (ping !== undefined) {
       this.#renew(seat, this.team.runtime.monotonic());
       seat.link.send({ pong: ping });
@@ -160,8 +183,6 @@ export class Dispatcher {
     if (lane.waiting.length === 0) this.#lanes.delete(key);
     else this.#advance(lane);
   }
-
-  readonly #acknowledgements = new Set<Item>();
 
   async #acknowledge(item: Item): Promise<void> {
     const { acknowledge, signal } = item.delivery;

@@ -1,10 +1,12 @@
-// A link joins the dispatcher of a group and one worker. Mailboxes may lose texts, so a link numbers them, and goes deaf at
-// the first gap: the worker's lease then runs out on both sides.
+// A link joins the dispatcher of a group and one worker. Mailboxes may lose texts, so a link numbers them. At the first gap it
+// is broken: the worker gives up its messages and leaves, and gets a new link.
 import type { BrokerRecord } from '../contract.js';
 
 /** A frame from the dispatcher. The first of a link is empty, and offers it. */
 export interface Order {
   readonly messages?: readonly (readonly [number: number, record: BrokerRecord])[];
+  /** Asks the worker to say that it has got this frame. No more messages come until then. */
+  readonly confirm?: boolean;
   /** Returns a ping, which renews the worker's lease. */
   readonly pong?: number;
   /** Ends the link. `recall` lets running handlers finish, and `abort` aborts their signals. */
@@ -15,6 +17,8 @@ export interface Order {
 export interface Report {
   /** The worker's clock. The first ping says that it is ready. */
   readonly ping?: number;
+  /** Answers `confirm`. */
+  readonly confirmed?: boolean;
   /** The keys that have failed there. */
   readonly blocked?: readonly string[];
   /** The numbers of messages that the group is done with. */
@@ -22,6 +26,9 @@ export interface Report {
   /** `leaving`: it begins nothing new. `left`: it has also finished or given up all that it had. */
   readonly state?: 'leaving' | 'left';
 }
+
+/** A worker's last frame. It also counts on a broken link. */
+export const LEFT: Report = { state: 'left' };
 
 /** The first line of each text on a link. */
 export interface LinkHeader {
@@ -61,13 +68,17 @@ export class Link<Out, In> {
     }
   }
 
+  /** Sends the empty first frame, or sends it again. */
+  offer(): void {
+    const header: LinkHeader = { ...this.header, n: 0, isLast: true };
+    this.#sent = Math.max(1, this.#sent);
+    this.post.send(this.peer, `${JSON.stringify(header)}\n{}`);
+  }
+
   /** Takes a part, and returns the frame that it completes. */
-  receive({ link, n, isLast }: LinkHeader, part: string): In | undefined {
+  receive({ link, n, isLast }: LinkHeader, part: string): In | 'broken' | undefined {
     if (link !== this.header.link || n < this.#received) return undefined;
-    if (n > this.#received) {
-      this.#received = Infinity;
-      return undefined;
-    }
+    if (n > this.#received) return 'broken';
     this.#received++;
     const text = this.#partial + part;
     this.#partial = isLast ? '' : text;

@@ -112,7 +112,8 @@ export class DispatchingMember implements DriverConsumer {
       if (this.#stopping.signal.aborted) this.#worker.recall();
     }
     const order = this.#worker?.link.receive(header, part);
-    if (order !== undefined) this.#worker?.receive(order);
+    if (order === 'broken') this.#worker?.abort();
+    else if (order !== undefined) this.#worker?.receive(order);
   }
 
   readonly health = (): Health => worstHealth(this.#team.health(), this.#source?.health?.());

@@ -1,7 +1,14 @@
 // The partitioned members of a group that have the same topics. Each has a mailbox on the broker, and tells all others
 // twice a second that it is there.
 import { createHash } from 'node:crypto';
-import { deferred, describeError, type Health, type Runtime } from '@quorate/runtime';
+import {
+  abortable,
+  deferred,
+  describeError,
+  type Health,
+  numberOption,
+  type Runtime,
+} from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
 import type { ConsumeRequest, Mailbox, Mailboxes } from '../contract.js';
 import { BrokerError } from '../errors.js';
@@ -45,6 +52,7 @@ export class Team {
   readonly #beats: Loop;
   readonly #keeper: Loop;
   #mailbox: Mailbox | undefined;
+  #oldClosed = Promise.resolve();
   #hasOpened = false;
   #failure: { readonly error: unknown } | undefined;
   #echoAtMs = 0;
@@ -81,7 +89,7 @@ export class Team {
     this.#keeper = startLoop({
       ...loop,
       what: 'reaching the other members',
-      turn: ({ stopping }) => this.#keepMailbox(stopping).then(() => beatMs),
+      turn: ({ signal }) => this.#keepMailbox(signal).then(() => beatMs),
     });
   }
 
@@ -95,15 +103,17 @@ export class Team {
   }
 
   /** Opens the mailbox, and replaces one that has failed or no longer brings this member's own announcements. */
-  async #keepMailbox(stopping: AbortSignal): Promise<void> {
+  async #keepMailbox(signal: AbortSignal): Promise<void> {
     const { mailboxes, runtime, request } = this;
     const old = this.#mailbox;
     if (old !== undefined) {
       if (this.#failure === undefined && runtime.monotonic() - this.#echoAtMs < mailboxes.leaseMs) return;
       this.#mailbox = undefined;
-      old.close().catch(() => undefined);
+      this.#oldClosed = old.close().catch(() => undefined);
       throw this.#failure === undefined ? new Error('the mailbox is silent') : this.#failure.error;
     }
+    // A server that is short of memory reads nothing, and must not get more and more connections.
+    await abortable(this.#oldClosed, signal);
     const team = createHash('sha256')
       .update(JSON.stringify(['team-1', request.group, request.topics.toSorted()]))
       .digest('hex')
@@ -111,7 +121,7 @@ export class Team {
     const mailbox = await mailboxes.open(team, this.id, (text) => {
       this.#echoAtMs = this.#receive(text) === this.id ? runtime.monotonic() : this.#echoAtMs;
     });
-    if (stopping.aborted) return mailbox.close();
+    if (signal.aborted) return mailbox.close();
     this.#mailbox = mailbox;
     this.#failure = undefined;
     this.#echoAtMs = runtime.monotonic();
@@ -153,6 +163,7 @@ export class Team {
       const header = JSON.parse(text.slice(0, end)) as LinkHeader | Presence;
       if ('link' in header) this.events.receive(header, text.slice(end + 1));
       else {
+        numberOption('leaseMs', header.leaseMs, { min: 1 });
         const mate = { ...header, heardAtMs: this.runtime.monotonic() };
         if (mate.state === 'gone') this.mates.delete(mate.from);
         else this.mates.set(mate.from, mate);

@@ -2,7 +2,7 @@ import { deferred, onAbort, type Runtime } from '@quorate/runtime';
 import { coalesce, Lease, settleWithin } from '@quorate/runtime/internal';
 import type { ConsumeRequest } from '../contract.js';
 import { BrokerError } from '../errors.js';
-import type { Link, Order, Report } from './link.js';
+import { LEFT, type Link, type Order, type Report } from './link.js';
 
 /** A member's work for one dispatcher, from the offer of a link to its end. */
 export class Worker {
@@ -50,7 +50,8 @@ export class Worker {
       this.link.send({ ping: this.runtime.monotonic(), blocked: this.request.blockedKeys?.() ?? [] });
   }
 
-  receive({ messages = [], pong, end }: Order): void {
+  receive({ messages = [], confirm, pong, end }: Order): void {
+    if (confirm === true) this.link.send({ confirmed: true });
     if (pong !== undefined) this.#lease?.renewed(pong);
     if (end === 'recall') this.recall();
     if (end === 'abort') this.abort();
@@ -103,6 +104,7 @@ export class Worker {
     this.#hasLeft = true;
     this.#idle.resolve();
     this.#lease?.release();
-    this.link.send({ done: this.#done.splice(0), state: 'left' });
+    if (this.#done.length > 0) this.link.send({ done: this.#done.splice(0) });
+    this.link.send(LEFT);
   }
 }
