@@ -1,5 +1,6 @@
 // The service that shows the products. It keeps a copy in MariaDB, in step with the events. Several of it share the work.
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
+import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { createPool } from 'mysql2/promise';
@@ -35,8 +36,9 @@ async function apply({
 }
 
 // All storefronts work, each on its share of the products.
-await broker.subscribe(['product.changed'], `storefront-${run}`, apply, {
-  partitioned: true,
-  concurrency: 8,
+const options = { partitioned: true, concurrency: 8 };
+// Joining can fail while other members come and go.
+await retry(systemRuntime, () => broker.subscribe(['product.changed'], `storefront-${run}`, apply, options), {
+  attempts: 10,
 });
 process.send?.('subscribed');

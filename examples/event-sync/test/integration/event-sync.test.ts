@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { it, vi } from 'vitest';
 
-// A run mostly waits for the leases of killed services, longest on Kafka, so four go side by side.
-vi.setConfig({ maxConcurrency: 4 });
+// A run mostly waits for the leases of killed services, longest on Kafka, so two go side by side.
+vi.setConfig({ maxConcurrency: 2 });
 
 it.concurrent.for(['kafka', 'rabbitmq', 'nats', 'redis', 'mqtt', 'bullmq', 'postgres'])(
   'keeps two databases in step over %s, with three consumers, and services killed',

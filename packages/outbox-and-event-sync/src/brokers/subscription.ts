@@ -236,7 +236,7 @@ export class GroupSubscription implements Subscription {
     const { attempts, growth } = this.#settings;
     const { record, signal, recalled } = delivery;
     const before = this.#failed.of(record);
-    if (before !== undefined) await this.#waitUntil(before.dueAtMs, delivery);
+    if (before !== undefined) await this.#wait(before.dueAtMs - this.#runtime.monotonic(), delivery);
     for (let attempt = (before?.attempts ?? 0) + 1; ; attempt++) {
       const failure = refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
       if (failure === undefined) return;
@@ -245,24 +245,23 @@ export class GroupSubscription implements Subscription {
       open.signal.throwIfAborted();
       const { error } = failure;
       const isLast = attempt >= attempts || error instanceof UnusableMessageError;
-      const dueAtMs =
-        this.#runtime.monotonic() + (isLast ? 0 : backoffDelayMs(this.#runtime, attempt, growth));
-      this.#failed.remember(record, { attempts: attempt, dueAtMs });
+      const delayMs = isLast ? 0 : backoffDelayMs(this.#runtime, attempt, growth);
+      this.#failed.remember(record, { attempts: attempt, dueAtMs: this.#runtime.monotonic() + delayMs });
       if (isLast) {
         if (this.#settings.ordered) this.#held.block(record.key);
         await this.#bury(delivery, attempt, error, open.signal);
         return;
       }
       this.#report(error, `handling ${describeValue(record.topic)} failed, and will be repeated`);
-      await this.#waitUntil(dueAtMs, delivery);
+      await this.#wait(delayMs, delivery);
     }
   }
 
   /** Waits for the next attempt of a message that has failed. */
-  async #waitUntil(dueAtMs: number, { record, signal, recalled }: Delivery): Promise<void> {
+  async #wait(delayMs: number, { record, signal, recalled }: Delivery): Promise<void> {
     if (this.#settings.ordered) this.#held.block(record.key);
     using open = linkSignals(signal, recalled, this.#closing.signal);
-    await sleep(this.#runtime, Math.max(0, dueAtMs - this.#runtime.monotonic()), { signal: open.signal });
+    await sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal });
   }
 
   /** Runs the handler once, as soon as there is a slot for it. */
