@@ -16,18 +16,26 @@ const { values } = parseArgs({
     broker: { type: 'string', default: 'rabbitmq' },
     changes: { type: 'string', default: '3000' },
     'kill-every': { type: 'string', default: '300' },
+    storefronts: { type: 'string', default: '3' },
     seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e6)) },
   },
 });
 const choice = brokers[values.broker];
-const [changes, killEvery, seed] = [values.changes, values['kill-every'], values.seed].map(Number) as [
-  number,
-  number,
-  number,
-];
-if (choice === undefined || !(changes >= 1) || !(killEvery >= 0) || !Number.isSafeInteger(seed)) {
+const [changes = 0, killEvery = 0, seed = 0, storefronts = 0] = [
+  values.changes,
+  values['kill-every'],
+  values.seed,
+  values.storefronts,
+].map(Number);
+if (
+  choice === undefined ||
+  !(changes >= 1) ||
+  !(killEvery >= 0) ||
+  !Number.isSafeInteger(seed) ||
+  ![1, 2, 3].includes(storefronts)
+) {
   console.error(
-    `usage: event-sync --broker ${Object.keys(brokers).join('|')} [--changes 3000] [--kill-every 300] [--seed 1]`,
+    `usage: event-sync --broker ${Object.keys(brokers).join('|')} [--changes 3000] [--kill-every 300] [--storefronts 3] [--seed 1]`,
   );
   process.exit(2);
 }
@@ -57,8 +65,8 @@ await target.query(
   'create table product (id int primary key, name text, cents int, version int, events int, disordered int)',
 );
 
-const STOREFRONTS = ['storefront 1', 'storefront 2', 'storefront 3'] as const;
-type Name = 'catalogue' | (typeof STOREFRONTS)[number];
+type Name = 'catalogue' | `storefront ${number}`;
+const STOREFRONTS = (['storefront 1', 'storefront 2', 'storefront 3'] as const).slice(0, storefronts);
 
 const run = randomId(systemRuntime).slice(0, 8);
 const services = new Map<Name, ChildProcess>();
@@ -133,7 +141,7 @@ for (let last = { made: 0, arrived: 0 }; last.made < wanted || last.arrived < la
     await sleep(systemRuntime, 400);
   } else if (killEvery > 0 && progress >= killAt && next.arrived < changes) {
     killAt = progress + killEvery * (0.5 + random());
-    kill(random() < 0.5 ? 'catalogue' : (STOREFRONTS[Math.floor(3 * random())] ?? 'catalogue'));
+    kill(random() < 0.5 ? 'catalogue' : (STOREFRONTS[Math.floor(storefronts * random())] ?? 'catalogue'));
   }
 }
 
