@@ -6,7 +6,7 @@
  * - read, change and write one of many rows, or one hot row, with 16 at once: compare-and-set, row locks, and the one that
  *   turns to the other
  *
- * Private servers that wait for the disk, all contenders in each round. `--quick` for a look.
+ * Private servers that wait for the disk, all contenders in each round. `--quick` for a look, `--postgres-locks` for those tables alone.
  */
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
@@ -20,6 +20,7 @@ import { rates, showRates, showSequential, startContenders } from './contenders.
 import { type Comparisons, onMysql, onPostgres, ROWS } from './sql/comparisons.js';
 
 const quick = process.argv.includes('--quick');
+const onlyLocks = process.argv.includes('--postgres-locks');
 const CHANGERS = 16;
 
 async function prepare(db: SqlDatabase): Promise<void> {
@@ -53,22 +54,29 @@ async function compare(
   await endProcesses();
 }
 
+async function compareRows(
+  server: Instance,
+  dialect: 'postgres' | 'mysql',
+  comparisons: Comparisons,
+): Promise<void> {
+  for (const what of ['spread rows', 'one hot row'])
+    await compare(server, dialect, comparisons, what, [CHANGERS]);
+}
+
 const place = separateCpus();
 const postgres = await isolated('postgres', { settings: { fsync: 'on' } });
 const pool = new Pool({ connectionString: postgres.url });
 await prepare(pgDatabase(pool));
 await pool.end();
-const mysql = await isolated('mysql', { settings: { 'innodb-flush-log-at-trx-commit': '1' } });
-const myPool = createPool({ uri: mysql.url });
-await prepare(mysqlDatabase(myPool));
-await myPool.end();
-
-for (const [server, dialect, comparisons] of [
-  [postgres, 'postgres', onPostgres(postgres.url)],
-  [mysql, 'mysql', onMysql(mysql.url)],
-] as const) {
-  await compare(server, dialect, comparisons, 'locks', [1, 64]);
-  await compare(server, dialect, comparisons, 'spread rows', [CHANGERS]);
-  await compare(server, dialect, comparisons, 'one hot row', [CHANGERS]);
-  await server.stop();
+await compare(postgres, 'postgres', onPostgres(postgres.url), 'locks', [1, 64]);
+if (!onlyLocks) await compareRows(postgres, 'postgres', onPostgres(postgres.url));
+await postgres.stop();
+if (!onlyLocks) {
+  const mysql = await isolated('mysql', { settings: { 'innodb-flush-log-at-trx-commit': '1' } });
+  const myPool = createPool({ uri: mysql.url });
+  await prepare(mysqlDatabase(myPool));
+  await myPool.end();
+  await compare(mysql, 'mysql', onMysql(mysql.url), 'locks', [1, 64]);
+  await compareRows(mysql, 'mysql', onMysql(mysql.url));
+  await mysql.stop();
 }

@@ -7,6 +7,7 @@ import type {
 } from '@quorate/distributed-lock';
 import { LockClosedError } from '@quorate/distributed-lock';
 import { type Runtime, systemRuntime, type Timer } from '@quorate/runtime';
+import { Deadlines } from '@quorate/runtime/internal';
 import { claimKey, LockTable } from './core/lock-table.js';
 
 /** Capabilities of locks in memory, for the clients of one space. */
@@ -34,34 +35,35 @@ export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): M
   const { runtime = systemRuntime } = options;
   const table = new LockTable();
   const watches = new Map<string, ClaimWatch>();
-  let timer: Timer | undefined;
-  let timerAtMs = Number.POSITIVE_INFINITY;
+  /** The next expiry of each key. */
+  const timers = new Map<string, { readonly atMs: number; readonly timer: Timer }>();
+  const deadlines = new Deadlines(runtime);
 
-  /** Runs one operation, notifies the claims that it granted, and schedules the next expiry. */
-  const run = <T>(operation: (nowMs: number) => T): T => {
+  /** Runs one operation on a key, notifies the claims that it granted, and schedules the key's next expiry. */
+  const run = <T>(key: string, operation: (nowMs: number) => T): T => {
     const result = operation(runtime.monotonic());
-    for (const { key, owner, grant } of table.takeHandOvers())
-      watches.get(claimKey(key, owner))?.changed(grant);
-    const next = table.nextExpiryMs();
-    if (next !== undefined && next < timerAtMs) {
-      timer?.cancel();
-      timerAtMs = next;
-      timer = runtime.setTimer(next - runtime.monotonic(), () => {
-        timerAtMs = Number.POSITIVE_INFINITY;
-        run((nowMs) => table.expire(nowMs));
-      });
-    }
+    for (const { owner, grant } of table.takeHandOvers()) watches.get(claimKey(key, owner))?.changed(grant);
+    const atMs = table.nextExpiryMs(key);
+    if (atMs === timers.get(key)?.atMs) return result;
+    timers.get(key)?.timer.cancel();
+    timers.delete(key);
+    if (atMs === undefined) return result;
+    const timer = deadlines.setTimer(atMs - runtime.monotonic(), () => {
+      timers.delete(key);
+      run(key, (nowMs) => table.expire(key, nowMs));
+    });
+    timers.set(key, { atMs, timer });
     return result;
   };
 
   const backend = (): LockBackend => {
     let closed = false;
     const own = new Set<string>();
-    const call = <T>(operation: (nowMs: number) => T): Promise<T> =>
+    const call = <T>(key: string, operation: (nowMs: number) => T): Promise<T> =>
       // eslint-disable-next-line @typescript-eslint/require-await -- a throw becomes a rejection
       (async () => {
         if (closed) throw new LockClosedError();
-        return run(operation);
+        return run(key, operation);
       })();
     const forget = (watch: string): void => {
       own.delete(watch);
@@ -77,14 +79,16 @@ export function memoryLockSpace(options: { readonly runtime?: Runtime } = {}): M
     return {
       name: 'memory',
       capabilities: memoryCapabilities,
-      claim: (request, _, watch) => call((nowMs) => watched(table.claim(request, nowMs), request, watch)),
-      convert: (request, _, watch) => call((nowMs) => watched(table.convert(request, nowMs), request, watch)),
-      renew: (claim, leaseMs) => call((nowMs) => table.renew(claim, leaseMs, nowMs)),
+      claim: (request, _, watch) =>
+        call(request.key, (nowMs) => watched(table.claim(request, nowMs), request, watch)),
+      convert: (request, _, watch) =>
+        call(request.key, (nowMs) => watched(table.convert(request, nowMs), request, watch)),
+      renew: (claim, leaseMs) => call(claim.key, (nowMs) => table.renew(claim, leaseMs, nowMs)),
       release(claim) {
         forget(claimKey(claim.key, claim.owner));
-        return call((nowMs) => table.release(claim, nowMs));
+        return call(claim.key, (nowMs) => table.release(claim, nowMs));
       },
-      inspect: (key) => call((nowMs) => table.inspect(key, nowMs)),
+      inspect: (key) => call(key, (nowMs) => table.inspect(key, nowMs)),
       close() {
         closed = true;
         for (const watch of [...own]) forget(watch);

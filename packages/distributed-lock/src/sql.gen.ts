@@ -34,6 +34,25 @@ select
     end,
     true
   ) as state`,
+  'lease-free.postgres': `-- Frees rows that are still as given, and returns their places in the lists, from 1 on. Parameters, each a list: the keys
+-- in hex, their fences and their states. Locked rows are skipped.
+update quorate_lock l
+set
+  fence = l.fence + 1,
+  state = '',
+  changed_at = clock_timestamp()
+from
+  unnest($1::text[], $2::bigint[], $3::text[]) with ordinality as a (hex, fence, state, n),
+  lateral (
+    select key
+    from quorate_lock
+    where key = decode(a.hex, 'hex') and fence = a.fence and state = a.state
+    for update skip locked
+  ) held
+where
+  l.key = held.key
+returning
+  a.n::int as n`,
   'lease-insert.mysql': `insert ignore into quorate_lock (\`key\`, fence, state, changed_at)
 select
   ?,
@@ -59,13 +78,16 @@ where
 for share
 on conflict do nothing`,
   'lease-prune-find.mysql': `select
-  \`key\`,
+  hex(\`key\`) as hex,
   fence
 from
   quorate_lock
 where
-  state = ''
-  and changed_at < utc_timestamp(6) - interval ? microsecond`,
+  \`key\` > ?
+  and state = ''
+  and changed_at < utc_timestamp(6) - interval ? microsecond
+order by
+  \`key\``,
   'lease-prune.postgres': `delete from quorate_lock
 where
   key in (
@@ -74,13 +96,17 @@ where
     from
       quorate_lock
     where
-      state = ''
+      key > $3
+      and state = ''
       and changed_at < clock_timestamp() - make_interval(secs => $1::double precision / 1000)
+    order by
+      key
     limit
       $2
     for update skip locked
   )
 returning
+  encode(key, 'hex') as hex,
   fence`,
   'lease-read.mysql': `select
   l.fence,
@@ -102,32 +128,49 @@ from
   left join quorate_lock l on l.key = $1
 where
   f.id = 1`,
-  'lease-take.postgres': `-- Grants a lock that nobody holds, and reads the row as it was before. Parameters: the key, the highest fence that
--- this client has seen, the text before the new state's end of lease and fence, the lease in ms, and the text after them.
+  'lease-take.postgres': `-- Grants locks that nobody holds, and reads their rows as they were before. Parameters, each a list: the keys in hex, the
+-- highest fence that this client has seen, the text before the new state's end of lease and fence, the lease in ms, and
+-- the text after them.
+--
+-- It waits only for other inserts, in the order of keys and before it locks a row. Locked rows are skipped.
 with
-  seen as (
+  seen as materialized (
     select
+      a.*,
+      decode(a.hex, 'hex') as key,
       l.fence,
       l.state,
       f.fence as floor,
       (extract(epoch from clock_timestamp()) * 1000)::double precision as now_ms
     from
-      quorate_lock_floor f
-      left join quorate_lock l on l.key = $1
-    where
-      f.id = 1
+      unnest($1::text[], $2::bigint[], $3::text[], $4::bigint[], $5::text[]) with ordinality as a (hex, least_fence, head, lease_ms, tail, n)
+      join quorate_lock_floor f on f.id = 1
+      -- The limit keeps this a lookup for each key.
+      left join lateral (select fence, state from quorate_lock where key = decode(a.hex, 'hex') limit 1) l on true
   ),
   claim as (
     select
+      key,
       fence as fence_before,
       floor,
       greatest(fence, floor) + 1 as fence,
-      $3::text || (ceil(now_ms)::bigint + $4::bigint)::text || ',' || (greatest(fence, floor) + 1)::text || $5::text as state
+      head || (ceil(now_ms)::bigint + lease_ms)::text || ',' || (greatest(fence, floor) + 1)::text || tail as state
     from
       seen
     where
       coalesce(state, '') = ''
-      and greatest(fence, floor) >= $2::bigint
+      and greatest(fence, floor) >= least_fence
+  ),
+  inserted as (
+    insert into quorate_lock (key, fence, state)
+    select key, fence, state
+    from claim
+    where
+      fence_before is null
+      and floor = (select fence from quorate_lock_floor where id = 1 for share skip locked)
+    order by key
+    on conflict do nothing
+    returning key, state
   ),
   updated as (
     update quorate_lock l
@@ -136,35 +179,25 @@ with
       state = claim.state,
       changed_at = clock_timestamp()
     from
-      claim
+      claim,
+      lateral (select key from quorate_lock where key = claim.key and fence = claim.fence_before for update skip locked) free
     where
-      l.key = $1
-      and l.fence = claim.fence_before
-    returning
-      l.state
-  ),
-  inserted as (
-    insert into quorate_lock (key, fence, state)
-    select
-      $1,
-      claim.fence,
-      claim.state
-    from
-      claim
-      join quorate_lock_floor f on f.id = 1
-      and f.fence = claim.floor
-    where
-      claim.fence_before is null
-    for share of f
-    on conflict do nothing
-    returning
-      state
+      l.key = free.key
+      and (select count(*) from inserted) >= 0
+    returning l.key, l.state
   )
 select
-  seen.*,
-  coalesce((select state from updated), (select state from inserted)) as taken
+  seen.fence,
+  seen.state,
+  seen.floor,
+  seen.now_ms,
+  taken.state as taken
 from
-  seen`,
+  seen
+  left join (select * from inserted union all select * from updated) taken on taken.key = seen.key
+  and starts_with(taken.state, seen.head)
+order by
+  seen.n`,
   'lease-tell.postgres': `with written as (
   update quorate_lock
   set

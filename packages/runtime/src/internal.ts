@@ -3,6 +3,7 @@ export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
 export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';
+export { popHeap, pushHeap } from './heap.js';
 export {
   type HeldLease,
   holdLease,

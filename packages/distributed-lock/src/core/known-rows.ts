@@ -32,7 +32,8 @@ export class KnownRows {
     const sole = holder && { owner: holder.owner, row, untilMs: sentAtMs + (holder.expiresAtMs - nowMs) / 2 };
     this.#keys.delete(key);
     this.#keys.set(key, { fence, sole });
-    const [oldest] = this.#keys.keys();
-    if (this.#keys.size > MAX_KEYS && oldest !== undefined) this.#keys.delete(oldest);
+    if (this.#keys.size <= MAX_KEYS) return;
+    const [oldest = ''] = this.#keys.keys();
+    this.#keys.delete(oldest);
   }
 }

@@ -1,8 +1,11 @@
+import { popHeap, pushHeap } from '@quorate/runtime/internal';
 import type { ClaimId } from '../contract.js';
 import type { Lapsed } from './lock-format.js';
 import { claimKey } from './lock-table.js';
 
 interface Observed extends ClaimId {
+  /** False once the claim has ended, or was prolonged. */
+  isCurrent: boolean;
   stamp: number;
   leaseMs: number;
   /** The time at which its lease will have passed, as seen from this node. */
@@ -10,6 +13,8 @@ interface Observed extends ClaimId {
   /** The time to report it. */
   dueAtMs: number;
 }
+
+const MIN_SWEEP = 64;
 
 /**
  * The leases as one node sees them: for each, when the node learned of the last command that prolonged it, on its own
@@ -21,30 +26,38 @@ interface Observed extends ClaimId {
  */
 export class LeaseObserver {
   readonly #claims = new Map<string, Observed>();
-  /** Nothing is due before this. */
-  #nextMs = Number.POSITIVE_INFINITY;
+  /** The claims by `dueAtMs`, and outdated entries that wait to be swept. */
+  #heap: Observed[] = [];
 
   /** A command that prolonged a claim by `leaseMs` was applied. A longer promise from before is kept. */
   prolonged({ key, owner }: ClaimId, stamp: number, leaseMs: number, nowMs: number): void {
     const id = claimKey(key, owner);
     const passesAtMs = Math.max(this.#claims.get(id)?.passesAtMs ?? 0, nowMs + leaseMs);
-    this.#claims.set(id, { key, owner, stamp, leaseMs, passesAtMs, dueAtMs: passesAtMs });
-    this.#nextMs = Math.min(this.#nextMs, passesAtMs);
+    this.ended({ key, owner });
+    const claim = { isCurrent: true, key, owner, stamp, leaseMs, passesAtMs, dueAtMs: passesAtMs };
+    this.#claims.set(id, claim);
+    pushHeap(this.#heap, claim, isEarlier);
+    if (this.#heap.length < MIN_SWEEP + 2 * this.#claims.size) return;
+    // An array in ascending order is a heap.
+    this.#heap = [...this.#claims.values()].sort((one, other) => one.dueAtMs - other.dueAtMs);
   }
 
   ended({ key, owner }: ClaimId): void {
-    this.#claims.delete(claimKey(key, owner));
+    const id = claimKey(key, owner);
+    const claim = this.#claims.get(id);
+    if (claim !== undefined) claim.isCurrent = false;
+    this.#claims.delete(id);
   }
 
   /** Forgets everything: another state takes its place. */
   clear(): void {
     this.#claims.clear();
-    this.#nextMs = Number.POSITIVE_INFINITY;
+    this.#heap = [];
   }
 
   /** When to ask {@link LeaseObserver.due}. */
   nextMs(): number | undefined {
-    return this.#nextMs === Number.POSITIVE_INFINITY ? undefined : this.#nextMs;
+    return this.#first()?.dueAtMs;
   }
 
   /**
@@ -53,22 +66,30 @@ export class LeaseObserver {
    * it sooner.
    */
   due(nowMs: number, most: number, graceMs: (leaseMs: number) => number, againMs: number): readonly Lapsed[] {
-    if (nowMs < this.#nextMs) return [];
     const found: Observed[] = [];
-    this.#nextMs = Number.POSITIVE_INFINITY;
-    for (const claim of this.#claims.values()) {
-      if (claim.dueAtMs <= nowMs) {
-        const later = claim.dueAtMs === claim.passesAtMs ? graceMs(claim.leaseMs) : 0;
-        if (later > 0) claim.dueAtMs += later;
-      }
-      if (claim.dueAtMs <= nowMs && found.length < most) {
-        found.push(claim);
-        claim.dueAtMs = nowMs + againMs;
-      }
-      this.#nextMs = Math.min(this.#nextMs, claim.dueAtMs);
+    while (found.length < most) {
+      const claim = this.#first();
+      if (claim === undefined || claim.dueAtMs > nowMs) break;
+      popHeap(this.#heap, isEarlier);
+      if (claim.dueAtMs === claim.passesAtMs) claim.dueAtMs += graceMs(claim.leaseMs);
+      if (claim.dueAtMs <= nowMs) found.push(claim);
+      else pushHeap(this.#heap, claim, isEarlier);
+    }
+    for (const claim of found) {
+      claim.dueAtMs = nowMs + againMs;
+      pushHeap(this.#heap, claim, isEarlier);
     }
     return found
       .sort((one, other) => one.passesAtMs - other.passesAtMs)
       .map(({ key, owner, stamp }) => ({ key, owner, stamp }));
   }
+
+  #first(): Observed | undefined {
+    while (this.#heap[0]?.isCurrent === false) popHeap(this.#heap, isEarlier);
+    return this.#heap[0];
+  }
+}
+
+function isEarlier(one: Observed, other: Observed): boolean {
+  return one.dueAtMs < other.dueAtMs;
 }

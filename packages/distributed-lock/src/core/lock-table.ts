@@ -38,10 +38,17 @@ export interface KeyState {
   readonly queue: readonly TableClaim[];
 }
 
+/** The claims of one key, with sums that spare most calls a walk over them. */
 interface Lock {
   readonly holders: Map<string, Claim>;
   /** In the order of arrival. */
-  readonly queue: Claim[];
+  readonly queue: Map<string, Claim>;
+  /** The permits of all holders. */
+  permits: number;
+  /** The holder that waits for an upgrade. */
+  upgrader: Claim | undefined;
+  /** No claim expires before this. */
+  nextMs: number;
 }
 
 /** A claim that was granted while it waited. */
@@ -50,16 +57,11 @@ export interface HandOver extends ClaimId {
 }
 
 /** Whether a claim can be granted beside the holders of the key. */
-function fits(
-  holders: Iterable<{ readonly mode: LockMode; readonly permits: number }>,
-  claim: { readonly mode: LockMode; readonly permits: number; readonly total: number },
-): boolean {
-  let taken = 0;
-  for (const { mode, permits } of holders) {
-    if (mode === 'exclusive' || mode !== claim.mode) return false;
-    taken += permits;
-  }
-  return claim.mode !== 'permits' || taken + claim.permits <= claim.total;
+function fits({ holders, permits }: Lock, claim: Claim): boolean {
+  // All holders have the same mode.
+  const [holder] = holders.values();
+  if (holder !== undefined && (holder.mode === 'exclusive' || holder.mode !== claim.mode)) return false;
+  return claim.mode !== 'permits' || permits + claim.permits <= claim.total;
 }
 
 /**
@@ -73,8 +75,6 @@ export class LockTable {
   readonly #locks = new Map<string, Lock>();
   #fence = 0;
   #handOvers: HandOver[] = [];
-  /** No claim expires before this. */
-  #nextMs = Number.POSITIVE_INFINITY;
 
   /** The highest fence that was given out. */
   get fence(): number {
@@ -88,25 +88,28 @@ export class LockTable {
 
   /** The state of a key, for {@link LockTable.load}. */
   dump(key: string): KeyState {
-    const { holders, queue } = this.#locks.get(key) ?? { holders: new Map<string, Claim>(), queue: [] };
-    return { holders: [...holders.values()], queue: [...queue] };
+    const { holders, queue } = this.#locks.get(key) ?? newLock();
+    return { holders: [...holders.values()], queue: [...queue.values()] };
   }
 
   /** Continues from another table's state of a key; every later fence is above `fence`. */
   load(key: string, { holders, queue }: KeyState, fence: number): void {
     this.#fence = Math.max(this.#fence, fence);
-    for (const { expiresAtMs } of [...holders, ...queue]) this.#nextMs = Math.min(this.#nextMs, expiresAtMs);
-    const held = new Map(holders.map((claim) => [claim.owner, { ...claim }]));
-    if (held.size > 0) this.#locks.set(key, { holders: held, queue: queue.map((claim) => ({ ...claim })) });
+    if (holders.length === 0) return;
+    const lock = newLock();
+    for (const claim of holders) hold(lock, { ...claim });
+    for (const claim of queue) lock.queue.set(claim.owner, { ...claim });
+    lock.nextMs = earliestExpiry(lock);
+    this.#locks.set(key, lock);
   }
 
   claim(request: ClaimRequest, nowMs: number): ClaimResult {
     const { key, owner, mode, permits, total, leaseMs, wait } = request;
-    this.#drop(key, nowMs);
-    const lock = this.#locks.get(key) ?? { holders: new Map<string, Claim>(), queue: [] };
-    const known = lock.holders.get(owner) ?? lock.queue.find((one) => one.owner === owner);
+    this.expire(key, nowMs);
+    const lock = this.#locks.get(key) ?? newLock();
+    const known = lock.holders.get(owner) ?? lock.queue.get(owner);
     if (known !== undefined) {
-      this.#keep(known, leaseMs, nowMs);
+      keep(known, leaseMs, nowMs);
       return lock.holders.has(owner) ? granted(known) : { state: 'waiting' };
     }
     const claim: Claim = {
@@ -119,67 +122,72 @@ export class LockTable {
       fence: 0,
       upgrading: false,
     };
-    this.#nextMs = Math.min(this.#nextMs, claim.expiresAtMs);
-    if (lock.queue.length === 0 && !upgradeWaits(lock) && fits(lock.holders.values(), claim)) {
+    lock.nextMs = Math.min(lock.nextMs, claim.expiresAtMs);
+    if (lock.queue.size === 0 && lock.upgrader === undefined && fits(lock, claim)) {
       this.#locks.set(key, lock);
       return this.#grant(lock, claim);
     }
     if (!wait) return { state: 'busy' };
-    lock.queue.push(claim);
+    lock.queue.set(owner, claim);
     return { state: 'waiting' };
   }
 
   convert({ key, owner, mode, leaseMs, wait }: ClaimRequest, nowMs: number): ConvertResult {
-    this.#drop(key, nowMs);
+    this.expire(key, nowMs);
     const lock = this.#locks.get(key);
     const claim = lock?.holders.get(owner);
     if (lock === undefined || claim === undefined) return { state: 'lost' };
-    this.#keep(claim, leaseMs, nowMs);
+    keep(claim, leaseMs, nowMs);
     if (mode === 'exclusive' && claim.mode === 'shared') {
       if (lock.holders.size === 1) {
-        Object.assign(claim, { mode, upgrading: false });
+        setMode(lock, claim, mode);
         return this.#grant(lock, claim);
       }
       if (claim.upgrading) return { state: 'waiting' };
-      if (upgradeWaits(lock)) return { state: 'deadlock' };
+      if (lock.upgrader !== undefined) return { state: 'deadlock' };
       if (!wait) return { state: 'busy' };
       claim.upgrading = true;
+      lock.upgrader = claim;
       return { state: 'waiting' };
     }
     if (mode === 'permits' || claim.mode === 'permits')
       throw new InvalidOptionError('mode', mode, 'exclusive or shared, like the lock that is converted');
-    Object.assign(claim, { mode, upgrading: false });
+    setMode(lock, claim, mode);
     this.#handOver(key, lock);
     return granted(claim);
   }
 
   renew({ key, owner }: ClaimId, leaseMs: number, nowMs: number): RenewResult {
-    this.#drop(key, nowMs);
+    this.expire(key, nowMs);
     const claim = this.#locks.get(key)?.holders.get(owner);
     if (claim === undefined) return { state: 'lost' };
-    this.#keep(claim, leaseMs, nowMs);
+    keep(claim, leaseMs, nowMs);
     return { state: 'held', validMs: leaseMs };
   }
 
   release({ key, owner }: ClaimId, nowMs: number): ReleaseResult {
-    this.#drop(key, nowMs);
-    return this.#remove(key, (claim) => claim.owner === owner) ? 'released' : 'lost';
+    this.expire(key, nowMs);
+    const lock = this.#locks.get(key);
+    if (lock === undefined || !remove(lock, owner)) return 'lost';
+    this.#handOver(key, lock);
+    return 'released';
   }
 
-  /** Removes all expired claims, and grants what becomes free. */
-  expire(nowMs: number): void {
-    if (nowMs < this.#nextMs) return;
-    for (const key of [...this.#locks.keys()]) this.#drop(key, nowMs);
-    this.#nextMs = Number.POSITIVE_INFINITY;
-    for (const { holders, queue } of this.#locks.values()) {
-      for (const { expiresAtMs } of [...holders.values(), ...queue])
-        this.#nextMs = Math.min(this.#nextMs, expiresAtMs);
-    }
+  /** Removes the expired claims of a key, and grants what becomes free. */
+  expire(key: string, nowMs: number): void {
+    const lock = this.#locks.get(key);
+    if (lock === undefined || nowMs < lock.nextMs) return;
+    const expired = [...lock.holders.values(), ...lock.queue.values()].filter(
+      ({ expiresAtMs }) => expiresAtMs <= nowMs,
+    );
+    for (const { owner } of expired) remove(lock, owner);
+    lock.nextMs = earliestExpiry(lock);
+    if (expired.length > 0) this.#handOver(key, lock);
   }
 
-  /** The time to call {@link LockTable.expire}: no claim expires before that. */
-  nextExpiryMs(): number | undefined {
-    return this.#nextMs === Number.POSITIVE_INFINITY ? undefined : this.#nextMs;
+  /** The time to call {@link LockTable.expire}: no claim of the key expires before that. */
+  nextExpiryMs(key: string): number | undefined {
+    return this.#locks.get(key)?.nextMs;
   }
 
   /** Waiting claims that were granted since the last call, in that order. */
@@ -190,7 +198,7 @@ export class LockTable {
   }
 
   inspect(key: string, nowMs: number): LockStatus {
-    this.#drop(key, nowMs);
+    this.expire(key, nowMs);
     const lock = this.#locks.get(key);
     const holders = [...(lock?.holders.values() ?? [])].map(({ owner, mode, permits, fence }) => ({
       owner,
@@ -198,35 +206,13 @@ export class LockTable {
       permits,
       fence,
     }));
-    return { holders, waiting: lock?.queue.length ?? 0 };
+    return { holders, waiting: lock?.queue.size ?? 0 };
   }
 
   #grant(lock: Lock, claim: Claim): ClaimGrant {
     claim.fence = ++this.#fence;
-    lock.holders.set(claim.owner, claim);
+    hold(lock, claim);
     return granted(claim);
-  }
-
-  /** A lease is never shortened: a call that arrives late takes nothing back. */
-  #keep(claim: Claim, leaseMs: number, nowMs: number): void {
-    Object.assign(claim, { leaseMs, expiresAtMs: Math.max(claim.expiresAtMs, nowMs + leaseMs) });
-    this.#nextMs = Math.min(this.#nextMs, claim.expiresAtMs);
-  }
-
-  #drop(key: string, nowMs: number): void {
-    this.#remove(key, ({ expiresAtMs }) => expiresAtMs <= nowMs);
-  }
-
-  #remove(key: string, unwanted: (claim: Claim) => boolean): boolean {
-    const lock = this.#locks.get(key);
-    if (lock === undefined) return false;
-    const before = lock.holders.size + lock.queue.length;
-    for (const claim of lock.holders.values()) if (unwanted(claim)) lock.holders.delete(claim.owner);
-    lock.queue.splice(0, lock.queue.length, ...lock.queue.filter((claim) => !unwanted(claim)));
-    if (lock.holders.size + lock.queue.length === before) return false;
-    this.#handOver(key, lock);
-    if (lock.holders.size === 0) this.#locks.delete(key);
-    return true;
   }
 
   /**
@@ -236,16 +222,16 @@ export class LockTable {
   #handOver(key: string, lock: Lock): void {
     const [sole] = lock.holders.values();
     if (lock.holders.size === 1 && sole?.upgrading === true) {
-      Object.assign(sole, { mode: 'exclusive', upgrading: false });
+      setMode(lock, sole, 'exclusive');
       this.#handOvers.push({ key, owner: sole.owner, grant: this.#grant(lock, sole) });
     }
-    if (upgradeWaits(lock)) return;
-    for (;;) {
-      const [first] = lock.queue;
-      if (first === undefined || !fits(lock.holders.values(), first)) return;
-      lock.queue.shift();
+    if (lock.upgrader !== undefined) return;
+    for (const first of lock.queue.values()) {
+      if (!fits(lock, first)) break;
+      lock.queue.delete(first.owner);
       this.#handOvers.push({ key, owner: first.owner, grant: this.#grant(lock, first) });
     }
+    if (lock.holders.size === 0) this.#locks.delete(key);
   }
 }
 
@@ -253,7 +239,39 @@ function granted({ fence, leaseMs }: Claim): ClaimGrant {
   return { state: 'granted', fence, validMs: leaseMs };
 }
 
-function upgradeWaits({ holders }: Lock): boolean {
-  for (const { upgrading } of holders.values()) if (upgrading) return true;
-  return false;
+function newLock(): Lock {
+  return { holders: new Map(), queue: new Map(), permits: 0, upgrader: undefined, nextMs: Infinity };
+}
+
+function hold(lock: Lock, claim: Claim): void {
+  if (!lock.holders.has(claim.owner)) lock.permits += claim.permits;
+  lock.holders.set(claim.owner, claim);
+  if (claim.upgrading) lock.upgrader = claim;
+}
+
+/** Removes the claim of an owner. Returns whether it had one. */
+function remove(lock: Lock, owner: string): boolean {
+  const held = lock.holders.get(owner);
+  if (held === undefined) return lock.queue.delete(owner);
+  lock.permits -= held.permits;
+  if (lock.upgrader === held) lock.upgrader = undefined;
+  return lock.holders.delete(owner);
+}
+
+/** Converts a holder, which ends its wait for an upgrade. */
+function setMode(lock: Lock, claim: Claim, mode: LockMode): void {
+  Object.assign(claim, { mode, upgrading: false });
+  if (lock.upgrader === claim) lock.upgrader = undefined;
+}
+
+/** A lease is never shortened: a call that arrives late takes nothing back. */
+function keep(claim: Claim, leaseMs: number, nowMs: number): void {
+  Object.assign(claim, { leaseMs, expiresAtMs: Math.max(claim.expiresAtMs, nowMs + leaseMs) });
+}
+
+function earliestExpiry({ holders, queue }: Lock): number {
+  return [...holders.values(), ...queue.values()].reduce(
+    (ms, claim) => Math.min(ms, claim.expiresAtMs),
+    Infinity,
+  );
 }

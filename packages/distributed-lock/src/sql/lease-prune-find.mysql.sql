@@ -1,8 +1,11 @@
 select
-  `key`,
+  hex(`key`) as hex,
   fence
 from
   quorate_lock
 where
-  state = ''
+  `key` > ?
+  and state = ''
   and changed_at < utc_timestamp(6) - interval ? microsecond
+order by
+  `key`

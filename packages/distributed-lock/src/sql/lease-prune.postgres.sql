@@ -6,11 +6,15 @@ where
     from
       quorate_lock
     where
-      state = ''
+      key > $3
+      and state = ''
       and changed_at < clock_timestamp() - make_interval(secs => $1::double precision / 1000)
+    order by
+      key
     limit
       $2
     for update skip locked
   )
 returning
+  encode(key, 'hex') as hex,
   fence

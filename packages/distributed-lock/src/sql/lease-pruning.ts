@@ -19,43 +19,59 @@ export async function pruneLeases(
   databaseOption('db', db);
   const [name, age] = 'idleMs' in options ? ['idleMs', options.idleMs] : ['olderThanMs', options.olderThanMs];
   const olderThanMs = integerOption(name, age, { min: 60_000 });
-  return pruneInBatches({ ...options, olderThanMs }, (_, batchSize) =>
-    pruneBatch(db, olderThanMs, batchSize),
-  );
+  // Each batch goes on after the last, so that rows that stay are read once.
+  let after = '';
+  return pruneInBatches({ ...options, olderThanMs }, async (_, batchSize) => {
+    const removed = await pruneBatch(db, olderThanMs, Buffer.from(after, 'hex'), batchSize);
+    for (const { hex } of removed) if (hex > after) after = hex;
+    return removed.length;
+  });
 }
 
-function pruneBatch(db: SqlDatabase, olderThanMs: number, limit: number): Promise<number> {
+/** A row that was removed, with its key in hexadecimal digits. */
+interface Removed {
+  readonly hex: string;
+  readonly fence: unknown;
+}
+
+function pruneBatch(
+  db: SqlDatabase,
+  olderThanMs: number,
+  after: Buffer,
+  limit: number,
+): Promise<readonly Removed[]> {
   return ours(db).transaction(async (tx) => {
     // A new row is made under this lock too, so that none begins with a fence that was given out.
     await tx.query('select fence from quorate_lock_floor where id = 1 for update');
     const fences = await (tx.dialect === 'postgres'
-      ? tx.query<{ fence: unknown }>(sql['lease-prune.postgres'], [olderThanMs, limit])
-      : pruneMysql(tx, olderThanMs, limit));
+      ? tx.query<Removed>(sql['lease-prune.postgres'], [olderThanMs, limit, after])
+      : pruneMysql(tx, olderThanMs, after, limit));
     const highest = Math.max(0, ...fences.rows.map(({ fence }) => toSafeInteger(fence)));
     const parameter = tx.dialect === 'postgres' ? '$1' : '?';
     await tx.query(`update quorate_lock_floor set fence = greatest(fence, ${parameter}) where id = 1`, [
       highest,
     ]);
-    return fences.rows.length;
+    return fences.rows;
   }, LIMITS);
 }
 
 async function pruneMysql(
   tx: SqlConnection,
   olderThanMs: number,
+  after: Buffer,
   limit: number,
-): Promise<{ readonly rows: { readonly fence: unknown }[] }> {
-  const { rows } = await tx.query<{ key: Buffer; fence: unknown }>(
-    `${sql['lease-prune-find.mysql']} limit ${String(limit)}`,
-    [olderThanMs * 1000],
-  );
-  const removed: { fence: unknown }[] = [];
-  for (const { key, fence } of rows) {
+): Promise<{ readonly rows: readonly Removed[] }> {
+  const { rows } = await tx.query<Removed>(`${sql['lease-prune-find.mysql']} limit ${String(limit)}`, [
+    after,
+    olderThanMs * 1000,
+  ]);
+  const removed: Removed[] = [];
+  for (const { hex, fence } of rows) {
     const { rowCount } = await tx.query('delete from quorate_lock where `key` = ? and fence = ?', [
-      key,
+      Buffer.from(hex, 'hex'),
       fence,
     ]);
-    if (rowCount > 0) removed.push({ fence });
+    if (rowCount > 0) removed.push({ hex, fence });
   }
   return { rows: removed };
 }

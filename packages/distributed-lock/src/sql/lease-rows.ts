@@ -28,7 +28,8 @@ import { databaseOption, ours } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
 import { raiseFloor, warnOfSetback } from './fence-history.js';
-import { freeIfUnchanged, readRow, takeIfFree, writeRow } from './lease-statements.js';
+import { type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
+import { readRow, writeRow } from './lease-statements.js';
 import { asSqlLockError } from './lock-sql.js';
 
 /**
@@ -141,6 +142,7 @@ class LeaseRows implements LockBackend {
   readonly capabilities: LockCapabilities;
   readonly silenceAdvice = ADVICE;
   readonly #db: SqlConnection;
+  readonly #shortcuts: Shortcuts;
   readonly #known = new KnownRows();
   readonly #runtime: Runtime;
   readonly #listener: HandOverListener | undefined;
@@ -165,6 +167,7 @@ class LeaseRows implements LockBackend {
       dialect: db.dialect,
       query: (text, values) => db.query(text, values, { signal, timeoutMs: timeoutMs ?? fitting() }),
     };
+    this.#shortcuts = shortcutsOn(this.#db);
     this.#runtime = runtime;
     this.#listener = listener;
     this.#channel = `quorate_lock_${randomId(runtime)}`;
@@ -293,26 +296,26 @@ class LeaseRows implements LockBackend {
 
   /** Reads the row for a round. An operation that is alone tries its shortcut first, and is settled if that works. */
   async #readOrFinish(key: string, taken: readonly Pending[]): Promise<LeaseRead | 'done' | 'unwritten'> {
-    const [{ shortcut, resolve } = { shortcut: undefined, resolve: undefined }] =
-      taken.length === 1 ? taken : [];
+    const alone = taken.length === 1 ? taken[0] : undefined;
+    const shortcut = alone?.shortcut;
     const sentAtMs = this.#runtime.monotonic();
     const seen = this.#known.fenceOf(key);
     if (shortcut !== undefined && 'release' in shortcut) {
       const row = this.#known.heldAlone(key, shortcut.release.owner, sentAtMs);
-      if (row !== undefined && (await freeIfUnchanged(this.#db, key, row))) {
+      if (row !== undefined && (await this.#shortcuts.free({ key, row }))) {
         this.#known.note(key, { row: { fence: row.fence + 1, state: '' }, floor: 0, nowMs: 0 }, sentAtMs);
-        resolve('released');
+        alone?.resolve('released');
         return 'done';
       }
     }
     const claim = shortcut !== undefined && 'claim' in shortcut ? shortcut.claim : undefined;
     const { read, taken: row } =
-      claim !== undefined && this.#db.dialect === 'postgres'
-        ? await takeIfFree(this.#db, claim, seen)
+      claim !== undefined && alone !== undefined
+        ? await this.#shortcuts.take({ request: claim, leastFence: seen, signal: alone.signal })
         : { read: await readRow(this.#db, key), taken: undefined };
     if (claim !== undefined && row !== undefined) {
       this.#known.note(key, { ...read, row }, sentAtMs);
-      resolve?.({ state: 'granted', fence: row.fence, validMs: claim.leaseMs });
+      alone?.resolve({ state: 'granted', fence: row.fence, validMs: claim.leaseMs });
       return 'done';
     }
     const found = Math.max(read.row?.fence ?? 0, read.floor);

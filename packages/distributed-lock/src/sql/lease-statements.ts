@@ -1,13 +1,12 @@
 /** The statements of lease rows. */
-import type { ClaimRequest } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption } from '@quorate/runtime';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
-import { type LeaseRead, type LeaseRound, type LeaseRow, soleHolderParts } from '../core/lease-row.js';
+import type { LeaseRead, LeaseRound } from '../core/lease-row.js';
 import { sql } from '../sql.gen.js';
 import { keyBytes } from './lock-sql.js';
 
-type Found = Record<'fence' | 'state' | 'floor' | 'now_ms', unknown>;
+/** The columns of a read. */
+export type Found = Record<'fence' | 'state' | 'floor' | 'now_ms', unknown>;
 
 /** Reads the row of a key, the floor of fences and the server's time. */
 export async function readRow(db: SqlConnection, key: string): Promise<LeaseRead> {
@@ -15,38 +14,8 @@ export async function readRow(db: SqlConnection, key: string): Promise<LeaseRead
   return readOf(rows[0]);
 }
 
-/**
- * Reads like {@link readRow}, and in the same statement grants the lock if nobody holds it and its fence is not below
- * `leastFence`. `taken` is then the new row. Only PostgreSQL can do both at once.
- */
-export async function takeIfFree(
-  db: SqlConnection,
-  request: ClaimRequest,
-  leastFence: number,
-): Promise<{ readonly read: LeaseRead; readonly taken: LeaseRow | undefined }> {
-  const [start, end] = soleHolderParts(request);
-  const values = [keyBytes(request.key), leastFence, start, Math.ceil(request.leaseMs), end];
-  const { rows } = await db.query<Found & { taken: string | null }>(sql['lease-take.postgres'], values);
-  const read = readOf(rows[0]);
-  const state = rows[0]?.taken ?? undefined;
-  const fence = Math.max(read.row?.fence ?? 0, read.floor) + 1;
-  return { read, taken: state === undefined ? undefined : { fence, state } };
-}
-
-/** Frees a row if it is still as given. Resolves with whether it was. */
-export async function freeIfUnchanged(db: SqlConnection, key: string, row: LeaseRow): Promise<boolean> {
-  const now = db.dialect === 'postgres' ? 'clock_timestamp()' : 'utc_timestamp(6)';
-  // MySQL reserves the word, except after a dot.
-  const text = `update quorate_lock set fence = fence + 1, state = '', changed_at = ${now} where quorate_lock.key = ? and fence = ? and state = ?`;
-  const { rowCount } = await db.query(withPlaceholders(db.dialect, text), [
-    keyBytes(key),
-    row.fence,
-    row.state,
-  ]);
-  return rowCount > 0;
-}
-
-function readOf(found: Found | undefined): LeaseRead {
+/** Throws if the floor's row is missing. */
+export function readOf(found: Found | undefined): LeaseRead {
   if (found === undefined)
     throw new InvalidOptionError(
       'quorate_lock_floor',

@@ -1,14 +1,14 @@
 import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
 import {
-  abortable,
   asError,
   deadline,
+  DeadlineError,
   type Deferred,
   deferred,
   onAbort,
   type Runtime,
 } from '@quorate/runtime';
-import { coalesce } from '@quorate/runtime/internal';
+import { coalesce, Deadlines } from '@quorate/runtime/internal';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
 import { warnOfSetback } from './fence-history.js';
 
@@ -62,6 +62,7 @@ export class PinnedSession {
   readonly #db: SqlDatabase;
   readonly #dialect: SessionDialect;
   readonly #runtime: Runtime;
+  readonly #deadlines: Deadlines;
   readonly #timeoutMs: number;
   readonly #token: string;
   readonly #onLost: (cause: unknown) => void;
@@ -80,6 +81,7 @@ export class PinnedSession {
     this.#db = db;
     this.#dialect = dialect;
     this.#runtime = runtime;
+    this.#deadlines = new Deadlines(runtime);
     this.#timeoutMs = timeoutMs;
     this.#token = token;
     this.#onLost = onLost;
@@ -90,7 +92,10 @@ export class PinnedSession {
     this.#closed = true;
     const open = this.#open;
     this.#open = undefined;
-    if (open === undefined) return;
+    if (open === undefined) {
+      this.#deadlines.clear();
+      return;
+    }
     const ignore = onAbort(signal, () => open.lost.abort(signal?.reason));
     try {
       if (!isFree) throw new LockClosedError();
@@ -101,6 +106,7 @@ export class PinnedSession {
       open.lost.abort(error);
     }
     await open.over;
+    this.#deadlines.clear();
     ignore();
   }
 
@@ -108,7 +114,7 @@ export class PinnedSession {
     if (this.#closed) throw new LockClosedError();
     const open = (this.#open ??= this.#begin());
     try {
-      const connection = await this.#answer(open, open.connection.promise);
+      const connection = (open.ready ??= await this.#answer(open, open.connection.promise));
       const leaseMs = Math.max(...operations.map((operation) => operation.leaseMs ?? 0));
       if (leaseMs > open.idleMs) {
         await this.#answer(open, this.#dialect.endWhenIdle(connection, leaseMs));
@@ -171,7 +177,10 @@ export class PinnedSession {
         { signal: lost.signal, onLost },
       )
       .catch(onLost);
-    const open: OpenSession = { connection, done, lost, over, idleMs: 0 };
+    const open: OpenSession = { connection, done, lost, over, idleMs: 0, waits: new Set() };
+    onAbort(lost.signal, () => {
+      for (const giveUp of open.waits) giveUp(asError(lost.signal.reason));
+    });
     return open;
   }
 
@@ -183,13 +192,27 @@ export class PinnedSession {
     this.#onLost(cause);
   }
 
-  async #answer<T>(open: OpenSession, answer: Promise<T>): Promise<T> {
-    const limit = deadline(this.#runtime, this.#timeoutMs, { signal: open.lost.signal, what: 'the session' });
-    try {
-      return await abortable(answer, limit.signal);
-    } finally {
-      limit[Symbol.dispose]();
-    }
+  /** Waits for an answer while the session lives. It uses no `AbortSignal`: making one costs as much as the statement. */
+  #answer<T>({ lost, waits }: OpenSession, answer: Promise<T>): Promise<T> {
+    return new Promise<T>((resolve, reject) => {
+      const timer = this.#deadlines.setTimer(this.#timeoutMs, () => {
+        giveUp(new DeadlineError(this.#timeoutMs, 'the session'));
+      });
+      const end = (): void => {
+        timer.cancel();
+        waits.delete(giveUp);
+      };
+      const giveUp = (error: unknown): void => {
+        end();
+        reject(asError(error));
+      };
+      waits.add(giveUp);
+      answer.then((value) => {
+        end();
+        resolve(value);
+      }, giveUp);
+      if (lost.signal.aborted) giveUp(lost.signal.reason);
+    });
   }
 
   async #clear(connection: SqlConnection): Promise<void> {
@@ -247,6 +270,10 @@ export class PinnedSession {
 interface OpenSession {
   /** Never settles if the session is lost before it is ready. */
   readonly connection: Deferred<SqlConnection>;
+  /** The connection, once it is there. */
+  ready?: SqlConnection;
+  /** Ends the waits for answers. */
+  readonly waits: Set<(error: Error) => void>;
   /** Resolving it returns the connection to the pool. */
   readonly done: Deferred<void>;
   /** Aborting it ends the session, or the wait for one. */

@@ -91,7 +91,7 @@ export const faults: readonly PlantedFault[] = [
     file: 'core/cluster-identity.ts',
     find: 'if (this.#isForeign(peer, greeting, status)) {',
     replace: 'if (false) {',
-    found: /the stranger|does not have/,
+    found: /the stranger|does not have|answers nothing/,
   },
   {
     what: 'a member that has lost its log goes on voting',

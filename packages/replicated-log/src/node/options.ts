@@ -42,7 +42,7 @@ export interface NodeOptions<M, S extends CoreStatus, R, Q, A> extends ErrorRepo
   /**
    * A snapshot is taken after this many applied entries. Danger: each snapshot writes the whole state; with few entries
    * between them, the node spends most of its time on that.
-   * @defaultValue 10_000
+   * @defaultValue 10_000, and more until they are as large as the last snapshot
    */
   readonly snapshotEntries?: number;
   /**
@@ -91,6 +91,8 @@ export interface CheckedNodeOptions {
   readonly tickMs: number;
   readonly timeoutMs: number;
   readonly snapshotEntries: number;
+  /** Whether a larger state makes snapshots rarer. */
+  readonly scalesSnapshots: boolean;
   readonly snapshotBytes: number;
   readonly keepEntries: number;
   readonly snapshotChunkBytes: number;
@@ -111,6 +113,7 @@ export function checkNodeOptions<M, S extends CoreStatus, R, Q, A>(
     tickMs: numberOption('tickMs', options.tickMs ?? 50, { min: 1 }),
     timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 }),
     snapshotEntries: integerOption('snapshotEntries', options.snapshotEntries ?? 10_000, { min: 1 }),
+    scalesSnapshots: options.snapshotEntries === undefined,
     snapshotBytes: integerOption('snapshotBytes', options.snapshotBytes ?? 67_108_864, { min: 1 }),
     keepEntries: integerOption('keepEntries', options.keepEntries ?? 1_000),
     snapshotChunkBytes: integerOption('snapshotChunkBytes', options.snapshotChunkBytes ?? 65_536, { min: 1 }),

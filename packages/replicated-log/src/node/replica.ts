@@ -3,7 +3,7 @@ import { backoff, errorCode } from '@quorate/runtime';
 import type { ConsensusCore } from '../contract.js';
 import { refusal } from '../errors.js';
 import type { CheckedNodeOptions } from './options.js';
-import type { Retention } from './retention.js';
+import { ENTRY_OVERHEAD_BYTES, type Retention } from './retention.js';
 import type { Outcome, SessionMachine } from '../session-machine.js';
 import type { Troubles } from './troubles.js';
 
@@ -34,6 +34,8 @@ export class Replica<M, R, Q, A> {
   #applied: Index;
   #lastSnapshot: Index;
   #bytesSinceSnapshot = 0;
+  /** The size of the last snapshot of this run. */
+  #snapshotBytes = 0;
   #snapshotting: Promise<Index> | undefined;
   /** The earliest time to retry a failed snapshot, by the monotonic clock. */
   #retryAtMs = 0;
@@ -96,6 +98,7 @@ export class Replica<M, R, Q, A> {
     this.#applied = meta.index;
     this.#lastSnapshot = Math.max(this.#lastSnapshot, meta.index);
     this.#bytesSinceSnapshot = 0;
+    this.#snapshotBytes = snapshot.sizeBytes;
     core.applied(meta.index);
     this.#host.reached(meta.index);
     const waiting = this.#waiting.filter(({ index }) => index > meta.index);
@@ -120,9 +123,12 @@ export class Replica<M, R, Q, A> {
   }
 
   #snapshotIfDue(): void {
-    const { runtime, snapshotEntries, snapshotBytes } = this.#host.options;
+    const { runtime, snapshotEntries, snapshotBytes, scalesSnapshots } = this.#host.options;
     const entries = this.#applied - this.#lastSnapshot;
-    const due = entries >= snapshotEntries || this.#bytesSinceSnapshot >= snapshotBytes;
+    // Writing the state then costs no more than writing the log did (dissertation of D. Ongaro, section 5.1.2).
+    const isWorthIt =
+      !scalesSnapshots || this.#bytesSinceSnapshot + entries * ENTRY_OVERHEAD_BYTES >= this.#snapshotBytes;
+    const due = (entries >= snapshotEntries && isWorthIt) || this.#bytesSinceSnapshot >= snapshotBytes;
     if (!due || this.#snapshotting !== undefined || this.#host.stopped.aborted) return;
     if (runtime.monotonic() < this.#retryAtMs) return;
     this.snapshot().catch(() => {
@@ -158,6 +164,7 @@ export class Replica<M, R, Q, A> {
       if (to > 0) await storage.compact(to);
     });
     this.#bytesSinceSnapshot = Math.max(0, this.#bytesSinceSnapshot - bytes);
+    this.#snapshotBytes = staged.sizeBytes;
     this.#retries.reset();
     troubles.over('take-snapshot');
     return this.#lastSnapshot;

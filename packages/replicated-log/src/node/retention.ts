@@ -3,7 +3,7 @@ import type { Runtime } from '@quorate/runtime';
 import type { NodeId } from '@quorate/transport';
 
 /** The memory that an entry takes besides its command. */
-const ENTRY_OVERHEAD_BYTES = 128;
+export const ENTRY_OVERHEAD_BYTES = 128;
 
 interface Hold {
   readonly index: Index;
