@@ -90,7 +90,7 @@ order by
   \`key\``,
   'lease-prune.postgres': `delete from quorate_lock
 where
-  key in (
+  key = any (array(
     select
       key
     from
@@ -98,13 +98,13 @@ where
     where
       key > $3
       and state = ''
-      and changed_at < clock_timestamp() - make_interval(secs => $1::double precision / 1000)
+      and changed_at < statement_timestamp() - make_interval(secs => $1::double precision / 1000)
     order by
       key
     limit
       $2
     for update skip locked
-  )
+  ))
 returning
   encode(key, 'hex') as hex,
   fence`,

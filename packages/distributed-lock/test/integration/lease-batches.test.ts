@@ -8,7 +8,11 @@ import { migrateLocks, pgClient } from './sql-worlds.js';
 const server = await freshDatabase('postgres');
 const client = pgClient(server.url);
 const { db } = client;
-const call = { signal: new AbortController().signal };
+const call = {
+  get signal() {
+    return new AbortController().signal;
+  },
+};
 const watch = { changed: () => undefined, lost: () => undefined };
 const KEYS = Array.from({ length: 64 }, (_, at) => `key "${at}" é\\`);
 const SLOW = { timeoutMs: 120_000 };
@@ -125,7 +129,6 @@ it('reads no more rows for a lock, or for each row in a prune, with ten times as
   }
   await counted[Symbol.asyncDispose]();
   await own.drop();
-  console.log(costs);
   const [usual, large] = costs;
   expect(large?.locks).toBeLessThanOrEqual(1.5 * (usual?.locks ?? 0));
   expect(large?.prune).toBeLessThanOrEqual(1.5 * (usual?.prune ?? 0));
