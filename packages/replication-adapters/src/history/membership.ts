@@ -21,16 +21,8 @@ import {
   sweepOf,
   type Trace,
 } from '../core/lineage.js';
-import {
-  activeOf,
-  compareBallots,
-  firstRoster,
-  isLater,
-  type Roster,
-  type RosterView,
-  viewOf,
-} from '../core/roster.js';
-import { notAMember } from '../members/request.js';
+import { activeOf, isLater } from '../core/roster.js';
+import { RosterState } from '../members/roster-state.js';
 import { randomName } from '../random-name.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../failures.js';
@@ -70,11 +62,8 @@ const FIRST_MEMBER_MS = 1_000;
 const OTHER_MEMBERS_MS = 200;
 
 /** The relations of one node to its peers, for as long as its store stays open. */
-export class Membership {
+export class Membership extends RosterState {
   readonly #runtime: Runtime;
-  #roster: RosterView;
-  readonly #rosterListeners: (() => void)[] = [];
-  #finished: string | undefined;
   readonly #views = new Map<string, View>();
   /** The last view with a card. It tells whether a peer that restarts comes back with an earlier copy of its store. */
   readonly #lastViews = new Map<string, View>();
@@ -96,58 +85,18 @@ export class Membership {
   onBehind: (() => void) | undefined;
 
   constructor(private readonly parts: MembershipParts) {
-    const { transport, members, log } = parts;
+    super(parts.log, parts.transport.self, parts.members);
+    const { transport, log } = parts;
     this.#runtime = transport.runtime;
-    this.#roster = viewOf(log.lineage.roster ?? firstRoster(members), transport.self);
     this.#news = new Condition(transport.runtime);
     this.#found = { count: log.count, writes: 0, seq: log.last.seq };
     this.#isSettled = log.last.seq === 0;
     if (isOutdated(log.lineage, log.lineage.swept)) parts.report((this.#outdated = outdatedStore()));
   }
 
-  /** The members as this node knows them now. */
-  get roster(): RosterView {
-    return this.#roster;
-  }
-
-  /** The last step of a change whose work this node has finished. */
-  get finished(): string | undefined {
-    return this.#finished;
-  }
-
-  /** Calls `listen` as soon as there is another roster. */
-  onRoster(listen: () => void): void {
-    this.#rosterListeners.push(listen);
-  }
-
-  /** Takes a roster if it is later, stores it, and tells the nodes of this one and of the one before. */
-  async announce(roster: Roster): Promise<void> {
-    const before = this.#others;
-    await this.#adopt(roster);
-    await this.tell([...before, ...this.#others]);
-  }
-
-  /** Stores a step, and tells the others that this node has done its work for it. */
-  async finish({ step }: RosterView): Promise<void> {
-    await this.parts.log.amend({});
-    this.#finished = step;
-    await this.tell(this.#others);
-  }
-
-  /** Exchanges the present card with peers. Never rejects. */
   async tell(peers: readonly string[]): Promise<void> {
     const others = [...new Set(peers)].filter((id) => id !== this.parts.transport.self);
     await Promise.all(others.map((id) => this.#exchange(id)));
-  }
-
-  /** Throws `NOT_A_MEMBER` unless this node takes calls. */
-  checkServing(): void {
-    const { serves, change, active } = this.#roster;
-    if (!serves)
-      throw notAMember(
-        this.parts.transport.self,
-        change?.stage === 'copying' ? active : (change?.to ?? active),
-      );
   }
 
   /** Whether a peer runs this group with a release that takes no cards. */
@@ -299,7 +248,7 @@ export class Membership {
   async announceSweep(): Promise<number | undefined> {
     const { log, transport } = this.parts;
     const { self } = transport;
-    const roster = this.#roster;
+    const roster = this.roster;
     // A node that joins takes its numbers from one member, and could miss this one.
     if (roster.change !== undefined) return undefined;
     if (log.lineage.origin === undefined || this.#others.some((id) => this.#earlierRelease.has(id))) return 0;
@@ -309,12 +258,12 @@ export class Membership {
     await log.amend({ announced: mergeSweeps(log.lineage.announced, [[self, sweep]]) });
     // Twice: a disk that was replaced during the first round may have taken over the numbers from before it.
     const isKnown = (await this.#tellAll(sweep)) && (await this.#tellAll(sweep));
-    return isKnown && roster === this.#roster ? sweep : undefined;
+    return isKnown && roster === this.roster ? sweep : undefined;
   }
 
   /** Has every member refuse stores from before a sweep. Its deletions may be forgotten if this returns true. */
   async finishSweep(sweep: number): Promise<boolean> {
-    if (this.#roster.change !== undefined) return false;
+    if (this.roster.change !== undefined) return false;
     if (sweep === 0) return true;
     const { log, transport } = this.parts;
     await log.amend({ swept: mergeSweeps(log.lineage.swept, [[transport.self, sweep]]) });
@@ -374,8 +323,8 @@ export class Membership {
     if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
     if (relation === 'kin') {
       this.#metKin = true;
-      if (card.lineage.origin !== undefined) writes.push(this.#adopt(card.lineage.roster));
-      if (!this.#isOutside) this.#checkSweeps(card);
+      if (card.lineage.origin !== undefined) writes.push(this.adopt(card.lineage.roster));
+      if (!this.isOutside) this.#checkSweeps(card);
       if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));
     }
     if (card.seen !== undefined) this.#answered.add(peer);
@@ -394,21 +343,9 @@ export class Membership {
     const { origin, roster } = lineage;
     const isInvited = roster !== undefined && activeOf(roster).includes(transport.self);
     if (origin === undefined || doubted || !(isInvited || this.#others.includes(peer))) return;
-    const isMember = roster === undefined ? !this.#isOutside : isInvited;
+    const isMember = roster === undefined ? !this.isOutside : isInvited;
     const takesOrigin = isMember && !isLater(log.lineage.roster, roster);
-    await Promise.all([takesOrigin && log.amend(adoption(log.lineage, lineage)), this.#adopt(roster)]);
-  }
-
-  async #adopt(roster: Roster | undefined): Promise<void> {
-    const { log, transport } = this.parts;
-    if (!isLater(roster, this.#roster.stored)) return;
-    this.#roster = viewOf(roster, transport.self);
-    const stored = log.amend({
-      roster,
-      removed: (this.#isOutside && log.lineage.origin !== undefined) || undefined,
-    });
-    for (const listen of this.#rosterListeners) listen();
-    await stored;
+    await Promise.all([takesOrigin && log.amend(adoption(log.lineage, lineage)), this.adopt(roster)]);
   }
 
   #remember(peer: string, card: Card): void {
@@ -463,16 +400,12 @@ export class Membership {
 
   /** Until the members change at run time, lists may differ, because operators restart the nodes with a new one. */
   #isFellow(peer: string): boolean {
-    if (this.#isOutside || this.#relation(peer) !== 'kin') return false;
+    if (this.isOutside || this.#relation(peer) !== 'kin') return false;
     return this.parts.log.lineage.roster === undefined || this.#others.includes(peer);
   }
 
   get #others(): readonly string[] {
-    return this.#roster.others;
-  }
-
-  get #isOutside(): boolean {
-    return this.#roster.others.length === this.#roster.active.length;
+    return this.roster.others;
   }
 
   #strangers(): readonly string[] {
@@ -496,7 +429,7 @@ export class Membership {
       doubted:
         this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
       setBack: lineage.behind === true && log.isWhole,
-      finished: compareBallots(lineage.promised, this.#roster.stored.ballot) > 0 ? undefined : this.#finished,
+      finished: this.finished,
     };
   }
 }

@@ -41,8 +41,9 @@ export function membersScenario(mode: Mode): Scenario {
     async run(simulation) {
       const world = new World(simulation, mode);
       await simulation.runUntil(() => world.isWarm(), 30_000);
+      const untilMs = simulation.nowMs + FAULTS_MS;
       for (let n = 0; n < 4; n++)
-        simulation.after(simulation.random() * FAULTS_MS, () => void world.operate());
+        simulation.after(simulation.random() * FAULTS_MS, () => void world.operate(untilMs));
       if (simulation.random() < 0.3) world.loseMember();
       const faults = ['crash', 'pause', 'partition', 'isolate', 'clog', 'reset'] as const;
       if (simulation.random() < 0.8) nemesis(simulation, { durationMs: FAULTS_MS, nodes: IDS, faults });
@@ -95,14 +96,23 @@ class World {
       if (change.by === id) change.mayBeLost = true;
   }
 
-  async operate(): Promise<void> {
-    const node = this.#nodes.get(this.#pick(IDS.slice(0, 4)));
-    if (node === undefined) return;
+  /** Tries changes until one is not refused, or the faults end. */
+  async operate(untilMs: number): Promise<void> {
+    while (this.simulation.nowMs < untilMs && (await this.#tryChange()) === 'CHANGE_REFUSED')
+      await this.simulation.sleep(300);
+  }
+
+  async #tryChange(): Promise<string | undefined> {
+    const running = [...this.#nodes].filter(([id, one]) => one.status().members.includes(id));
+    const node = this.#nodes.get(this.#pick(running.map(([id]) => id)));
+    if (node === undefined) return undefined;
     const { members } = node.status();
     const add = this.simulation.random() < 0.7 ? [this.#pick(IDS.slice(3))] : [];
     const leaver = add.length === 0 || this.simulation.random() < 0.6 ? [this.#pick(members)] : [];
     const remove = [...leaver, ...this.#gone].filter((id) => members.includes(id) && !add.includes(id));
-    count(await this.#change(node, { add, remove }));
+    const outcome = await this.#change(node, { add, remove });
+    count(outcome);
+    return outcome;
   }
 
   async converge(): Promise<void> {
@@ -147,7 +157,7 @@ class World {
   }
 
   async #change(node: Replicated<string>, change: MemberChange): Promise<string> {
-    // An operator forces out only a node that is known to be off, and nothing else with it.
+    // An operator forces out only a node that is known to be off.
     const force = change.remove?.every((id) => this.#gone.has(id)) === true;
     try {
       await node.changeMembers(change, { timeoutMs: 4_000, force });

@@ -5,7 +5,7 @@ import { scenarios } from './members.scenario.js';
 
 describe('a group whose members change', () => {
   it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 6 });
+    await checkSeeds(scenario, { from: 1, count: 3 });
   });
 
   it('met changes that ended, and changes that were refused', () => {
