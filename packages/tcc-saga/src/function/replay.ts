@@ -31,7 +31,7 @@ import {
 } from './requests.js';
 
 /** The most steps, waits and children of one run. */
-export const MAX_FUNCTION_STEPS = 10_000;
+const MAX_FUNCTION_STEPS = 10_000;
 
 /** The facts of a run that its function can see. */
 export interface ReplayStart {

@@ -232,7 +232,7 @@ export function isPaged(record: InstanceRecord): boolean {
  * The column `version` of a saga in the paged format is negative. Coordinators claim by name and version, so those of a release
  * that cannot read the format never get such a saga.
  */
-export function pagedVersion(version: number): number {
+function pagedVersion(version: number): number {
   return -1 - version;
 }
 

@@ -3,7 +3,7 @@ import { sagaScenario, simulateSaga } from '@quorate/tcc-saga/simulate';
 import { expect, it } from 'vitest';
 import { type Flaw, tripWorld } from './trip-world.js';
 
-// All seeds, with each single fault at each call and write: npx quorate-simulate saga-function-trip --seeds 5000
+// All seeds, with each single fault at each call and write: npm run simulate -- --scenario saga-function-trip --seeds 5000
 it('completes or undoes a function saga through crashes, stalls, duplicates and late calls', async () => {
   const scenario = sagaScenario('trip', (tools) => tripWorld(tools));
   const count = Number(process.env['SEEDS'] ?? 40);
