@@ -5,7 +5,7 @@ with given as (
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
     $10::integer[], $11::text[], $12::integer[], $13::text[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, queue_key, page, steps, at)
+  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps, at)
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -19,8 +19,8 @@ with given as (
       -- A message that the writer does not know yet ends the pause before it begins.
       + case when u.why = 'retry' and (s.mail_count > u.mail_count or s.nudged = 1) then 0 else u.delay_ms end
       * interval '1 millisecond',
-    queued = case when u.queue_key is null then s.queued else 1 end,
-    limit_key = coalesce(u.queue_key, s.limit_key),
+    queued = case when u.limit_key is null then s.queued else 1 end,
+    limit_key = coalesce(u.limit_key, s.limit_key),
     lease_owner = case when u.why = 'decision' then s.lease_owner end,
     decided_at = case when u.why = 'decision' then clock_timestamp() else s.decided_at end,
     ended_at = case when u.why = 'end' then clock_timestamp() end
