@@ -1,18 +1,21 @@
 import { ARTICLES, type Mode, type Stock, STOCK } from './protocol.js';
+import { reservationKey } from './reservations.js';
 
 /** The services' reports while they ran, and their stock at the end. */
 export interface Books {
   readonly mode: Mode;
   readonly copies: readonly Stock[];
   readonly sold: ReadonlyMap<string, { readonly degraded: boolean }>;
+  readonly setAside: ReadonlyMap<string, { readonly degraded: boolean }>;
+  readonly abandoned: ReadonlySet<string>;
   readonly takenBack: ReadonlySet<string>;
 }
 
 /** Compares the promises with the stock. Returns a list of errors. */
-export function audit({ mode, copies, sold, takenBack }: Books): string[] {
+export function audit({ mode, copies, sold, setAside, abandoned, takenBack }: Books): string[] {
   const faults: string[] = [];
-  const [first = {}] = copies;
-  if (copies.some((copy) => JSON.stringify(copy) !== JSON.stringify(first))) {
+  const { articles: first = {}, reserved = [], expiring = 0 } = copies[0] ?? {};
+  if (copies.some((copy) => JSON.stringify(copy) !== JSON.stringify(copies[0]))) {
     faults.push('the services do not have the same stock');
   }
   if (Object.keys(first).length === 0) faults.push('a service cannot count its stock');
@@ -32,5 +35,16 @@ export function audit({ mode, copies, sold, takenBack }: Books): string[] {
     if (mode !== 'async' && !degraded) faults.push(`order ${order} was confirmed and is lost`);
     else if (!takenBack.has(order)) faults.push(`order ${order} is lost, and nobody was told`);
   }
+  for (const [order, { degraded }] of setAside) {
+    if (reserved.includes(order)) continue;
+    if (mode !== 'async' && !degraded)
+      faults.push(`the piece of order ${order} was set aside, and is not listed`);
+    else if (!takenBack.has(reservationKey(order)))
+      faults.push(`the reservation of ${order} is lost, and nobody was told`);
+  }
+  if (expiring > 0)
+    faults.push(`${String(expiring)} reservations have not expired, or have lost their expiry`);
+  for (const order of reserved)
+    if (abandoned.has(order) || sold.has(order)) faults.push(`the reservation of ${order} has not ended`);
   return faults;
 }

@@ -1,4 +1,4 @@
-// Three services sell from one stock while they are killed and cut off. In the end the stock must match what customers
+// Three services sell from one stock while they are replaced, killed and cut off. In the end the stock must match what customers
 // were told. Exits with 1 if it does not.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -19,7 +19,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { startPostgres } from '@quorate/testing';
 import { Pool } from 'pg';
 import { audit } from './audit.js';
-import { MODES, type Stock } from './protocol.js';
+import { MODES, SERVICES, type Stock } from './protocol.js';
 import { Shop } from './shop.js';
 
 const USAGE = `Three services sell from one stock while they are killed and cut off.
@@ -30,7 +30,6 @@ const USAGE = `Three services sell from one stock while they are killed and cut 
 
 Exit codes: 0 the stock matches what the customers were told, 1 it does not, 2 a flag is wrong.`;
 const { mode, seconds, random } = readFlags();
-const SERVICES = ['stock-1', 'stock-2', 'stock-3'];
 
 const server = await startPostgres({ databases: SERVICES.map((name) => name.replace('-', '_')) });
 const databases = Object.fromEntries(SERVICES.map((name) => [name, server.database(name.replace('-', '_'))]));
@@ -38,10 +37,16 @@ const folder = await mkdtemp(join(tmpdir(), 'inventory-'));
 const storage = folderStorage(join(folder, 'backup'));
 const shop = new Shop(databases, mode, folder);
 try {
-  await Promise.all(SERVICES.map((self) => shop.start(self)));
+  await Promise.all(shop.members.map((self) => shop.start(self)));
   // A new group needs all its members once. After that, one of them may be missing.
   await shop.until('the services sell', 200_000, () => shop.sold.size >= 30);
   console.log(`Three services sell from one stock; the mode is ${mode}.\n`);
+
+  const soldBefore = shop.sold.size;
+  await shop.replace();
+  console.log(
+    `stock-4 has replaced stock-3, and ${String(shop.sold.size - soldBefore)} orders were confirmed meanwhile\n`,
+  );
 
   const endMs = systemRuntime.monotonic() + seconds * 1_000;
   const chart = showLag(endMs);
@@ -60,6 +65,9 @@ try {
   const takenBack = [...shop.takenBack].filter((order) => shop.sold.has(order)).length;
   console.log(`\n${String(shop.sold.size)} orders confirmed, ${String(degraded)} of them as degraded`);
   console.log(`${String(takenBack)} confirmed orders taken back by fail-overs and handed to their service`);
+  console.log(
+    `${String(shop.abandoned.size)} reservations abandoned, ${String(shop.setAside.size)} pieces set aside`,
+  );
   if (faults.length === 0) {
     if (isDeepStrictEqual(await destroyAndRestore(copies), copies))
       console.log(
@@ -107,7 +115,8 @@ async function withDatabase<T>(service: string, work: (db: SqlDatabase) => Promi
 }
 
 function faultsOf(copies: readonly Stock[]): string[] {
-  return audit({ mode, copies, sold: shop.sold, takenBack: shop.takenBack });
+  const { sold, setAside, abandoned, takenBack } = shop;
+  return audit({ mode, copies, sold, setAside, abandoned, takenBack });
 }
 
 /** Ends the sales, and returns the stock of each service at the time of a last backup. */
@@ -136,23 +145,25 @@ async function backUp(when: 'under load' | 'at rest'): Promise<void> {
 
 /** Kills all services and destroys their copies, restores one, and returns the stock with which all come back. */
 async function destroyAndRestore(expected: readonly Stock[]): Promise<readonly Stock[]> {
-  for (const self of SERVICES) await shop.kill(self);
+  const { members } = shop;
+  for (const self of members) await shop.kill(self);
+  shop.beginAnew();
   if (mode === 'consensus') {
-    for (const self of SERVICES) await rm(join(folder, self), { recursive: true });
+    for (const self of members) await rm(join(folder, self), { recursive: true });
   } else {
     // One table at a time: the last statement of a killed service may still run, and lock them in the other order.
     for (const table of ['quorate_replica', 'quorate_entry'])
-      for (const self of SERVICES) await withDatabase(self, (db) => db.query(`truncate ${table}`));
+      for (const self of members) await withDatabase(self, (db) => db.query(`truncate ${table}`));
     await withDatabase('stock-1', async (db) => restore(storage, await sqlStore(db)));
   }
-  await Promise.all(SERVICES.map((self) => shop.start(self)));
+  await Promise.all(members.map((self) => shop.start(self)));
   if (mode === 'consensus') await shop.run('stock-1', 'restore');
   return shop.settle(60_000, (copies) => isDeepStrictEqual(copies, expected));
 }
 
 /** Kills a service or cuts it off for a moment: usually the primary, which does the most harm. */
 async function harm(kills: boolean): Promise<void> {
-  const any = SERVICES[Math.floor(random() * SERVICES.length)] ?? '';
+  const any = shop.members[Math.floor(random() * shop.members.length)] ?? '';
   const victim = random() < 0.7 ? (shop.primary() ?? any) : any;
   console.log(`           ${kills ? 'SIGKILL' : 'cut off'}: ${victim}`);
   if (kills) await shop.kill(victim);
@@ -166,7 +177,7 @@ async function harm(kills: boolean): Promise<void> {
 async function showLag(endMs: number): Promise<void> {
   const beganMs = systemRuntime.monotonic();
   while (systemRuntime.monotonic() < endMs) {
-    const statuses = SERVICES.map((self) => shop.status(self));
+    const statuses = shop.members.map((self) => shop.status(self));
     const furthest = Math.max(0, ...statuses.map((status) => (typeof status === 'object' ? status.seq : 0)));
     const cells = statuses.map((status) => {
       if (typeof status !== 'object') return status ?? 'starting';
@@ -175,9 +186,13 @@ async function showLag(endMs: number): Promise<void> {
       if (status.role === 'peer') return `${String(status.seq)} ${bar}`;
       return status.role === 'primary' ? `primary at ${String(status.seq)}` : `${String(-behind)} ${bar}`;
     });
+    const reservations = Math.max(
+      0,
+      ...statuses.map((status) => (typeof status === 'object' ? status.reservations : 0)),
+    );
     const elapsed = ((systemRuntime.monotonic() - beganMs) / 1_000).toFixed(1).padStart(6);
     console.log(
-      `${elapsed} s   ${SERVICES.map((self, at) => `${self}: ${(cells[at] ?? '').padEnd(16)}`).join('  ')}`,
+      `${elapsed} s   ${shop.members.map((self, at) => `${self}: ${(cells[at] ?? '').padEnd(16)}`).join('  ')}  ${String(reservations)} reserved`,
     );
     await sleep(systemRuntime, 500);
   }

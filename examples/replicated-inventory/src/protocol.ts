@@ -4,8 +4,21 @@ export interface Article {
   readonly orders: readonly string[];
 }
 
-/** Every article by its name. */
-export type Stock = Readonly<Record<string, Article>>;
+/** The books of one service. */
+export interface Stock {
+  /** Every article by its name. Empty if the service cannot count. */
+  readonly articles: Readonly<Record<string, Article>>;
+  /** The orders that have a reservation, and how many of those are about to expire. */
+  readonly reserved: readonly string[];
+  readonly expiring: number;
+}
+
+/** A customer has this long to pay. */
+export const RESERVATION_MS = 1_500;
+/** A piece that is set aside for collection stays reserved for longer than the demo runs. */
+export const SET_ASIDE_MS = 86_400_000;
+/** The last service replaces the one before it. */
+export const SERVICES = ['stock-1', 'stock-2', 'stock-3', 'stock-4'];
 
 export const ARTICLES = ['apples', 'pears', 'plums'];
 export const STOCK = 6_000;
@@ -27,6 +40,7 @@ export type Mode = (typeof MODES)[number];
 /** The settings that a service receives when it starts. */
 export interface Settings {
   readonly self: string;
+  /** The services that began the group. One that is not among them waits to be added. */
   readonly members: readonly string[];
   readonly clusterId: string;
   readonly secret: string;
@@ -43,16 +57,20 @@ export interface Status {
   readonly role: 'primary' | 'replica' | 'peer';
   /** The last entry of its log; of a peer the number of orders that it has. */
   readonly seq: number;
+  /** How many reservations it lists. */
+  readonly reservations: number;
 }
 
 /** In the mode consensus, only a service reaches the data, so it does this work itself. */
 export type LogTask = 'back up' | 'restore';
 
+export type Task = LogTask | 'replace';
+
 /** From the demo to a service. */
 export type Command =
   /** The addresses of the other services. Those that are missing cannot be reached. */
   | { readonly type: 'peers'; readonly peers: Readonly<Record<string, string>> }
-  | { readonly type: LogTask }
+  | { readonly type: Task }
   /** Ends the sales and, once the last customer has an answer, asks for every article as this service has it. */
   | { readonly type: 'count' };
 
@@ -62,7 +80,9 @@ export type Report =
   | { readonly type: 'status'; readonly status: Status }
   /** A customer was told that the order is placed. */
   | { readonly type: 'sold'; readonly order: string; readonly degraded: boolean }
+  /** A customer was told that a piece is reserved, and will not pay: it is set aside, or the customer walks away. */
+  | { readonly type: 'set aside' | 'abandoned'; readonly order: string; readonly degraded: boolean }
   /** A fail-over took these orders back, and the service was told. */
   | { readonly type: 'taken back'; readonly orders: readonly string[] }
-  | { readonly type: 'task done' }
+  | { readonly type: 'task ended'; readonly failure?: string }
   | { readonly type: 'counted'; readonly stock: Stock };

@@ -1,10 +1,22 @@
 // One service: sells articles from a stock that it shares with the others, and keeps its own copy.
 import { once } from 'node:events';
 import { ReplicationError } from '@quorate/replication-adapters';
-import { sleep, systemRuntime } from '@quorate/runtime';
+import { describeError, sleep, systemRuntime } from '@quorate/runtime';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
-import { ARTICLES, type Command, CUSTOMERS, type Report, type Settings, type Stock } from './protocol.js';
+import {
+  ARTICLES,
+  type Command,
+  CUSTOMERS,
+  type Report,
+  RESERVATION_MS,
+  SERVICES,
+  SET_ASIDE_MS,
+  type Settings,
+  type Stock,
+  type Task,
+} from './protocol.js';
+import { listReservations, reserve } from './reservations.js';
 import { openShelves } from './shelves.js';
 
 const [settings] = (await once(process, 'message')) as [Settings];
@@ -22,24 +34,52 @@ const shelves = await openShelves(settings, createTransport(link), (orders) => {
 let { selling } = settings;
 let orders = 0;
 
+/** Every customer reserves a piece. Most pay at once; some have it set aside, and some walk away. */
+async function visit(article: string, order: string, customer: number): Promise<void> {
+  const type = (['set aside', 'abandoned'] as const)[orders % 10];
+  const { version, degraded } = await reserve(
+    shelves.data,
+    article,
+    order,
+    type === 'set aside' ? SET_ASIDE_MS : RESERVATION_MS,
+  );
+  if (type !== undefined) {
+    report({ type, order, degraded });
+    return;
+  }
+  const confirmed = await shelves.sell({ article, order, customer, reservation: version });
+  if (confirmed !== undefined) report({ type: 'sold', order, degraded: confirmed.degraded });
+}
+
 async function serve(customer: number): Promise<void> {
   while (selling) {
     const article = ARTICLES[Math.floor(systemRuntime.random() * ARTICLES.length)] ?? '';
     // A restarted process must not reuse an order number.
     const order = `${self}-${String(process.pid)}-${String(++orders)}`;
     try {
-      const confirmed = await shelves.sell(article, order, customer);
-      if (confirmed !== undefined) report({ type: 'sold', order, degraded: confirmed.degraded });
+      await visit(article, order, customer);
     } catch (error) {
       // Another service was quicker, or too few can be reached at the moment: the customer is told to try again.
       if (!(error instanceof ReplicationError)) throw error;
     }
-    await sleep(systemRuntime, systemRuntime.random() * 40);
+    await sleep(systemRuntime, systemRuntime.random() * 120);
   }
 }
 
 /** A service that is cut off may not know. */
-const count = (): Promise<Stock> => shelves.count().catch(() => ({}));
+const count = (): Promise<Stock> =>
+  Promise.all([shelves.count(), listReservations(shelves.data)]).then(
+    ([articles, reservations]) => ({ articles, ...reservations }),
+    () => ({ articles: {}, reserved: [], expiring: 0 }),
+  );
+
+async function run(task: Task): Promise<void> {
+  if (task !== 'replace') return shelves.run?.(task);
+  await shelves.data.changeMembers(
+    { add: SERVICES.slice(3), remove: SERVICES.slice(2, 3) },
+    { timeoutMs: 60_000 },
+  );
+}
 
 const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer)));
 
@@ -51,9 +91,14 @@ process.on('message', (command: Command) => {
       report({ type: 'counted', stock });
     });
   } else {
-    void shelves.run?.(command.type).then(() => {
-      report({ type: 'task done' });
-    });
+    run(command.type).then(
+      () => {
+        report({ type: 'task ended' });
+      },
+      (error: unknown) => {
+        report({ type: 'task ended', failure: describeError(error) });
+      },
+    );
   }
 });
 process.on('disconnect', () => process.exit(0));
@@ -61,12 +106,13 @@ const address = link.address();
 report({ type: 'listening', address: `${address?.host ?? ''}:${String(address?.port)}` });
 const tellStatus = async (): Promise<void> => {
   for (;;) {
+    const counted = count();
     const { role, seq } = shelves.status?.() ?? {
       role: 'peer',
-      seq: Object.values(await count()).flatMap((article) => article.orders).length,
+      seq: Object.values((await counted).articles).flatMap((article) => article.orders).length,
     };
-    report({ type: 'status', status: { role, seq } });
-    await sleep(systemRuntime, 100);
+    report({ type: 'status', status: { role, seq, reservations: (await counted).reserved.length } });
+    await sleep(systemRuntime, 400);
   }
 };
 await Promise.all([tellStatus(), served]);

@@ -28,20 +28,33 @@ import {
   ARTICLES,
   CUSTOMERS,
   type LogTask,
+  SERVICES,
   type Settings,
   type Status,
   type Stock,
   STOCK,
 } from './protocol.js';
+import { orderOf, reservationKey } from './reservations.js';
 
 const NEW: Article = { left: STOCK, orders: [] };
 
+export interface Sale {
+  readonly article: string;
+  readonly order: string;
+  readonly customer: number;
+  readonly reservation: string;
+}
+
 export interface Shelves {
-  /** Sells one piece. Resolves when the order is confirmed, or with `undefined` if nothing is left. */
-  sell(article: string, order: string, customer: number): Promise<{ readonly degraded: boolean } | undefined>;
-  count(): Promise<Stock>;
+  readonly data: Replicated<unknown>;
+  /**
+   * Sells the piece that an order has reserved; `reservation` is the version of that. Resolves when the order is
+   * confirmed, or with `undefined` if nothing is left.
+   */
+  sell(sale: Sale): Promise<{ readonly degraded: boolean } | undefined>;
+  count(): Promise<Stock['articles']>;
   /** Undefined if the mode has no primary. */
-  status?(): Status;
+  status?(): Pick<Status, 'role' | 'seq'>;
   /** Only in the mode consensus. */
   run?(task: LogTask): Promise<void>;
 }
@@ -51,87 +64,98 @@ export async function openShelves(
   transport: Transport,
   takenBack: (orders: readonly string[]) => void,
 ): Promise<Shelves> {
-  const { mode, members, databaseUrl } = settings;
+  const { self, mode, members, databaseUrl } = settings;
   if (mode === 'consensus') {
     const log = await startLog(settings, transport);
     return {
-      ...withVersions(await replicate<Article>({ mode, log })),
+      ...withVersions(await replicate({ mode, log, transactions: true })),
       run: (task) => run(task, log, settings),
     };
   }
   const store = await sqlStore(pgDatabase(new Pool({ connectionString: databaseUrl })));
-  const common = { members, transport, store };
+  const common = { members, join: !members.includes(self), transport, store };
   const antiEntropyMs = 1_000;
   if (mode === 'multi-primary')
     return withSets(await replicate({ ...common, mode, antiEntropyMs }), settings);
   if (mode === 'quorum')
     return withLists(await replicate({ ...common, mode, antiEntropyMs }), settings, 'newest');
   if (mode === 'causal') return withLists(await replicate({ ...common, mode }), settings, 'eventual');
-  const stock = await replicate<Article>({
+  const stock = await replicate({
     ...common,
     mode: 'primary',
     ack: mode,
     degradeAfterMs: 200,
     onLostWrites: (writes) => {
-      takenBack(writes.flatMap(({ value }) => value?.orders.at(-1) ?? []));
+      takenBack(writes.flatMap(({ key, value }) => lostOrderOf(key, value) ?? []));
     },
   });
   return { ...withVersions(stock), status: () => stock.status() };
 }
 
-/** Each article is one value. A sale writes it only if no other service has changed it meanwhile. */
-function withVersions(stock: Replicated<Article>): Shelves {
+/** A lost reservation is reported by its key, and a lost sale by its order. */
+function lostOrderOf(key: string, value: unknown): string | undefined {
+  return orderOf(key) === undefined ? (value as Article | undefined)?.orders.at(-1) : key;
+}
+
+/** Each article is one value. A sale changes it and ends the reservation at once, if neither has changed or expired. */
+function withVersions(data: Replicated<unknown>): Shelves {
+  const stock = data as Replicated<Article>;
   return {
-    async sell(article, order) {
+    data,
+    async sell({ article, order, reservation }) {
       const { value = NEW, version } = await stock.read(article);
       if (value.left === 0) return undefined;
       const next = { left: value.left - 1, orders: [...value.orders, order] };
-      return stock.write(article, next, { ifVersion: version, timeoutMs: 2_000 });
+      return stock.transact(
+        [
+          { type: 'write', key: article, value: next, ifVersion: version },
+          { type: 'delete', key: reservationKey(order), ifVersion: reservation },
+        ],
+        { timeoutMs: 2_000 },
+      );
     },
     async count() {
-      const articles = await Promise.all(
-        ARTICLES.map(async (article) => [article, (await stock.read(article)).value ?? NEW] as const),
-      );
-      return Object.fromEntries(articles);
+      const found = await stock.readMany(ARTICLES);
+      return Object.fromEntries(ARTICLES.map((article, at) => [article, found[at]?.value ?? NEW]));
     },
   };
 }
 
 /** The orders of an article are a set that merges by itself. Each service sells only its share of the stock. */
-function withSets(stock: MultiPrimaryReplicated<unknown>, { self, members }: Settings): Shelves {
+function withSets(stock: MultiPrimaryReplicated<unknown>, { self }: Settings): Shelves {
   return {
-    async sell(article, order) {
+    data: stock,
+    async sell({ article, order }) {
       const orders = stock.set<string>(article);
       const own = (await orders.values()).filter((one) => one.startsWith(`${self}-`));
       // The other customers of this service may be buying at this moment.
-      return own.length + CUSTOMERS <= STOCK / members.length ? orders.add([order]) : undefined;
+      return own.length + CUSTOMERS <= STOCK / SERVICES.length ? orders.add([order]) : undefined;
     },
     count: () => each((article) => stock.set<string>(article).values()),
   };
 }
 
 /** Each customer has a list and a share of the stock, so that nobody writes the same key at the same time. */
-function withLists(stock: Replicated<string[]>, { self, members }: Settings, level: ReadLevel): Shelves {
-  const keyOf = (article: string, service: string, customer: number): string =>
-    `${article} ${service} ${String(customer)}`;
+function withLists(data: Replicated<unknown>, { self }: Settings, level: ReadLevel): Shelves {
+  const stock = data as Replicated<string[]>;
   return {
-    async sell(article, order, customer) {
-      const key = keyOf(article, self, customer);
+    data,
+    async sell({ article, order, customer }) {
+      const key = `${article} ${self} ${String(customer)}`;
       const { value = [] } = await stock.read(key, { level });
-      if (value.length >= STOCK / members.length / CUSTOMERS) return undefined;
+      if (value.length >= STOCK / SERVICES.length / CUSTOMERS) return undefined;
       return stock.write(key, [...value, order], { timeoutMs: 2_000 });
     },
     count: () =>
       each(async (article) => {
-        const keys = members.flatMap((service) =>
-          Array.from({ length: CUSTOMERS }, (_, customer) => keyOf(article, service, customer)),
-        );
-        return (await Promise.all(keys.map((key) => stock.read(key)))).flatMap(({ value = [] }) => value);
+        const orders: string[] = [];
+        for await (const { value } of stock.items({ prefix: `${article} ` })) orders.push(...value);
+        return orders;
       }),
   };
 }
 
-async function each(ordersOf: (article: string) => Promise<readonly string[]>): Promise<Stock> {
+async function each(ordersOf: (article: string) => Promise<readonly string[]>): Promise<Stock['articles']> {
   const articles = await Promise.all(
     ARTICLES.map(async (article) => {
       const orders = [...(await ordersOf(article))].sort();
@@ -162,9 +186,10 @@ function run(task: LogTask, log: NodeData, { folder }: Settings): Promise<void> 
 }
 
 async function startLog({ self, members, folder }: Settings, transport: Transport) {
+  const voters = members.includes(self) ? members : [];
   const log = await startNode({
     core: (recovered, seed) =>
-      createRaft({ id: self, membership: { voters: members, learners: [] }, recovered, seed }),
+      createRaft({ id: self, membership: { voters, learners: [] }, recovered, seed }),
     codec: raftCodec({ group: 'inventory' }),
     transport,
     storage: createFileLog({ directory: join(folder, self) }),

@@ -1,7 +1,18 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { type Deferred, deferred, randomId, sleep, systemRuntime } from '@quorate/runtime';
-import type { Command, LogTask, Mode, Report, Settings, Status, Stock } from './protocol.js';
+import { compiled } from '@quorate/testing';
+import {
+  type Command,
+  type LogTask,
+  type Mode,
+  type Report,
+  SERVICES,
+  type Settings,
+  type Status,
+  type Stock,
+  type Task,
+} from './protocol.js';
 
 interface Service {
   readonly process: ChildProcess;
@@ -16,11 +27,17 @@ interface Service {
 export class Shop implements AsyncDisposable {
   /** Orders that customers were told are placed, and whether the answer said `degraded`. */
   readonly sold = new Map<string, { readonly degraded: boolean }>();
+  /** Reservations that must outlast the demo, and those that must have expired by its end. */
+  readonly setAside = new Map<string, { readonly degraded: boolean }>();
+  readonly abandoned = new Set<string>();
   readonly takenBack = new Set<string>();
   readonly #services = new Map<string, Service>();
   readonly #cutOff = new Set<string>();
   #selling = true;
-  #taskDone = false;
+  /** The members now, and those that began the group. */
+  #members = SERVICES.slice(0, 3);
+  #founders = this.#members;
+  #taskEnd: { readonly failure?: string } | undefined;
   #failure: Error | undefined;
   readonly #group = { clusterId: randomId(systemRuntime), secret: randomId(systemRuntime) };
 
@@ -31,7 +48,7 @@ export class Shop implements AsyncDisposable {
   ) {}
 
   get members(): readonly string[] {
-    return Object.keys(this.databases);
+    return this.#members;
   }
 
   status(self: string): Status | 'down' | 'cut off' | undefined {
@@ -49,7 +66,9 @@ export class Shop implements AsyncDisposable {
 
   /** Resolves when the service listens and the others know its address. */
   async start(self: string): Promise<void> {
-    const child = fork(fileURLToPath(new URL('service.ts', import.meta.url)), { stdio: 'inherit' });
+    // Compiled once, because services start again and again.
+    const program = await compiled(fileURLToPath(new URL('service.ts', import.meta.url)));
+    const child = fork(program, { stdio: 'inherit', execArgv: [] });
     const listening = deferred<string>();
     const exited = deferred();
     const service: Service = {
@@ -70,15 +89,17 @@ export class Shop implements AsyncDisposable {
     child.on('message', (report: Report) => {
       if (report.type === 'listening') listening.resolve(report.address);
       else if (report.type === 'sold') this.sold.set(report.order, report);
+      else if (report.type === 'set aside') this.setAside.set(report.order, report);
+      else if (report.type === 'abandoned') this.abandoned.add(report.order);
       else if (report.type === 'taken back') for (const order of report.orders) this.takenBack.add(order);
       else if (report.type === 'status') service.status = report.status;
-      else if (report.type === 'task done') this.#taskDone = true;
-      else service.counting?.resolve(report.stock);
+      else if (report.type === 'task ended') this.#taskEnd = report;
+      else if (report.type === 'counted') service.counting?.resolve(report.stock);
     });
-    const { members, mode, folder } = this;
+    const { mode, folder } = this;
     send(child, {
       self,
-      members,
+      members: this.#founders,
       mode,
       folder,
       selling: this.#selling,
@@ -111,13 +132,41 @@ export class Shop implements AsyncDisposable {
     this.#connect();
   }
 
+  /** Starts the last service, has it take the place of the one before it, and switches that off. */
+  async replace(): Promise<void> {
+    const [leaver = '', joiner = ''] = SERVICES.slice(2);
+    await this.start(joiner);
+    // Only the leader of a log takes the call, and the new service may not be connected yet.
+    for (let attempt = 0; ; attempt++) {
+      const failure = await this.#ask(this.#members[attempt % this.#members.length] ?? '', 'replace');
+      if (failure === undefined) break;
+      if (attempt === 100) throw new Error(failure);
+      await sleep(systemRuntime, 100);
+    }
+    this.#members = SERVICES.filter((self) => self !== leaver);
+    await this.kill(leaver);
+  }
+
+  /** Makes the present members the founders of a new group, for their next start. */
+  beginAnew(): void {
+    this.#founders = this.#members;
+  }
+
   /** Lets a service back up or restore the replicated log. */
   async run(self: string, task: LogTask): Promise<void> {
+    const failure = await this.#ask(self, task);
+    if (failure !== undefined) throw new Error(failure);
+  }
+
+  /** Resolves with the reason why a task failed, if it did. */
+  async #ask(self: string, task: Task): Promise<string | undefined> {
     const service = this.#services.get(self);
     if (service === undefined) throw new Error(`${self} does not run`);
-    this.#taskDone = false;
+    this.#taskEnd = undefined;
     send(service.process, { type: task });
-    await this.until(task, 200_000, () => this.#taskDone);
+    const end = (): { readonly failure?: string } | undefined => this.#taskEnd;
+    await this.until(task, 200_000, () => end() !== undefined);
+    return end()?.failure;
   }
 
   /** Resolves when `holds` does. Rejects after `withinMs`, or when a service ended that nobody killed. */
@@ -138,7 +187,7 @@ export class Shop implements AsyncDisposable {
       if (this.#failure !== undefined) throw this.#failure;
       const copies = await this.#count();
       if (fits(copies) || systemRuntime.monotonic() > dueMs) return copies;
-      await sleep(systemRuntime, 100);
+      await sleep(systemRuntime, 250);
     }
   }
 

@@ -14,12 +14,14 @@ const run = (...flags: string[]) =>
   );
 
 it.each(['async', 'semi-sync', 'sync', 'quorum', 'multi-primary', 'causal', 'consensus'])(
-  'sells with --mode %s through kills and cuts, and its books fit',
+  'sells with --mode %s through a replacement, kills and cuts, and its books fit',
   async (mode) => {
     const { stdout } = await run('--mode', mode, '--seconds', '6').catch((error: unknown) =>
       expect.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`),
     );
     for (const harm of ['SIGKILL: ', 'cut off: ']) expect(stdout).toContain(harm);
+    expect(stdout).toContain('stock-4 has replaced stock-3');
+    expect(stdout).toMatch(/[1-9]\d* reservations abandoned, [1-9]\d* pieces set aside/);
     expect(stdout).toMatch(/audit passed\n$/);
     expect(stdout).toContain('restored the same stock');
     expect(Number(/(\d+) orders confirmed/.exec(stdout)?.[1])).toBeGreaterThanOrEqual(30);
