@@ -73,6 +73,23 @@ it('gives every row a hash of its own with its present columns', async () => {
   });
 });
 
+it('copies a partitioned table, with rows that move and partitions that come and go', async () => {
+  await pool.query(`create table sale (id int primary key) partition by range (id);
+    create table early partition of sale for values from (0) to (10);
+    create table middle partition of sale for values from (10) to (20);
+    create table last (id int primary key); insert into last values (21); insert into sale values (1), (2), (11);
+    create publication parts for table sale with (publish_via_partition_root)`);
+  const sales = (...ids: string[]) => Object.fromEntries(ids.map((id) => [`sale:${id}`, { id }]));
+  void follow('parts');
+  await expectRows('parts', sales('1', '2', '11'));
+  await pool.query('update sale set id = 12 where id = 2');
+  await expectRows('parts', sales('1', '11', '12'));
+  // The log has no change for the rows of either partition.
+  await pool.query(`alter table sale attach partition last for values from (20) to (30); drop table early;
+    insert into sale values (13)`);
+  await expectRows('parts', sales('11', '12', '13', '21'));
+});
+
 it('keeps every digit, also with the parsers of pg', async () => {
   await pool.query(`create table exact (id int primary key, at timestamptz, doc jsonb, small jsonb, far float8, yes bool);
     insert into exact values (1, '2026-05-01 10:00:00.1234+00', '[1234567890123456789]', '{"a": 1}', 'Infinity', true);
