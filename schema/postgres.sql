@@ -84,6 +84,7 @@ create table outbox_key_block (
   reason text not null,
   constraint outbox_key_block_pkey PRIMARY KEY (partition, topic, key)
 );
+CREATE INDEX outbox_key_block_until ON outbox_key_block USING btree (partition, until);
 
 create table outbox_message (
   partition integer not null,
@@ -153,7 +154,7 @@ create table outbox_scheduled (
   deliver_at timestamp with time zone not null,
   constraint outbox_scheduled_pkey PRIMARY KEY (seq)
 );
-CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at);
+CREATE INDEX outbox_scheduled_due ON outbox_scheduled USING btree (partition, deliver_at, seq);
 
 create table outbox_settings (
   singleton boolean not null default true,
@@ -308,12 +309,30 @@ create table saga_instance (
   created_at timestamp with time zone not null default clock_timestamp(),
   decided_at timestamp with time zone,
   ended_at timestamp with time zone,
+  queued smallint,
+  limit_key text,
+  nudged smallint not null default 0,
   constraint saga_instance_dedupe UNIQUE (definition, dedupe_key),
   constraint saga_instance_pkey PRIMARY KEY (id),
   constraint saga_instance_status_check CHECK (status = ANY (ARRAY['trying'::text, 'confirming'::text, 'cancelling'::text, 'confirmed'::text, 'cancelled'::text, 'running'::text, 'compensating'::text, 'stuck'::text, 'completed'::text, 'compensated'::text]))
 );
 CREATE INDEX saga_instance_due ON saga_instance USING btree (next_run_at) WHERE ended_at IS NULL;
 CREATE INDEX saga_instance_ended ON saga_instance USING btree (ended_at) WHERE ended_at IS NOT NULL;
+CREATE INDEX saga_instance_queue ON saga_instance USING btree (queued, definition, limit_key, created_at) WHERE queued IS NOT NULL AND ended_at IS NULL;
+
+create table saga_instance_gate (
+  definition text not null,
+  last_key text not null,
+  constraint saga_instance_gate_pkey PRIMARY KEY (definition)
+);
+
+create table saga_instance_page (
+  id text not null,
+  page integer not null,
+  steps text not null,
+  constraint saga_instance_page_id_fkey FOREIGN KEY (id) REFERENCES saga_instance(id) ON DELETE CASCADE,
+  constraint saga_instance_page_pkey PRIMARY KEY (id, page)
+);
 
 create table sync_position (
   name text not null,
@@ -431,24 +450,34 @@ $function$;
 CREATE OR REPLACE FUNCTION outbox_deliver_due(wanted integer[])
  RETURNS double precision
  LANGUAGE plpgsql
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
 AS $function$
 declare
+  present timestamptz := clock_timestamp();
   next_at timestamptz;
+  ready integer[];
 begin
-  select min(s.deliver_at) into next_at
+  select min(s.deliver_at), array_agg(p.partition order by p.partition) filter (where s.deliver_at <= present)
+  into next_at, ready
   from unnest(wanted) as p (partition)
   cross join lateral (
     select deliver_at from outbox_scheduled as s where s.partition = p.partition order by s.deliver_at limit 1
   ) as s;
-  if next_at is null or next_at > clock_timestamp() then
-    return extract(epoch from next_at - clock_timestamp())::float8 * 1000;
+  if ready is null then
+    return extract(epoch from next_at - present)::float8 * 1000;
   end if;
   with due as (
-    delete from outbox_scheduled where seq in (
-      select seq from outbox_scheduled
-      where partition = any (wanted) and deliver_at <= clock_timestamp()
-      order by deliver_at, seq limit 1000 for update
-    )
+    delete from outbox_scheduled where seq = any (array(
+      select s.seq
+      from unnest(ready) as p (partition)
+      cross join lateral (
+        select seq from outbox_scheduled as s
+        where s.partition = p.partition and s.deliver_at <= present
+        order by s.deliver_at, s.seq limit 1 + 999 / cardinality(ready) for update
+      ) as s
+    ))
     returning *
   )
   insert into outbox_message (partition, priority, key_hash, id, topic, key, payload, headers, created_at)

@@ -28,6 +28,10 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     summary: 'Checks servers against what each part needs, and says how to mend them.',
     run: async (args, output) => (await import('./commands/doctor.js')).doctor(args, output),
   },
+  inspect: {
+    summary: 'Opens the inspector on this machine, from the tables of a database.',
+    run: async (args, output) => (await import('./commands/inspect.js')).inspect(args, output),
+  },
   outbox: {
     summary: 'Shows, retries and replays events.',
     run: async (args, output) =>
@@ -35,11 +39,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   },
   saga: {
     summary: 'Shows, steers and checks sagas and TCCs.',
-    async run(args, output) {
-      // `quorate-saga list --json` gives sentences unless it is asked for fields, and programs rely on that.
-      const fields = args[0] === 'list' && args.includes('--json') ? ['--fields'] : [];
-      return (await import('@quorate/tcc-saga/cli')).main([...args, ...fields], as('saga', output));
-    },
+    run: async (args, output) => (await import('@quorate/tcc-saga/cli')).main(args, as('saga', output)),
   },
   sync: {
     summary: 'Makes tables of one database equal to those of another, or compares them.',
@@ -64,6 +64,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   log: {
     summary: 'Recovers a replicated log that has lost its majority.',
     run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
+  },
+  replica: {
+    summary: 'Shows, backs up and restores the store of a replicated node.',
+    run: async (args, output) =>
+      (await import('@quorate/replication-adapters/cli')).main(args, as('replica', output)),
   },
   replay: {
     summary: 'Replays a flight recording.',
@@ -95,5 +100,5 @@ export async function main(args: readonly string[], options: ProgramOptions): Pr
 }
 
 function as(name: string, output: CliOutput): CliOutput {
-  return { ...output, program: `quorate ${name}` };
+  return { ...output, program: `quorate ${name}`, jsonHasFields: true };
 }

@@ -10,7 +10,8 @@ import type { CallOptions, Codec } from './contract.js';
 import { ReplicationError } from './errors.js';
 import type { Membership } from './history/membership.js';
 
-const DEFAULT_TIMEOUT_MS = 5_000;
+/** The deadline of a call without `timeoutMs`. */
+export const DEFAULT_TIMEOUT_MS = 5_000;
 
 /** Runs a user's call once the store is trusted. Its deadline also ends when the node stops. */
 export async function limited<R>(
@@ -24,6 +25,7 @@ export async function limited<R>(
   using linked = signal === undefined ? undefined : linkSignals(signal, stopped);
   using limit = deadline(runtime, timeoutMs, { signal: linked?.signal ?? stopped });
   if (!membership.isOpen) await membership.admit(limit.signal);
+  membership.checkServing();
   return await work(limit);
 }
 

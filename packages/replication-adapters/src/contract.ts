@@ -4,63 +4,18 @@ import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
 import type { Ack } from './core/messages.js';
 import type { Lag } from './core/progress.js';
+import type {
+  CallOptions,
+  ReadLevel,
+  ReadResult,
+  ReplicatedData,
+  WriteOptions,
+  WriteResult,
+} from './data-contract.js';
+import type { GroupMember, MemberStatus } from './members/contract.js';
 import type { ReplicaStore } from './store.js';
 
-export type { Ack, Lag };
-
-/** How fresh the answer of a read must be. */
-export type ReadLevel =
-  /** From this node's copy, as it is. */
-  | 'eventual'
-  /** The latest write that was acknowledged before the call, or a later one. */
-  | 'newest'
-  /** At least as new as the write or read that returned the token, so that users see their own writes. */
-  | { readonly atLeast: string };
-
-/** How long a call may take. */
-export interface CallOptions {
-  /**
-   * The call settles within this many milliseconds.
-   * @defaultValue 5_000
-   */
-  readonly timeoutMs?: number;
-  /** Cancels the wait. A write that is under way may still take effect. */
-  readonly signal?: AbortSignal;
-}
-
-/** Options of one write. */
-export interface WriteOptions extends CallOptions {
-  /**
-   * When this write is acknowledged.
-   * @defaultValue the group's `ack`
-   */
-  readonly ack?: Ack;
-  /**
-   * Writes only if the key still has this version, as a read returned it; `null`: only if it has no value. Otherwise
-   * rejects with `VERSION_CONFLICT`. Use it to change a value based on its old one.
-   */
-  readonly ifVersion?: string | null;
-}
-
-/** An acknowledged write. */
-export interface WriteResult {
-  /** Pass it to a read as `atLeast`, on any node of the group; it fits into a header, a cookie or a message. */
-  readonly token: string;
-  /** The version that the key has now. */
-  readonly version: string;
-  /** True for a semi-synchronous write that too few replicas have so far. A fail-over now would take it back. */
-  readonly degraded: boolean;
-}
-
-/** The answer of a read. */
-export interface ReadResult<T> {
-  /** Undefined if the key was never written or was deleted. */
-  readonly value: T | undefined;
-  /** Identifies this value, for `ifVersion`. `null` if there is none. */
-  readonly version: string | null;
-  /** Covers everything that this read saw. Pass it to the next read, and the user never sees an older state. */
-  readonly token: string;
-}
+export type { Ack, CallOptions, Lag, ReadLevel, ReadResult, WriteOptions, WriteResult };
 
 /** Turns values into bytes and back. `decode` must restore the value from the bytes of `encode`. */
 export interface Codec<T> {
@@ -69,7 +24,7 @@ export interface Codec<T> {
 }
 
 /** Keys and values that are replicated on several nodes. */
-export interface Replicated<T> extends AsyncDisposable {
+export interface Replicated<T> extends AsyncDisposable, GroupMember, ReplicatedData<T> {
   write(key: string, value: T, options?: WriteOptions): Promise<WriteResult>;
   /** Deletes a key, even if it has no value. */
   delete(key: string, options?: WriteOptions): Promise<WriteResult>;
@@ -105,6 +60,8 @@ export interface LostWrite<T> {
   readonly version: string;
   /** The wall clock of the primary that took it, in milliseconds since the Unix epoch. */
   readonly atMs: number;
+  /** When the value was to expire. Absent if it was not. */
+  readonly expiresAt?: Date;
 }
 
 /** The right to try to become the primary. A `Lease` of `@quorate/distributed-lock` is one. */
@@ -120,8 +77,17 @@ export interface GroupOptions<T> extends ErrorReportOptions {
   readonly store: ReplicaStore;
   /** Started by the caller; `transport.self` is the name of this node. */
   readonly transport: Transport;
-  /** The names of all nodes, this one included, and the same on each. */
+  /**
+   * The names of all nodes, this one included, and the same on each. After the first `changeMembers` the list in the store
+   * counts instead.
+   */
   readonly members: readonly string[];
+  /**
+   * Starts a node that waits to be added by `changeMembers`. Its store must be empty, and `members` names the present
+   * members. The option does no harm at later starts.
+   * @defaultValue false
+   */
+  readonly join?: boolean;
   /**
    * Distinguishes groups on the same transport.
    * @defaultValue 'default'
@@ -200,7 +166,7 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
 }
 
 /** The status of a node in a group with one primary. */
-export interface PrimaryStatus {
+export interface PrimaryStatus extends MemberStatus {
   readonly role: 'primary' | 'replica';
   /** The current primary, as far as this node knows. */
   readonly primary: string | undefined;
@@ -262,8 +228,11 @@ export interface QuorumOptions<T> extends WithoutPrimary<T> {
   readonly r?: number;
   /** How many owners must store a write before it is acknowledged. @defaultValue a majority of `n` */
   readonly w?: number;
-  /** Must be the same on every node. Required if `n` is less than the number of members. */
-  readonly placement?: KeyPlacement;
+  /**
+   * Must be the same on every node. Required if `n` is less than the number of members. For `changeMembers` it must be a
+   * function of the members, which gets them sorted.
+   */
+  readonly placement?: KeyPlacement | ((members: readonly string[]) => KeyPlacement);
   /**
    * Whether other nodes may stand in for owners that cannot be reached: they keep the write, and deliver it later.
    * Writes then survive more failures, but `newest` is refused.
@@ -286,6 +255,8 @@ export interface MultiPrimaryOptions<T> extends WithoutPrimary<T> {
 export interface QuorumReadResult<T> extends ReadResult<T> {
   /** The values that were written concurrently. More than one means a conflict. */
   readonly siblings: readonly T[];
+  /** Pass it to the next write of this key, which then replaces only what this read saw. */
+  readonly context: string;
 }
 
 /** A key with several values that were written at the same time. */
@@ -296,7 +267,7 @@ export interface Conflict<T> {
 }
 
 /** The status of a node in a group without a primary. */
-export interface QuorumStatus {
+export interface QuorumStatus extends MemberStatus {
   /** How many conflicts this process has seen since it started. */
   readonly conflicts: number;
   /** How many keys have several values now. */
@@ -373,6 +344,12 @@ export interface ConsensusOptions<T> {
    * @defaultValue false
    */
   readonly originInTokens?: boolean;
+  /**
+   * Allows `transact`. Turn it on once every member of the log runs a release that has this option: one that does not
+   * would stop at the first transaction.
+   * @defaultValue false
+   */
+  readonly transactions?: boolean;
   /** The source of time and randomness. @defaultValue the system's */
   readonly runtime?: Runtime;
 }

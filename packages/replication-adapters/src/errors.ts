@@ -8,9 +8,9 @@ import { QuorateError } from '@quorate/runtime';
  * - `NOT_CONFIRMED`: too few nodes answered in time to know that a value is the newest
  * - `NOT_CAUGHT_UP`: this node did not reach the token in time; ask again, or another node
  * - `TOKEN_LOST`: a fail-over took back the write that returned the token, or it is of another group; go on without the token
- * - `INVALID_TOKEN`: this is not a token of this mode
+ * - `INVALID_TOKEN`: this is not a token of this mode, or it belongs to another scan, watch or key; pass it as it was returned
  * - `VERSION_CONFLICT`: another write changed the key first; read it again
- * - `TOO_LARGE`: the value is above `maxValueBytes`
+ * - `TOO_LARGE`: the value is above `maxValueBytes`, or a transaction does not fit into a message; split it
  * - `OVERLOADED`: more bytes wait to be acknowledged than `maxQueueBytes`; slow down
  * - `UNSUPPORTED`: the mode cannot promise this
  * - `STORE_DIVERGED`: the store's history is not that of the group; the message says what to do
@@ -19,6 +19,9 @@ import { QuorateError } from '@quorate/runtime';
  * - `STORE_CORRUPT`: the store's content is not what was written; empty it, and the node copies from the others
  * - `STORE_TOO_NEW`: a later version of this package wrote the store
  * - `RESTORE_UNFINISHED`: restoring a backup into the store was interrupted; call `restore` again
+ * - `CHANGE_REFUSED`: this change of members is not safe now, and nothing has changed; the message says what to do
+ * - `MEMBER_TOO_OLD`: a member runs a release that cannot do this; update every member first
+ * - `NOT_A_MEMBER`: this node was removed from its group, or is not added yet; ask a member
  * - `CLOSED`: this replica is closed
  */
 export type ReplicationErrorCode =
@@ -38,6 +41,9 @@ export type ReplicationErrorCode =
   | 'STORE_CORRUPT'
   | 'STORE_TOO_NEW'
   | 'RESTORE_UNFINISHED'
+  | 'CHANGE_REFUSED'
+  | 'MEMBER_TOO_OLD'
+  | 'NOT_A_MEMBER'
   | 'CLOSED';
 
 /** A read or a write that did not succeed, or a node that cannot go on. See {@link ReplicationErrorCode}. */

@@ -3,6 +3,7 @@ export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
 export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';
+export { popHeap, pushHeap } from './heap.js';
 export {
   type HeldLease,
   holdLease,
@@ -13,6 +14,7 @@ export {
 } from './held-lease.js';
 export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
+export { SortedKeys } from './sorted-keys.js';
 export {
   describeIssues,
   type StandardSchemaV1,
@@ -21,3 +23,4 @@ export {
   type Validator,
 } from './standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
+export { compareUtf8, countBelow, SortedSet } from './sorted-set.js';

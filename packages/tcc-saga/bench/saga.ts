@@ -9,8 +9,8 @@ import { DBOS } from '@dbos-inc/dbos-sdk';
 import { deferred, type Deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
-import { createCoordinator, saga, tccSagaSchema } from '@quorate/tcc-saga';
-import { isolated } from '@quorate/testing';
+import { type AnySaga, createCoordinator, defineSaga, saga, tccSagaSchema } from '@quorate/tcc-saga';
+import { delayingRelay, isolated } from '@quorate/testing';
 import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
 import { OpenWorkflow } from 'openworkflow';
@@ -22,14 +22,21 @@ const WIDTH = 32;
 const STEPS = ['a', 'b', 'c'];
 const work = (): Promise<number> => Promise.resolve(1);
 const server = await isolated('postgres', { settings: { fsync: 'on' } });
-const pool = new Pool({ connectionString: server.url, max: 10 });
+/** `DELAY_MS=1` adds a millisecond to each round trip. */
+const delayMs = Number(process.env['DELAY_MS'] ?? 0);
+const { url } = delayMs > 0 ? await delayingRelay(server.url, delayMs) : server;
+const pool = new Pool({ connectionString: url, max: 10 });
 const closers: (() => Promise<unknown>)[] = [];
 
-async function ours(): Promise<Contender> {
+const step = { run: work, compensate: work };
+const declared = saga('order').step('a', step).step('b', step).step('c', step);
+const asFunction = defineSaga('function', async (s) => {
+  for (const name of STEPS) await s.step(name, step);
+});
+
+async function ours(order: AnySaga): Promise<Contender> {
   const db = pgDatabase(pool);
   await migrate(db, tccSagaSchema);
-  const step = { run: work, compensate: work };
-  const order = saga('order').step('a', step).step('b', step).step('c', step);
   const coordinator = createCoordinator({ db, definitions: [order] });
   coordinator.start();
   closers.push(() => coordinator.close());
@@ -45,7 +52,7 @@ async function dbos(): Promise<Contender> {
   );
   DBOS.setConfig({
     name: 'bench',
-    systemDatabaseUrl: server.url,
+    systemDatabaseUrl: url,
     systemDatabasePoolSize: 10,
     logLevel: 'error',
   });
@@ -65,7 +72,7 @@ function queued(spawn: (run: number) => Promise<unknown>): Contender {
 }
 
 async function openWorkflow(): Promise<Contender> {
-  const backend = await BackendPostgres.connect(server.url);
+  const backend = await BackendPostgres.connect(url);
   const client = new OpenWorkflow({ backend });
   const order = client.defineWorkflow<number, undefined>({ name: 'order' }, async ({ input, step }) => {
     for (const name of STEPS) await step.run({ name }, work);
@@ -104,9 +111,11 @@ async function absurd(schema: string): Promise<Contender> {
 
 const schema = process.env['ABSURD_SQL'];
 if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL is not set');
-await contest(`Sagas of three steps, ${String(WIDTH)} at a time`, {
+const far = delayMs > 0 ? `, ${String(delayMs)} ms added to each round trip` : '';
+await contest(`Sagas of three steps, ${String(WIDTH)} at a time${far}`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),
-  '@quorate/tcc-saga': await ours(),
+  '@quorate/tcc-saga': await ours(declared),
+  '@quorate/tcc-saga, as a function': await ours(asFunction),
   '@dbos-inc/dbos-sdk': await dbos(),
   openworkflow: await openWorkflow(),
   ...(schema !== undefined && { 'absurd-sdk': await absurd(schema) }),

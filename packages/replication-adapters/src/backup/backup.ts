@@ -2,7 +2,7 @@ import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorat
 import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
 import { boundedStore } from '../bounded-store.js';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
-import { formatToken } from '../core/position.js';
+import { continues, formatToken } from '../core/position.js';
 import { notesOf } from '../notes.js';
 import { isLog, type NodeData, snapshotOf } from './consensus.js';
 import { listSeries, readChunk, readPoint, type Series } from './series.js';
@@ -109,16 +109,20 @@ async function copy(
   let copied = begun?.end;
   const target = start.last?.seq ?? 0;
   const deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
+  let ahead: Promise<readonly Entry[]> | undefined;
   for (;;) {
     signal?.throwIfAborted();
-    const entries = await store.read(after, CHUNK_BYTES);
+    const entries = await (ahead ?? store.read(after, CHUNK_BYTES));
+    const end = entries.at(-1);
+    // The store reads the next page while this one is encoded and stored.
+    ahead = end !== undefined && end.seq < target ? store.read(end.seq, CHUNK_BYTES) : undefined;
+    ahead?.catch(() => undefined);
     // A fail-over took back what was copied, so these entries do not follow it.
     if (copied !== undefined && !(await isInLog(store, copied))) return undefined;
     // Loaded before the file is written, or a slow storage would chase compaction for ever.
     const head = await store.load();
     if (!isContinuation(before, head)) return undefined;
     checkWhole((before = head));
-    const end = entries.at(-1);
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
       await storage.put(`${series}/${String(after)}.chunk`, bytes);
@@ -129,6 +133,8 @@ async function copy(
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
     const notes = notesOf(head);
     if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
+    // A page of the store may end inside a transaction.
+    if (continues(copied) && after < (head.last?.seq ?? 0)) continue;
     const epoch = copied?.epoch ?? 0;
     const atMs = runtime.now();
     const point = {

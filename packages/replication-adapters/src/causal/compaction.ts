@@ -1,5 +1,6 @@
 import type { Dot, VersionVector } from '@quorate/logical-clocks';
 import { type CausalChange, dotOf } from '../core/causal.js';
+import { forgetting } from '../data/own-log.js';
 import { EPOCH } from '../disk.js';
 import type { Life } from '../history/supervisor.js';
 import type { CausalNotes } from '../notes.js';
@@ -36,7 +37,6 @@ export class Compaction {
 
   constructor(
     private readonly parts: Life & { readonly keepEntries: number },
-    private readonly others: number,
     private readonly node: CompactedNode,
   ) {}
 
@@ -60,7 +60,9 @@ export class Compaction {
   async run(): Promise<void> {
     const { log, keepEntries } = this.parts;
     if (this.#isRunning || log.last.seq - log.notes.compacted <= 2 * keepEntries) return;
-    if (this.#progress.size < this.others) return;
+    const { others, change } = this.parts.membership.roster;
+    for (const id of this.#progress.keys()) if (!others.includes(id)) this.#progress.delete(id);
+    if (this.#progress.size < others.length || change !== undefined) return;
     this.#isRunning = true;
     try {
       // While a member is away, compaction stays due. The members need not be asked after each change.
@@ -100,7 +102,8 @@ export class Compaction {
         .filter(([key, dot]) => this.#deletions.get(key) === dot)
         .map(([key]) => key);
       const forgotten = keys.map((key) => ({ atMs: 0, key, value: undefined }));
-      if (keys.length > 0) await log.extend(EPOCH, forgotten, { causal: this.node.notes() });
+      if (keys.length > 0)
+        await log.extend(EPOCH, forgotten, { causal: this.node.notes(), ...(await forgetting(log, keys)) });
       for (const key of keys) this.#deletions.delete(key);
     });
     this.#announced = undefined;

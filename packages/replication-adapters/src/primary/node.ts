@@ -19,7 +19,9 @@ import {
 } from '../core/messages.js';
 import { campaignQuorum } from '../core/election.js';
 import { withOrigin } from '../core/group-token.js';
-import { formatToken, type Position } from '../core/position.js';
+import { expiryOf, formatToken, isExpiry, type Position } from '../core/position.js';
+import { transactionRequest } from '../core/transactions.js';
+import { expiring } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
@@ -62,6 +64,10 @@ export class PrimaryNode<T> {
   #leadership: Leadership | undefined;
   /** When this node last heard from a primary, or from a node that is about to become one. */
   #heardMs = -Infinity;
+  /** The primary's last entry, as of its last answer. */
+  #primaryLast = 0;
+  /** The commit of a primary, as far as this log agrees with it. The notes only get it with the next entries. */
+  #heardCommit = 0;
 
   constructor(parts: NodeParts<T>) {
     this.#parts = parts;
@@ -97,6 +103,11 @@ export class PrimaryNode<T> {
     return this.#leadership !== undefined || runtime.monotonic() - this.#heardMs < suspectMs;
   }
 
+  /** How far the first copy of the log has come, from 0 to 1. */
+  get copied(): number {
+    return this.#primaryLast === 0 ? 0 : this.#log.last.seq / this.#primaryLast;
+  }
+
   /** Its own leadership, while it leads. */
   get leadership(): Leadership | undefined {
     return this.#leadership;
@@ -104,11 +115,11 @@ export class PrimaryNode<T> {
 
   /** How many members this node reaches, and how many it takes to choose a primary. */
   describeReach(): string {
-    const { members, transport, quorums } = this.#group;
+    const { members, transport, sets } = this.#group;
     const up = transport.peers().filter((peer) => peer.up && members.includes(peer.id)).length + 1;
     const reached = `it reaches ${String(up)} of ${String(members.length)} members, itself included`;
     if (this.#log.last.seq === 0) return `${reached}, and a new group needs all of them once`;
-    const needed = campaignQuorum(quorums, this.#parts.lease !== undefined);
+    const needed = Math.max(...sets.map((set) => campaignQuorum(set, this.#parts.lease !== undefined)));
     return `${reached}, and ${String(needed)} are needed to choose a primary`;
   }
 
@@ -120,6 +131,17 @@ export class PrimaryNode<T> {
   /** Resolves when a primary came or went, when this node has new entries, or after `timeoutMs`. */
   news(timeoutMs: number, signal: AbortSignal): Promise<void> {
     return this.#news.wait(timeoutMs, signal);
+  }
+
+  /** No fail-over takes back the entries of this copy up to here. */
+  get commit(): number {
+    const { notes, last } = this.#log;
+    return Math.min(last.seq, Math.max(notes.commit, this.#heardCommit, this.#leadership?.commit ?? 0));
+  }
+
+  /** Like `news`, but on the primary too it resolves when the log or its commit has moved. */
+  moved(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    return this.#leadership?.moved(timeoutMs, signal) ?? this.#news.wait(timeoutMs, signal);
   }
 
   /** A place in the log as the token or version that users get. */
@@ -158,13 +180,14 @@ export class PrimaryNode<T> {
   async stop(reason: ReplicationError): Promise<void> {
     if (this.#leadership !== undefined) this.resign(this.#leadership);
     this.#closing.abort(reason);
+    this.#news.notifyAll();
     await Promise.all([this.#following.stop(CLOSE_GRACE_MS), this.#standing.stop(CLOSE_GRACE_MS)]);
   }
 
   // Requests of other nodes.
 
   #listen(): void {
-    const { transport, members } = this.#group;
+    const { transport } = this.#group;
     const failure = (error: unknown): Uint8Array =>
       encodeFailure(
         error instanceof ReplicationError
@@ -177,7 +200,7 @@ export class PrimaryNode<T> {
     };
     const subscribe = (channel: string, hear: (from: string, epoch: number) => void): Unsubscribe =>
       transport.subscribe(channel, ({ from, body }) => {
-        if (members.includes(from)) hear(from, announcement.decode(body));
+        if (this.#group.members.includes(from)) hear(from, announcement.decode(body));
       });
     subscribe('primary', (from, epoch) => {
       this.#hearPrimary(from, epoch);
@@ -212,6 +235,11 @@ export class PrimaryNode<T> {
     transport.respond('write', ({ body }) =>
       Promise.resolve(changeRequest.decode(body))
         .then((change) => leading().write(change))
+        .then((result) => changeAnswer.encode(result), failure),
+    );
+    transport.respond('transact', ({ body }) =>
+      Promise.resolve(transactionRequest.decode(body))
+        .then((transaction) => leading().write(transaction))
         .then((result) => changeAnswer.encode(result), failure),
     );
     transport.respond('read', ({ body, signal }) =>
@@ -291,7 +319,9 @@ export class PrimaryNode<T> {
         return;
       }
       this.#heardMs = runtime.monotonic();
+      this.#primaryLast = answer.last;
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => this.#handOver(entries));
+      this.#heardCommit = Math.min(answer.commit, agreed);
       if (agreed >= (owed ??= answer.last)) await log.caughtUp();
       turn.progress();
       this.#stillWaiting?.();
@@ -308,7 +338,9 @@ export class PrimaryNode<T> {
     if (to > notes.compacted) await this.#log.compact(to, Math.min(to, reapable));
   }
 
-  async #handOver(entries: readonly Entry[]): Promise<void> {
+  async #handOver(takenBack: readonly Entry[]): Promise<void> {
+    // The next primary expires these keys again.
+    const entries = takenBack.filter((entry) => !isExpiry(entry));
     if (entries.length === 0) return;
     const { name: group, self: node } = this.#group;
     const { codec, onLostWrites } = this.#parts;
@@ -317,6 +349,7 @@ export class PrimaryNode<T> {
       value: entry.value === undefined ? undefined : codec.decode(entry.value),
       version: this.tokenOf(entry),
       atMs: entry.atMs,
+      ...expiring(expiryOf(entry)),
     }));
     await onLostWrites?.(writes);
     replicationEvents.lostWrites.publish({ group, node, count: writes.length });
@@ -326,7 +359,8 @@ export class PrimaryNode<T> {
 
   async #stand(turn: Turn): Promise<number> {
     if (this.stopped.aborted) return Infinity;
-    const { runtime, heartbeatMs } = this.#group;
+    const { runtime, heartbeatMs, membership } = this.#group;
+    if (!membership.roster.serves) return heartbeatMs;
     const { lease = (stop: AbortSignal) => this.#silence(stop) } = this.#parts;
     using stop = linkSignals(this.stopped, turn.signal);
     this.#stillWaiting = turn.progress;

@@ -1,6 +1,5 @@
 import {
   abortable,
-  asError,
   deadline,
   type Deadline,
   DeadlineError,
@@ -25,7 +24,6 @@ import type {
 import {
   decodeVersion,
   encodeVersion,
-  latest,
   merged,
   nameOf,
   NO_VERSIONS,
@@ -33,16 +31,25 @@ import {
   type Versions,
   type WriteTime,
 } from '../core/versions.js';
+import { expiryOfWrite } from '../data/input.js';
+import { versionConflict } from '../data/source.js';
+import { requireLevel } from '../data/level.js';
 import { ReplicationError } from '../errors.js';
-import type { Writer } from '../history/membership.js';
+import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
+import type { RosterView } from '../core/roster.js';
+import type { MemberStatus } from '../members/contract.js';
 import { AntiEntropy } from './anti-entropy.js';
+import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
+import { atQuorums, type QuorumSize } from './quorums.js';
 import { Refill } from './refill.js';
 
 /** The pause before owners that are being refilled are asked again, in milliseconds. */
 const REFILL_POLL_MS = 100;
+const READ_QUORUM: QuorumSize = ({ r }) => r;
+const WRITE_QUORUM: QuorumSize = ({ w }) => w;
 
 /**
  * A node of a group without a centre. A write goes to all owners of its key and counts when `w` have it; a read asks
@@ -55,6 +62,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #refill: Refill<T>;
   readonly #copies: Copies<T>;
   readonly #antiEntropy: AntiEntropy<T>;
+  readonly data: QuorumData<T>;
 
   constructor(protected readonly parts: QuorumParts<T>) {
     setMaxListeners(0, this.#closing.signal);
@@ -62,6 +70,15 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
     this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);
     this.#takeWrites();
+    this.data = new QuorumData(parts, {
+      stopped: this.#closing.signal,
+      isRefilling: () => this.#refill.isNeeded,
+      readNewest: (...call) => this.#readNewest(...call),
+      readAny: (...call) => this.#readAny(...call),
+      write: (...call) => this.#writeAtOwner(...call),
+      coordinate: (...call) => this.#writeHere(...call),
+      spread: (...call) => this.#spread(...call, parts.transport.self),
+    });
   }
 
   get writer(): Writer {
@@ -84,20 +101,10 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     identifierOption('key', key);
     const { level = 'eventual' } = options;
     if (typeof level === 'object') throw unsupported('waits for no token; read the newest value instead');
-    const versions = await this.#within(options, (limit) =>
-      level === 'newest' ? this.#readNewest(key, limit) : this.#readAny(key, limit),
-    );
-    const { codec, merge, keys } = this.parts;
-    keys.observe(versions.values);
-    if (versions.values.some(({ merging }) => merging === true))
+    const seen = await this.#within(options, (limit) => this.data.read(key, level === 'newest', limit));
+    if (seen.versions.values.some(({ merging }) => merging === true))
       throw unsupported(`reads ${JSON.stringify(key)} as what it is: a counter, a set or a map`);
-    const siblings = versions.values.flatMap(({ value }) =>
-      value === undefined ? [] : [codec.decode(value)],
-    );
-    const last = latest(versions)?.value;
-    const version = nameOf(versions);
-    const value = merge !== undefined && siblings.length > 1 ? merge(siblings) : last && codec.decode(last);
-    return { value, siblings, version: siblings.length === 0 ? null : version, token: version };
+    return this.data.resultOf(key, seen);
   }
 
   async *conflicts(): AsyncIterable<Conflict<T>> {
@@ -115,7 +122,22 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     }
   }
 
-  status(): QuorumStatus {
+  filling(): number | undefined {
+    return this.#refill.progress;
+  }
+
+  finishStep(roster: RosterView): boolean {
+    if (roster.change?.stage === 'joint') return true;
+    if (!roster.stays) return roster.change?.stage === 'copying' || this.parts.keys.strays.size === 0;
+    if (this.#refill.isNeeded) return false;
+    // Without a placement, only new nodes have keys to copy.
+    return (
+      (roster.change?.stage === 'copying' && this.parts.layout.isFull) ||
+      this.#antiEntropy.hasComparedIn(roster)
+    );
+  }
+
+  status(): Omit<QuorumStatus, keyof MemberStatus> {
     const { conflictCount, conflicts, deletions, strays } = this.parts.keys;
     return {
       conflicts: conflictCount,
@@ -125,9 +147,9 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     };
   }
 
-  stop(reason: ReplicationError): Promise<void> {
+  async stop(reason: ReplicationError): Promise<void> {
     this.#closing.abort(reason);
-    return this.#antiEntropy.stop();
+    await Promise.all([this.#antiEntropy.stop(), this.parts.keys.expiring.stop()]);
   }
 
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
@@ -136,8 +158,12 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     if (ack !== undefined) throw unsupported('acknowledges by `w`, not by `ack`');
     if (ifVersion !== undefined)
       throw unsupported('has no order of writes for `ifVersion`; use the mode primary');
+    const expiry = expiryOfWrite(options, value === undefined, this.parts.runtime);
+    const { context } = options;
     return this.#acknowledged(options, (limit) =>
-      this.#writeAtOwner(key, { ...this.parts.keys.now(), value }, limit),
+      expiry === undefined && context === undefined
+        ? this.#writeAtOwner(key, { ...this.parts.keys.now(), value }, limit)
+        : this.data.write(key, value, { expiry, context }, limit),
     );
   }
 
@@ -151,7 +177,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     return this.#acknowledged(options, (limit) =>
       this.#coordinate(
         identifierOption('key', key),
-        (known, number) => make(known, { by: keys.name, number, ...keys.now() }),
+        (seen) =>
+          keys.write(key, seen, (known, number) => make(known, { by: keys.name, number, ...keys.now() })),
         limit,
       ),
     );
@@ -173,39 +200,60 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * The writer must store its writes, so it is an owner: this node, or the first owner that accepts. If there is none, this
    * node stands in for one where quorums are sloppy.
    */
-  async #writeAtOwner(key: string, change: Version, limit: Deadline): Promise<string> {
-    const { owners, substitutes, transport, keys } = this.parts;
+  async #writeAtOwner(key: string, change: Version | ContextWrite, limit: Deadline): Promise<string> {
+    const { owners, layout, transport } = this.parts;
     const nodes = owners(key);
-    if (nodes.includes(transport.self))
-      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
-    const question = new ByteWriter().string(key).bytes(encodeVersion(change)).finish();
+    if (nodes.includes(transport.self)) return this.#writeHere(key, change, limit);
+    if ('context' in change)
+      await requireLevel(
+        this.parts,
+        'a write with a context on a node that does not own the key',
+        limit.signal,
+      );
+    const [channel, question] =
+      'context' in change
+        ? ['write-in-context', encodeContextWrite(key, change)]
+        : ['write', new ByteWriter().string(key).bytes(encodeVersion(change)).finish()];
     for (const owner of nodes) {
       try {
-        const answer = await transport.request(owner, 'write', question, {
+        const answer = await transport.request(owner, channel, question, {
           timeoutMs: limit.remainingMs(),
           signal: limit.signal,
         });
+        if (answer.length === 0) throw versionConflict(key);
         return Buffer.from(answer).toString();
       } catch (error) {
+        if (error instanceof ReplicationError && error.code === 'VERSION_CONFLICT') throw error;
         if (!(error instanceof TransportError && error.definite)) throw unknownOutcome(key, error);
       }
     }
-    if (substitutes(key).length > 0)
-      return this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit);
+    if (layout.substitutes(key).length > 0) return this.#writeHere(key, change, limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
+  }
+
+  #writeHere(key: string, change: Version | ContextWrite, limit: Deadline): Promise<string> {
+    const { keys } = this.parts;
+    if (!('context' in change))
+      return this.#coordinate(
+        key,
+        (seen) => keys.write(key, seen, () => ({ ...change, ...keys.now() })),
+        limit,
+      );
+    const { version, context, isDated } = change;
+    const make = (): Version => (isDated ? version : { ...version, ...keys.now() });
+    return this.#coordinate(key, (seen) => keys.writeInContext(key, seen, context, make), limit);
   }
 
   /** Makes the write newer than everything acknowledged before. Stores it here first, then at the other owners. */
   async #coordinate(
     key: string,
-    make: (known: Versions, number: number) => Version,
+    store: (seen: Versions) => Promise<Versions>,
     limit: Deadline,
   ): Promise<string> {
-    const { keys, r } = this.parts;
-    const seen = r > 1 ? await this.#ask(key, r, limit) : [];
-    const stored = keys.write(key, join(seen.map(({ versions }) => versions)), make);
+    const seen = this.parts.layout.readsBeforeWrite ? await this.#ask(key, READ_QUORUM, limit) : [];
+    const stored = store(join(seen.map(({ versions }) => versions)));
     const written = await abortable(stored, limit.signal).catch((error: unknown) => {
-      // `make` refuses before anything is stored; a store that fails may have the write.
+      // A refusal comes before anything is stored; a store that fails may have the write.
       throw error instanceof ReplicationError && error !== limit.signal.reason
         ? error
         : unknownOutcome(key, error);
@@ -219,22 +267,21 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * be reached. The node `storedAt` has them already.
    */
   async #spread(key: string, versions: Versions, limit: Deadline, storedAt?: string): Promise<void> {
-    const { w } = this.parts;
-    const stored = this.#atOwners(key, async (owner) => {
+    const stored = atQuorums(this.parts, key, WRITE_QUORUM, async (owner) => {
       if (owner !== storedAt) await this.#copies.storeAt(owner, key, versions);
     });
     try {
-      await abortable(atLeast(w, stored), limit.signal);
+      await abortable(stored, limit.signal);
     } catch (error) {
       throw unknownOutcome(key, error);
     }
   }
 
   async #readNewest(key: string, limit: Deadline): Promise<Versions> {
-    const { r, w, owners, substitutes } = this.parts;
-    if (r + w <= owners(key).length || substitutes(key).length > 0)
+    const { layout } = this.parts;
+    if (layout.isStale || layout.substitutes(key).length > 0)
       throw unsupported('finds the newest value only where r + w is above n, and without sloppy quorums');
-    const answers = await this.#ask(key, r, limit);
+    const answers = await this.#ask(key, READ_QUORUM, limit);
     const versions = join(answers.map((one) => one.versions));
     const name = nameOf(versions);
     // Some node has fewer versions, and the next reader might only reach such nodes.
@@ -243,27 +290,33 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   }
 
   async #readAny(key: string, limit: Deadline): Promise<Versions> {
-    const { owners, keys, transport } = this.parts;
-    const isOwner = owners(key).includes(transport.self);
-    if (isOwner && this.#refill.isFilled(key)) return fromStore(keys.get(key), limit.signal);
-    // While this node is refilled, another one knows better. If none answers, the copy is taken as it is.
-    const answers = await this.#ask(key, 1, limit, !isOwner).catch((error: unknown) => {
-      if (isOwner && !limit.signal.aborted) return [];
-      throw error;
-    });
-    const own = isOwner ? await fromStore(keys.get(key), limit.signal) : NO_VERSIONS;
-    return join([own, ...answers.map(({ versions }) => versions)]);
+    const { owners, layout, keys, transport } = this.parts;
+    const { self } = transport;
+    if (!owners(key).includes(self) || !layout.hasOwned(key, self))
+      return join((await this.#ask(key, () => 1, limit)).map(({ versions }) => versions));
+    // A store that went back may have keys that were deleted since. Any one of the others may lag, so all are asked.
+    while (!this.#refill.isFilled(key)) {
+      const others = transport.peers().filter(({ id, up }) => up && owners(key).includes(id));
+      const asked = others.map(({ id }) => this.#copies.versionsAt(id, key).catch(() => undefined));
+      const found = (await fromStore(Promise.all(asked), limit.signal)).filter((one) => one !== undefined);
+      if (found.length > 0) return join([await fromStore(keys.get(key), limit.signal), ...found]);
+      await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch((error: unknown) => {
+        if (!(error instanceof DeadlineError)) throw error;
+        const why = `${self} is being refilled, and reaches no complete copy of ${JSON.stringify(key)}`;
+        throw new ReplicationError('NOT_CAUGHT_UP', why);
+      });
+    }
+    return fromStore(keys.get(key), limit.signal);
   }
 
-  /** The versions that `count` owners have. If `patient`, it waits for owners that are being refilled. */
+  /** The versions that a quorum of owners has. It waits for owners that are being refilled. */
   async #ask(
     key: string,
-    count: number,
+    size: QuorumSize,
     limit: Deadline,
-    patient = true,
   ): Promise<readonly { readonly versions: Versions }[]> {
     const failures: unknown[] = [];
-    const answers = this.#atOwners(key, async (owner) => {
+    const answers = atQuorums(this.parts, key, size, async (owner) => {
       try {
         return { versions: await this.#copies.versionsAt(owner, key) };
       } catch (error) {
@@ -272,38 +325,19 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       }
     });
     try {
-      return await abortable(atLeast(count, answers), limit.signal);
+      return await abortable(answers, limit.signal);
     } catch (error) {
-      if (patient && failures.includes('NOT_CAUGHT_UP')) {
+      if (failures.includes('NOT_CAUGHT_UP')) {
         await sleep(this.parts.runtime, REFILL_POLL_MS, { signal: limit.signal }).catch(() => undefined);
-        if (!limit.signal.aborted) return this.#ask(key, count, limit);
+        if (!limit.signal.aborted) return this.#ask(key, size, limit);
       }
       if (limit.signal.aborted && !(limit.signal.reason instanceof DeadlineError)) throw error;
       throw new ReplicationError(
         'NOT_CONFIRMED',
-        `fewer than ${String(count)} nodes answered for ${JSON.stringify(key)}`,
+        `fewer than ${String(Math.max(...this.parts.layout.sets.map(size)))} nodes answered for ${JSON.stringify(key)}`,
         { cause: error },
       );
     }
-  }
-
-  /** Runs an operation at each owner or, if that cannot be reached, at the next substitute that can. */
-  #atOwners<R>(key: string, work: (node: string) => Promise<R>): Promise<R>[] {
-    const { self } = this.parts.transport;
-    const owners = this.parts.owners(key);
-    const substitutes = this.parts.substitutes(key);
-    // This node is certainly reachable, and may have the write already.
-    const left =
-      substitutes.length === 0 || owners.includes(self)
-        ? [...substitutes]
-        : [...new Set([self, ...substitutes])];
-    const attempt = (node: string): Promise<R> =>
-      work(node).catch((error: unknown) => {
-        const substitute = left.shift();
-        if (substitute === undefined) throw error;
-        return attempt(substitute);
-      });
-    return owners.map(attempt);
   }
 
   #takeWrites(): void {
@@ -313,7 +347,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       const [key, change] = [identifierOption('key', from.string()), decodeVersion(from.bytes())];
       using limit = deadline(runtime, request.remainingMs(), { signal: request.signal });
       keys.observe([change]);
-      return Buffer.from(await this.#coordinate(key, () => ({ ...change, ...keys.now() }), limit));
+      return Buffer.from(await this.#writeHere(key, change, limit));
     });
   }
 
@@ -322,31 +356,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   }
 }
 
-/** Resolves with the first `count` results; rejects as soon as that many can no longer arrive. */
-function atLeast<R>(count: number, work: readonly Promise<R>[]): Promise<readonly R[]> {
-  return new Promise((resolve, reject) => {
-    const results: R[] = [];
-    let failures = 0;
-    for (const one of work) {
-      one.then(
-        (result) => {
-          results.push(result);
-          if (results.length === count) resolve([...results]);
-        },
-        (error: unknown) => {
-          if (++failures > work.length - count) reject(asError(error));
-        },
-      );
-    }
-  });
-}
-
 const join = (all: readonly Versions[]): Versions =>
   all.reduce((one, other) => merged(one, other), NO_VERSIONS);
-
-function unsupported(what: string): ReplicationError {
-  return new ReplicationError('UNSUPPORTED', `a group without a primary ${what}`);
-}
 
 function unknownOutcome(key: string, cause: unknown): ReplicationError {
   return new ReplicationError('UNKNOWN_OUTCOME', `too few nodes said that they have ${JSON.stringify(key)}`, {
