@@ -53,7 +53,7 @@ describe.each(Object.entries(stores))('function sagas in %s', (name, connect) =>
     const started: string[] = [];
     const limited = defineSaga(
       uniqueId('limited'),
-      async (s, _tenant: string) => {
+      async (s: SagaContext<string>) => {
         await s.step('start', { run: () => started.push(s.id) });
         await s.waitFor('end');
       },

@@ -55,7 +55,7 @@ export function tripFunction(db: SqlDatabase, name: string): FunctionSaga<Trip> 
   const note = (tx: SqlTransaction, { gid, branch, op }: BarrierCall) =>
     tx.query(`insert into travel_effect values ('${gid}', '${branch}', '${op}')`);
   const act = (call: BarrierCall) =>
-    db.transaction((tx) => barrier(tx, call, async () => void (await note(tx, call))));
+    db.transaction((tx) => barrier(tx, call, () => note(tx, call).then(() => undefined)));
   const pay = (sum: number) => async (tx: SqlTransaction, call: BarrierCall) => {
     await tx.query(
       `update travel_account set balance = balance + ${String(sum)}, paid = paid - ${String(sum)}`,
