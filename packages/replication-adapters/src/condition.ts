@@ -1,4 +1,4 @@
-import type { Runtime } from '@quorate/runtime';
+import { onAbort, type Runtime } from '@quorate/runtime';
 
 /** A condition variable: waiters wake on every notification, and check for themselves what has changed. */
 export class Condition {
@@ -13,11 +13,11 @@ export class Condition {
       const wake = (): void => {
         this.#waiting.delete(wake);
         timer.cancel();
-        signal?.removeEventListener('abort', wake);
+        ignoreAbort();
         resolve();
       };
       const timer = this.runtime.setTimer(timeoutMs, wake);
-      signal?.addEventListener('abort', wake, { once: true });
+      const ignoreAbort = onAbort(signal, wake);
       this.#waiting.add(wake);
     });
   }

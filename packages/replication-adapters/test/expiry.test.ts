@@ -1,5 +1,6 @@
 import { memoryStore } from '@quorate/replication-adapters';
 import { backup, restore, verifyBackup } from '@quorate/replication-adapters/backup';
+import { sleep } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
 import { countingStore, dataGroup, MODES, storageInMemory } from './data-group.js';
@@ -198,4 +199,29 @@ it('does not show the loser of a conflict when the winner has expired', async ()
   await settled(at('b').write('session', 'winner', { context, ttlMs: 1_000 }));
   await runtime.advance(3_000);
   expect(await values('session')).toEqual(GONE);
+});
+
+describe.each(WITH_STORES)('a scan in the mode %s', (mode) => {
+  it('ends although another key expires during each of its reads, and lists none that had expired', async () => {
+    let slowDown = (): Promise<void> => Promise.resolve();
+    const slowStore = () => {
+      const store = memoryStore();
+      const get = (key: string) => slowDown().then(() => store.get(key));
+      return { ...countingStore({ calls: 0, entries: 0 }, store), get };
+    };
+    const { at, settled, runtime, errors } = await dataGroup(mode, { store: slowStore });
+    const keys = Array.from({ length: 200 }, (_, index) => `session/${String(1_000 + index)}`);
+    await settled(
+      Promise.all(keys.map((key, index) => at('a').write(key, 1, { ttlMs: 1_000 + 20 * index }))),
+    );
+    slowDown = () => sleep(runtime, 20);
+    await runtime.advance(1_100);
+    const beganMs = runtime.now();
+    const options = { limit: 200, timeoutMs: 2_000 };
+    for (const { items } of await settled(Promise.all(['a', 'b', 'c'].map((id) => at(id).scan(options))))) {
+      expect(items.at(-1)?.key).toBe(keys.at(-1));
+      expect(items.filter(({ expiresAt }) => Number(expiresAt) < beganMs)).toEqual([]);
+    }
+    expect(errors).toEqual([]);
+  });
 });

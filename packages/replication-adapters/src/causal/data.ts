@@ -129,8 +129,9 @@ export class CausalData<T> implements DataSource<T> {
   }
 
   async page(range: KeyRange, count: number, options: ReadOptions): Promise<SourcePage<T>> {
-    const { log } = this.parts;
+    const { log, runtime } = this.parts;
     const wanted = wantedBy(options.level);
+    const beganMs = runtime.now();
     const { items, last } = await this.#within(options, async ({ signal }) => {
       await this.calls.reach(wanted, signal);
       await fromStore(log.indexKeys(), signal);
@@ -140,7 +141,9 @@ export class CausalData<T> implements DataSource<T> {
           log.betweenWrites(() => this.#readPage(range, count)),
           signal,
         );
-        const due = page.items.filter(({ change }) => isDue(change.expiresAtMs, this.parts.runtime.now()));
+        // Where keys expire all the time, every round would find another that is due by now.
+        const dueMs = Math.min(beganMs, runtime.now());
+        const due = page.items.filter(({ change }) => isDue(change.expiresAtMs, dueMs));
         if (due.length === 0) return page;
         await Promise.all(due.map(({ key }) => this.#current(key, signal)));
       }

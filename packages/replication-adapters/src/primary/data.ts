@@ -220,7 +220,10 @@ export class PrimaryData<T> implements DataSource<T> {
     return end && { changes, place: this.#placeOf(end), passed: entries.length };
   }
 
-  /** Runs `read` on a state of this copy that is fresh enough, and in which the primary has decided on every due key. */
+  /**
+   * Runs `read` on a state of this copy that is fresh enough, and in which the primary has decided on every key that was due
+   * when the call began. Later ones do not count: where keys expire all the time, every round would find another.
+   */
   async #snapshot(
     read: () => Promise<Snapshot>,
     { level = 'eventual' }: ReadOptions,
@@ -228,6 +231,7 @@ export class PrimaryData<T> implements DataSource<T> {
   ): Promise<Snapshot & { readonly token: string }> {
     const { log } = this.node;
     const { signal } = limit;
+    const beganMs = this.group.runtime.now();
     const own =
       typeof level === 'object' ? await this.calls.placeOf(level.atLeast, foreignToken, limit) : undefined;
     /** Due entries by their hash: whether they have expired, although this copy has them. */
@@ -250,7 +254,7 @@ export class PrimaryData<T> implements DataSource<T> {
         continue;
       }
       const due = found.entries.flatMap((entry) =>
-        entry !== undefined && this.isDue(entry) && !verdicts.has(entry.hash) ? [entry] : [],
+        entry !== undefined && isDue(expiryOf(entry), beganMs) && !verdicts.has(entry.hash) ? [entry] : [],
       );
       if (due.length > 0) {
         await Promise.all(due.map((entry) => this.#decide(entry, level === 'eventual', verdicts, limit)));
