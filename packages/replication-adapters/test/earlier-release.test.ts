@@ -99,7 +99,10 @@ it('reads and writes the records, messages and tokens of the golden file', () =>
   expect(written).toEqual(golden);
   expect([follows(START, entry), expiryOf(entry), continues(entry)]).toEqual([true, expiresAtMs, true]);
   expect(follows(START, { ...entry, hash: entry.hash.slice(0, -1) })).toBe(false);
-  expect(transactionRequest.decode(bytesOf('transaction'))).toEqual({ steps, ack: 'sync' });
+  expect(transactionRequest.decode(bytesOf('transaction'))).toEqual({
+    steps: steps.map((step) => ({ ...step, value: step.value && Buffer.from(step.value) })),
+    ack: 'sync',
+  });
   expect(decodeVersion(bytesOf('version'))).toEqual(version);
   expect([decodeChange(bytesOf('expiring')), decodeChange(bytesOf('expired'))]).toEqual([expiring, expired]);
   expect(parsePlace('after', 's/', golden['token'])).toEqual(place);
