@@ -207,7 +207,8 @@ interface WithoutPrimary<T> extends GroupOptions<T> {
   /** How often a node compares its data with each other node, in milliseconds. @defaultValue 10_000 */
   readonly antiEntropyMs?: number;
   /**
-   * Throttles the background work. A node repairs and moves one key at a time, and waits this many milliseconds after each.
+   * Throttles the background work. Above 0, a node repairs and moves one key at a time, and waits this many milliseconds
+   * after each.
    * @defaultValue 0
    */
   readonly movePauseMs?: number;

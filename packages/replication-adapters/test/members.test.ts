@@ -254,3 +254,21 @@ describe.each(['quorum', 'multi-primary'])('a node of the mode %s whose store we
     expect(group.at('a').status().complete).toBe(false);
   });
 });
+
+it.each(['quorum', 'multi-primary'])(
+  'fills a new member of the mode %s in fewer round trips than it has keys',
+  async (mode) => {
+    const group = await filled({ mode });
+    const keys = Array.from({ length: 400 }, (_, n) => `key ${String(n)}`);
+    await group.settled(Promise.all(keys.map((key) => group.at('a').write(key, 1))));
+    await group.start('d');
+    const beganMs = group.runtime.monotonic();
+    const added = group.at('a').changeMembers({ add: ['d'] });
+    await group.runtime.runUntil(() => group.at('d').status().complete);
+    // A round trip takes two virtual milliseconds.
+    expect((group.runtime.monotonic() - beganMs) / 2).toBeLessThan(keys.length);
+    await group.settled(added);
+    await group.stop('a', 'b', 'c');
+    expect((await group.settled(group.at('d').scan({ prefix: 'key ', limit: 500 }))).items).toHaveLength(400);
+  },
+);

@@ -1,6 +1,6 @@
 /**
  * The background work of a group without a centre: owners of a key end up with the same versions, other nodes with none,
- * and deletions are forgotten. Keys travel one at a time. All progress is in the stores, so a restart continues it.
+ * and deletions are forgotten. All progress is in the stores, so a restart continues it.
  */
 import { describeError, identifierOption, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
@@ -17,6 +17,10 @@ import type { Refill } from './refill.js';
 
 /** How many deletions one message is about. */
 const FORGET_AT_ONCE = 100;
+/** How many parts of the hash tree are compared at once, so that a comparison keeps up with many writers. */
+const COMPARE_AT_ONCE = 32;
+/** A small copy takes fewer at once, so that its progress has this many steps. */
+const PROGRESS_STEPS = 10;
 /** The longest pause between two rounds while the store is refilled. */
 const REFILL_MS = 1_000;
 /** Failures of a request that may be due to its key. */
@@ -189,32 +193,42 @@ export class AntiEntropy<T> {
    * Returns false if a key was left out.
    */
   async #compareWith(node: string): Promise<boolean> {
+    const { keys, movePauseMs } = this.parts;
+    const branches = differences(keys.tree(node).hashes(), await this.#ask(node, 'tree', new Uint8Array(0)));
+    const leaves: number[] = [];
+    await inSlices(branches, COMPARE_AT_ONCE, async (branch) => {
+      const own = keys.tree(node).hashes(branch);
+      for (const at of differences(own, await this.#ask(node, 'tree', Uint8Array.of(branch))))
+        leaves.push(branch * FAN_OUT + at);
+    });
+    leaves.sort((a, b) => a - b);
+    const width = movePauseMs > 0 ? 1 : Math.min(COMPARE_AT_ONCE, Math.ceil(leaves.length / PROGRESS_STEPS));
     let isComplete = true;
-    const { transport, keys } = this.parts;
-    const ask = (channel: string, body: Uint8Array): Promise<Uint8Array> =>
-      transport.request(node, channel, body, { timeoutMs: ANSWER_MS, signal: this.signal });
-    for (const branch of differences(keys.tree(node).hashes(), await ask('tree', new Uint8Array(0)))) {
-      for (const at of differences(
-        keys.tree(node).hashes(branch),
-        await ask('tree', Uint8Array.of(branch)),
-      )) {
-        const leaf = branch * FAN_OUT + at;
-        this.refill.passed(leaf / FAN_OUT ** 2);
-        const question = Buffer.alloc(2);
-        question.writeUInt16BE(leaf);
-        const theirs = new ByteReader(await ask('leaf', question));
-        const different = new Map(keys.keysIn(leaf, node).map(([key, hash]) => [key, hash.toString(36)]));
-        while (theirs.remaining > 0) {
-          const [key, hash] = [theirs.string(), theirs.string()];
-          if (different.get(key) === hash) different.delete(key);
-          else different.set(key, hash);
-        }
-        for (const key of different.keys()) {
-          if (!(await this.#tryExchange(node, key))) isComplete = false;
-        }
+    await inSlices(leaves, width, async (leaf) => {
+      this.refill.passed(leaf / FAN_OUT ** 2);
+      for (const key of await this.#differingKeys(node, leaf)) {
+        if (!(await this.#tryExchange(node, key))) isComplete = false;
       }
-    }
+    });
     return isComplete;
+  }
+
+  async #differingKeys(node: string, leaf: number): Promise<readonly string[]> {
+    const question = Buffer.alloc(2);
+    question.writeUInt16BE(leaf);
+    const theirs = new ByteReader(await this.#ask(node, 'leaf', question));
+    const own = this.parts.keys.keysIn(leaf, node);
+    const different = new Map(own.map(([key, hash]) => [key, hash.toString(36)]));
+    while (theirs.remaining > 0) {
+      const [key, hash] = [theirs.string(), theirs.string()];
+      if (different.get(key) === hash) different.delete(key);
+      else different.set(key, hash);
+    }
+    return [...different.keys()];
+  }
+
+  #ask(node: string, channel: 'tree' | 'leaf', body: Uint8Array): Promise<Uint8Array> {
+    return this.parts.transport.request(node, channel, body, { timeoutMs: ANSWER_MS, signal: this.signal });
   }
 
   /** One key that cannot be copied must not stop the others. A node that is gone, or a store that fails, does. */
@@ -261,6 +275,19 @@ export class AntiEntropy<T> {
     } catch (error) {
       if (!this.signal.aborted) this.parts.report(error);
     }
+  }
+}
+
+/** Runs `work` for `width` items at a time. A failure ends it, once the work that has begun is over. */
+async function inSlices<I>(
+  items: readonly I[],
+  width: number,
+  work: (item: I) => Promise<void>,
+): Promise<void> {
+  for (let at = 0; at < items.length; at += width) {
+    const begun = items.slice(at, at + width).map(work);
+    await Promise.allSettled(begun);
+    await Promise.all(begun);
   }
 }
 
