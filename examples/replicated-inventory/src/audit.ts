@@ -18,7 +18,8 @@ export function audit({ mode, copies, sold, setAside, abandoned, takenBack }: Bo
   if (copies.some((copy) => JSON.stringify(copy) !== JSON.stringify(copies[0]))) {
     faults.push('the services do not have the same stock');
   }
-  if (Object.keys(first).length === 0) faults.push('a service cannot count its stock');
+  for (const { failure } of copies)
+    if (failure !== undefined) faults.push(`a service cannot count its stock: ${failure}`);
   for (const article of ARTICLES) {
     const { left = STOCK, orders = [] } = first[article] ?? {};
     if (left + orders.length !== STOCK || left < 0) {
@@ -44,7 +45,12 @@ export function audit({ mode, copies, sold, setAside, abandoned, takenBack }: Bo
   }
   if (expiring > 0)
     faults.push(`${String(expiring)} reservations have not expired, or have lost their expiry`);
-  for (const order of reserved)
-    if (abandoned.has(order) || sold.has(order)) faults.push(`the reservation of ${order} has not ended`);
+  // A fail-over that takes a sale back brings its reservation back. Without transactions, a sale that was never confirmed
+  // may have stopped before it ended its reservation.
+  const isAtomic = !['quorum', 'multi-primary', 'causal'].includes(mode);
+  for (const order of reserved) {
+    const isSold = unique.has(order) && (isAtomic || sold.has(order));
+    if (abandoned.has(order) || isSold) faults.push(`the reservation of ${order} has not ended`);
+  }
   return faults;
 }

@@ -6,17 +6,21 @@ export interface Article {
 
 /** The books of one service. */
 export interface Stock {
-  /** Every article by its name. Empty if the service cannot count. */
+  /** Why the service cannot count, if so. */
+  readonly failure?: string;
+  /** Every article by its name. */
   readonly articles: Readonly<Record<string, Article>>;
   /** The orders that have a reservation, and how many of those are about to expire. */
   readonly reserved: readonly string[];
   readonly expiring: number;
 }
 
-/** A customer has this long to pay. */
-export const RESERVATION_MS = 1_500;
-/** A piece that is set aside for collection stays reserved for longer than the demo runs. */
-export const SET_ASIDE_MS = 86_400_000;
+/** A piece in the basket of a customer who only looks around is reserved for this long. */
+export const BASKET_MS = 1_000;
+/** A piece that is ordered or set aside stays reserved for longer than the demo runs. */
+export const ORDER_MS = 86_400_000;
+/** The deadline of each call. Only a service that cannot reach the others waits that long. */
+export const CALL = { timeoutMs: 30_000 };
 /** The last service replaces the one before it. */
 export const SERVICES = ['stock-1', 'stock-2', 'stock-3', 'stock-4'];
 
@@ -80,6 +84,7 @@ export type Report =
   | { readonly type: 'status'; readonly status: Status }
   /** A customer was told that the order is placed. */
   | { readonly type: 'sold'; readonly order: string; readonly degraded: boolean }
+  | { readonly type: 'sold out' }
   /** A customer was told that a piece is reserved, and will not pay: it is set aside, or the customer walks away. */
   | { readonly type: 'set aside' | 'abandoned'; readonly order: string; readonly degraded: boolean }
   /** A fail-over took these orders back, and the service was told. */

@@ -1,7 +1,7 @@
 // Reservations are keys that expire. They work alike in every mode.
 import type { Replicated, WriteResult } from '@quorate/replication-adapters';
 import { systemRuntime } from '@quorate/runtime';
-import { SET_ASIDE_MS, type Stock } from './protocol.js';
+import { CALL, ORDER_MS, type Stock } from './protocol.js';
 
 const PREFIX = 'reserved/';
 
@@ -18,7 +18,12 @@ export function reserve(
   order: string,
   ttlMs: number,
 ): Promise<WriteResult> {
-  return data.write(reservationKey(order), article, { ttlMs, timeoutMs: 2_000 });
+  return data.write(reservationKey(order), article, { ...CALL, ttlMs });
+}
+
+/** Ends a reservation before its time. */
+export function release(data: Replicated<unknown>, order: string): Promise<WriteResult> {
+  return data.delete(reservationKey(order), CALL);
 }
 
 /** Lists the reservations. */
@@ -27,9 +32,9 @@ export async function listReservations(
 ): Promise<Pick<Stock, 'reserved' | 'expiring'>> {
   const reserved: string[] = [];
   let expiring = 0;
-  for await (const { key, expiresAt } of data.items({ prefix: PREFIX, limit: 500 })) {
+  for await (const { key, expiresAt } of data.items({ ...CALL, prefix: PREFIX, limit: 500 })) {
     reserved.push(key.slice(PREFIX.length));
-    if ((expiresAt?.getTime() ?? 0) < systemRuntime.now() + SET_ASIDE_MS / 2) expiring++;
+    if ((expiresAt?.getTime() ?? 0) < systemRuntime.now() + ORDER_MS / 2) expiring++;
   }
   return { reserved, expiring };
 }

@@ -1,35 +1,44 @@
 // One service: sells articles from a stock that it shares with the others, and keeps its own copy.
 import { once } from 'node:events';
 import { ReplicationError } from '@quorate/replication-adapters';
-import { describeError, sleep, systemRuntime } from '@quorate/runtime';
+import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { createTransport } from '@quorate/transport';
 import { createTcpLink } from '@quorate/transport/tcp';
 import {
   ARTICLES,
+  BASKET_MS,
+  CALL,
   type Command,
   CUSTOMERS,
+  ORDER_MS,
   type Report,
-  RESERVATION_MS,
   SERVICES,
-  SET_ASIDE_MS,
   type Settings,
   type Stock,
   type Task,
 } from './protocol.js';
-import { listReservations, reserve } from './reservations.js';
+import { listReservations, release, reserve } from './reservations.js';
 import { openShelves } from './shelves.js';
 
 const [settings] = (await once(process, 'message')) as [Settings];
 const { self, clusterId, secret } = settings;
-const report = (message: Report): void => {
+const report = (message: Report, sent = (): void => undefined): void => {
   // Without a callback, the end of the demo would be an uncaught error here.
-  process.send?.(message, undefined, {}, () => undefined);
+  process.send?.(message, undefined, {}, sent);
 };
 
 const link = createTcpLink({ self, clusterId, auth: { secret }, listen: { port: 0 } });
-const shelves = await openShelves(settings, createTransport(link), (orders) => {
-  report({ type: 'taken back', orders });
-});
+const shelves = await openShelves(
+  settings,
+  createTransport(link),
+  (orders) =>
+    // The store gives up the writes when this resolves, so a SIGKILL must not find the report unsent.
+    new Promise((resolve) => {
+      report({ type: 'taken back', orders }, () => {
+        resolve();
+      });
+    }),
+);
 
 let { selling } = settings;
 let orders = 0;
@@ -41,14 +50,17 @@ async function visit(article: string, order: string, customer: number): Promise<
     shelves.data,
     article,
     order,
-    type === 'set aside' ? SET_ASIDE_MS : RESERVATION_MS,
+    type === 'abandoned' ? BASKET_MS : ORDER_MS,
   );
   if (type !== undefined) {
     report({ type, order, degraded });
     return;
   }
   const confirmed = await shelves.sell({ article, order, customer, reservation: version });
-  if (confirmed !== undefined) report({ type: 'sold', order, degraded: confirmed.degraded });
+  if (confirmed === undefined) {
+    await release(shelves.data, order);
+    report({ type: 'sold out' });
+  } else report({ type: 'sold', order, degraded: confirmed.degraded });
 }
 
 async function serve(customer: number): Promise<void> {
@@ -62,7 +74,7 @@ async function serve(customer: number): Promise<void> {
       // Another service was quicker, or too few can be reached at the moment: the customer is told to try again.
       if (!(error instanceof ReplicationError)) throw error;
     }
-    await sleep(systemRuntime, systemRuntime.random() * 120);
+    await sleep(systemRuntime, systemRuntime.random() * 400);
   }
 }
 
@@ -70,15 +82,17 @@ async function serve(customer: number): Promise<void> {
 const count = (): Promise<Stock> =>
   Promise.all([shelves.count(), listReservations(shelves.data)]).then(
     ([articles, reservations]) => ({ articles, ...reservations }),
-    () => ({ articles: {}, reserved: [], expiring: 0 }),
+    (error: unknown) => ({ failure: describeError(error), articles: {}, reserved: [], expiring: 0 }),
   );
 
 async function run(task: Task): Promise<void> {
   if (task !== 'replace') return shelves.run?.(task);
-  await shelves.data.changeMembers(
-    { add: SERVICES.slice(3), remove: SERVICES.slice(2, 3) },
-    { timeoutMs: 60_000 },
-  );
+  const [add, remove] = [SERVICES.slice(3), SERVICES.slice(2, 3)];
+  // An earlier call may have ended without an answer, and a new leader of a log does not know who was removed.
+  const { members, change } = shelves.data.status();
+  const isDone = change === undefined && !remove.some((one) => members.includes(one));
+  if (settings.mode === 'consensus' && isDone && add.every((one) => members.includes(one))) return;
+  await shelves.data.changeMembers({ add, remove }, CALL);
 }
 
 const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer)));
@@ -96,6 +110,8 @@ process.on('message', (command: Command) => {
         report({ type: 'task ended' });
       },
       (error: unknown) => {
+        // A mistake in this program is not worth another attempt.
+        if (errorCode(error) === undefined) throw error;
         report({ type: 'task ended', failure: describeError(error) });
       },
     );
@@ -104,15 +120,23 @@ process.on('message', (command: Command) => {
 process.on('disconnect', () => process.exit(0));
 const address = link.address();
 report({ type: 'listening', address: `${address?.host ?? ''}:${String(address?.port)}` });
+let latest: Stock = { articles: {}, reserved: [], expiring: 0 };
+/** Counts for the chart, in at most a tenth of the time: the customers come first. */
+const keepCounting = async (): Promise<void> => {
+  while (selling) {
+    const beganMs = systemRuntime.monotonic();
+    latest = await count();
+    await sleep(systemRuntime, Math.max(400, 9 * (systemRuntime.monotonic() - beganMs)));
+  }
+};
 const tellStatus = async (): Promise<void> => {
   for (;;) {
-    const counted = count();
     const { role, seq } = shelves.status?.() ?? {
       role: 'peer',
-      seq: Object.values((await counted).articles).flatMap((article) => article.orders).length,
+      seq: Object.values(latest.articles).flatMap((article) => article.orders).length,
     };
-    report({ type: 'status', status: { role, seq, reservations: (await counted).reserved.length } });
+    report({ type: 'status', status: { role, seq, reservations: latest.reserved.length } });
     await sleep(systemRuntime, 400);
   }
 };
-await Promise.all([tellStatus(), served]);
+await Promise.all([keepCounting(), tellStatus(), served]);

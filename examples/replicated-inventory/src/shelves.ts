@@ -26,6 +26,7 @@ import { Pool } from 'pg';
 import {
   type Article,
   ARTICLES,
+  CALL,
   CUSTOMERS,
   type LogTask,
   SERVICES,
@@ -34,7 +35,7 @@ import {
   type Stock,
   STOCK,
 } from './protocol.js';
-import { orderOf, reservationKey } from './reservations.js';
+import { orderOf, release, reservationKey } from './reservations.js';
 
 const NEW: Article = { left: STOCK, orders: [] };
 
@@ -48,8 +49,8 @@ export interface Sale {
 export interface Shelves {
   readonly data: Replicated<unknown>;
   /**
-   * Sells the piece that an order has reserved; `reservation` is the version of that. Resolves when the order is
-   * confirmed, or with `undefined` if nothing is left.
+   * Sells the piece that an order has reserved, and ends the reservation; `reservation` is the version of that. Resolves
+   * when the order is confirmed, or with `undefined` if nothing is left.
    */
   sell(sale: Sale): Promise<{ readonly degraded: boolean } | undefined>;
   count(): Promise<Stock['articles']>;
@@ -62,7 +63,7 @@ export interface Shelves {
 export async function openShelves(
   settings: Settings,
   transport: Transport,
-  takenBack: (orders: readonly string[]) => void,
+  takenBack: (orders: readonly string[]) => Promise<void>,
 ): Promise<Shelves> {
   const { self, mode, members, databaseUrl } = settings;
   if (mode === 'consensus') {
@@ -85,9 +86,7 @@ export async function openShelves(
     mode: 'primary',
     ack: mode,
     degradeAfterMs: 200,
-    onLostWrites: (writes) => {
-      takenBack(writes.flatMap(({ key, value }) => lostOrderOf(key, value) ?? []));
-    },
+    onLostWrites: (writes) => takenBack(writes.flatMap(({ key, value }) => lostOrderOf(key, value) ?? [])),
   });
   return { ...withVersions(stock), status: () => stock.status() };
 }
@@ -103,7 +102,10 @@ function withVersions(data: Replicated<unknown>): Shelves {
   return {
     data,
     async sell({ article, order, reservation }) {
-      const { value = NEW, version } = await stock.read(article);
+      const { value = NEW, version } = await stock.read(article, {
+        ...CALL,
+        level: { atLeast: reservation },
+      });
       if (value.left === 0) return undefined;
       const next = { left: value.left - 1, orders: [...value.orders, order] };
       return stock.transact(
@@ -111,11 +113,11 @@ function withVersions(data: Replicated<unknown>): Shelves {
           { type: 'write', key: article, value: next, ifVersion: version },
           { type: 'delete', key: reservationKey(order), ifVersion: reservation },
         ],
-        { timeoutMs: 2_000 },
+        CALL,
       );
     },
     async count() {
-      const found = await stock.readMany(ARTICLES);
+      const found = await stock.readMany(ARTICLES, CALL);
       return Object.fromEntries(ARTICLES.map((article, at) => [article, found[at]?.value ?? NEW]));
     },
   };
@@ -127,11 +129,13 @@ function withSets(stock: MultiPrimaryReplicated<unknown>, { self }: Settings): S
     data: stock,
     async sell({ article, order }) {
       const orders = stock.set<string>(article);
-      const own = (await orders.values()).filter((one) => one.startsWith(`${self}-`));
+      const own = (await orders.values(CALL)).filter((one) => one.startsWith(`${self}-`));
       // The other customers of this service may be buying at this moment.
-      return own.length + CUSTOMERS <= STOCK / SERVICES.length ? orders.add([order]) : undefined;
+      if (own.length + CUSTOMERS > STOCK / SERVICES.length) return undefined;
+      await orders.add([order], CALL);
+      return release(stock, order);
     },
-    count: () => each((article) => stock.set<string>(article).values()),
+    count: () => each((article) => stock.set<string>(article).values(CALL)),
   };
 }
 
@@ -142,14 +146,15 @@ function withLists(data: Replicated<unknown>, { self }: Settings, level: ReadLev
     data,
     async sell({ article, order, customer }) {
       const key = `${article} ${self} ${String(customer)}`;
-      const { value = [] } = await stock.read(key, { level });
+      const { value = [] } = await stock.read(key, { ...CALL, level });
       if (value.length >= STOCK / SERVICES.length / CUSTOMERS) return undefined;
-      return stock.write(key, [...value, order], { timeoutMs: 2_000 });
+      await stock.write(key, [...value, order], CALL);
+      return release(data, order);
     },
     count: () =>
       each(async (article) => {
         const orders: string[] = [];
-        for await (const { value } of stock.items({ prefix: `${article} ` })) orders.push(...value);
+        for await (const { value } of stock.items({ ...CALL, prefix: `${article} ` })) orders.push(...value);
         return orders;
       }),
   };
@@ -180,7 +185,7 @@ function run(task: LogTask, log: NodeData, { folder }: Settings): Promise<void> 
     });
   };
   return retry(systemRuntime, attempt, {
-    attempts: 15,
+    attempts: 30,
     retryable: (error) => error instanceof ReplicatedLogError,
   });
 }

@@ -14,10 +14,15 @@ import {
   type Task,
 } from './protocol.js';
 
+/** Only ends a demo that hangs: no step depends on it. */
+const PATIENCE_MS = 120_000;
+
 interface Service {
   readonly process: ChildProcess;
   readonly exited: Promise<void>;
   address: string;
+  /** How many customers were told that their order is placed, or that nothing is left. */
+  served: number;
   status: Status | undefined;
   /** Set while its stock is asked for. */
   counting: Deferred<Stock> | undefined;
@@ -75,6 +80,7 @@ export class Shop implements AsyncDisposable {
       process: child,
       exited: exited.promise,
       address: '',
+      served: 0,
       status: undefined,
       counting: undefined,
     };
@@ -87,6 +93,7 @@ export class Shop implements AsyncDisposable {
     });
     // One listener for all reports: several can arrive in one turn, before a promise for the first has settled.
     child.on('message', (report: Report) => {
+      if (report.type === 'sold' || report.type === 'sold out') service.served++;
       if (report.type === 'listening') listening.resolve(report.address);
       else if (report.type === 'sold') this.sold.set(report.order, report);
       else if (report.type === 'set aside') this.setAside.set(report.order, report);
@@ -137,10 +144,11 @@ export class Shop implements AsyncDisposable {
     const [leaver = '', joiner = ''] = SERVICES.slice(2);
     await this.start(joiner);
     // Only the leader of a log takes the call, and the new service may not be connected yet.
+    const dueMs = systemRuntime.monotonic() + PATIENCE_MS;
     for (let attempt = 0; ; attempt++) {
-      const failure = await this.#ask(this.#members[attempt % this.#members.length] ?? '', 'replace');
+      const failure = await this.#ask(SERVICES[attempt % SERVICES.length] ?? '', 'replace');
       if (failure === undefined) break;
-      if (attempt === 100) throw new Error(failure);
+      if (systemRuntime.monotonic() > dueMs) throw new Error(failure);
       await sleep(systemRuntime, 100);
     }
     this.#members = SERVICES.filter((self) => self !== leaver);
@@ -165,24 +173,32 @@ export class Shop implements AsyncDisposable {
     this.#taskEnd = undefined;
     send(service.process, { type: task });
     const end = (): { readonly failure?: string } | undefined => this.#taskEnd;
-    await this.until(task, 200_000, () => end() !== undefined);
+    await this.until(task, () => end() !== undefined);
     return end()?.failure;
   }
 
-  /** Resolves when `holds` does. Rejects after `withinMs`, or when a service ended that nobody killed. */
-  async until(what: string, withinMs: number, holds: () => boolean): Promise<void> {
-    const dueMs = systemRuntime.monotonic() + withinMs;
+  /** Resolves when these services together have served so many more customers. */
+  untilServed(names: readonly string[], more: number): Promise<void> {
+    const served = (): number =>
+      names.reduce((sum, self) => sum + (this.#services.get(self)?.served ?? 0), 0);
+    const goal = served() + more;
+    return this.until(`sales at ${names.join(' and ')}`, () => served() >= goal);
+  }
+
+  /** Resolves when `holds` does. Rejects if it never does, or when a service ended that nobody killed. */
+  async until(what: string, holds: () => boolean): Promise<void> {
+    const dueMs = systemRuntime.monotonic() + PATIENCE_MS;
     while (!holds()) {
       if (this.#failure !== undefined) throw this.#failure;
-      if (systemRuntime.monotonic() > dueMs) throw new Error(`${what}: not within ${String(withinMs)} ms`);
+      if (systemRuntime.monotonic() > dueMs) throw new Error(`${what}: not within ${String(PATIENCE_MS)} ms`);
       await sleep(systemRuntime, 50);
     }
   }
 
-  /** Lets the services finish, and returns their stock as soon as it `fits`, or after `withinMs`. */
-  async settle(withinMs: number, fits: (copies: readonly Stock[]) => boolean): Promise<readonly Stock[]> {
+  /** Lets the services finish, and returns their stock as soon as it `fits`, or when it never does. */
+  async settle(fits: (copies: readonly Stock[]) => boolean): Promise<readonly Stock[]> {
     this.#selling = false;
-    const dueMs = systemRuntime.monotonic() + withinMs;
+    const dueMs = systemRuntime.monotonic() + PATIENCE_MS;
     for (;;) {
       if (this.#failure !== undefined) throw this.#failure;
       const copies = await this.#count();

@@ -1,7 +1,10 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it } from 'vitest';
+import { freshDatabase } from '@quorate/testing';
+import { expect, it, onTestFinished } from 'vitest';
+import { runDemo } from '../../src/demo.js';
+import { MODES, SERVICES } from '../../src/protocol.js';
 
 /** Ends a demo that hangs, long before the limit of the test run. */
 const LIMIT_MS = 280_000;
@@ -13,20 +16,39 @@ const run = (...flags: string[]) =>
     { cwd: join(import.meta.dirname, '../..'), timeout: LIMIT_MS },
   );
 
-it.each(['async', 'semi-sync', 'sync', 'quorum', 'multi-primary', 'causal', 'consensus'])(
-  'sells with --mode %s through a replacement, kills and cuts, and its books fit',
-  async (mode) => {
-    const { stdout } = await run('--mode', mode, '--seconds', '6').catch((error: unknown) =>
-      expect.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`),
-    );
-    for (const harm of ['SIGKILL: ', 'cut off: ']) expect(stdout).toContain(harm);
-    expect(stdout).toContain('stock-4 has replaced stock-3');
-    expect(stdout).toMatch(/[1-9]\d* reservations abandoned, [1-9]\d* pieces set aside/);
-    expect(stdout).toMatch(/audit passed\n$/);
-    expect(stdout).toContain('restored the same stock');
-    expect(Number(/(\d+) orders confirmed/.exec(stdout)?.[1])).toBeGreaterThanOrEqual(30);
-  },
-);
+function expectWholeStory(output: string): void {
+  for (const harm of ['SIGKILL: ', 'cut off: ']) expect(output).toContain(harm);
+  expect(output).toContain('stock-4 has replaced stock-3');
+  expect(output).toMatch(/[1-9]\d* reservations abandoned, [1-9]\d* pieces set aside/);
+  expect(output).toMatch(/audit passed\n$/);
+  expect(output).toContain('restored the same stock');
+  expect(Number(/(\d+) orders confirmed/.exec(output)?.[1])).toBeGreaterThanOrEqual(30);
+}
+
+it('sells in its default mode sync through a replacement, kills and cuts, and its books fit', async () => {
+  const { stdout } = await run('--seconds', '1').catch((error: unknown) =>
+    expect.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`),
+  );
+  expect(stdout).toContain('the mode is sync');
+  expectWholeStory(stdout);
+});
+
+// The other modes run in this process and on the shared server, which saves most of the cost of starting.
+it.each(MODES.filter((mode) => mode !== 'sync'))('does the same in the mode %s', async (mode) => {
+  const databases: Record<string, string> = {};
+  for (const name of mode === 'consensus' ? [] : SERVICES) {
+    const database = await freshDatabase('postgres');
+    onTestFinished(() => database.drop());
+    databases[name] = database.url;
+  }
+  let output = '';
+  const print = (line: string) => void (output += `${line}\n`);
+  const faults = await runDemo({ mode, seconds: 1, seed: 1, databases, print }).catch((error: unknown) =>
+    expect.fail(`${String(error)}\n${output}`),
+  );
+  expect(faults, output).toEqual([]);
+  expectWholeStory(output);
+});
 
 it.each([
   [
