@@ -72,7 +72,7 @@ it('reads and writes the records, messages and tokens of the golden file', () =>
   const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
   const bytesOf = (name: string) => new Uint8Array(Buffer.from(golden[name] ?? '', 'hex'));
   const [value, expiresAtMs, at] = [
-    Uint8Array.of(49),
+    Buffer.of(49),
     1_800_000_060_000,
     { wall: 1_800_000_000_000, logical: 2, node: 'a/disk' },
   ];
