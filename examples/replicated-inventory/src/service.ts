@@ -88,11 +88,12 @@ const count = (): Promise<Stock> =>
 async function run(task: Task): Promise<void> {
   if (task !== 'replace') return shelves.run?.(task);
   const [add, remove] = [SERVICES.slice(3), SERVICES.slice(2, 3)];
-  // An earlier call may have ended without an answer, and a new leader of a log does not know who was removed.
-  const { members, change } = shelves.data.status();
-  const isDone = change === undefined && !remove.some((one) => members.includes(one));
-  if (settings.mode === 'consensus' && isDone && add.every((one) => members.includes(one))) return;
-  await shelves.data.changeMembers({ add, remove }, CALL);
+  await shelves.data.changeMembers({ add, remove }, CALL).catch((error: unknown) => {
+    // An earlier call may have succeeded without an answer, and the group soon forgets who was removed.
+    const { members } = shelves.data.status();
+    const isDone = add.every((one) => members.includes(one)) && !remove.some((one) => members.includes(one));
+    if (errorCode(error) !== 'INVALID_OPTION' || !isDone) throw error;
+  });
 }
 
 const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer)));
