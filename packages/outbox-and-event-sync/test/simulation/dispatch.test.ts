@@ -1,6 +1,6 @@
 import { testSeeds } from '@quorate/simulator';
 import { expect, it } from 'vitest';
-import { LEASE_MS, simulatedGroup } from './dispatch.scenario.js';
+import { LEASE_MS, simulatedGroup } from './dispatch-world.js';
 
 const PARTITIONED = { partitioned: true };
 const range = (count: number) => Array.from({ length: count }, (_, n) => n);
