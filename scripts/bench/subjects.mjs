@@ -9,17 +9,22 @@ export function readJson(path) {
   return existsSync(join(root, path)) ? JSON.parse(readFileSync(join(root, path), 'utf8')) : undefined;
 }
 
-/** Each package or example with a script `bench`, the copies of tables, and the costs of all packages. */
+/** Scripts `bench:NAME` that have a section of their own, by package. */
+const FURTHER = {
+  'outbox-and-event-sync': ['members', 'sync', 'costs'],
+  'replication-adapters': ['backup'],
+};
+
+/** Each package or example with a script `bench`, and its further scripts. */
 export const subjects = ['packages', 'examples']
   .flatMap((parent) =>
     readdirSync(join(root, parent)).map((name) => ({ name, folder: `${parent}/${name}`, script: 'bench' })),
   )
   .filter(({ folder }) => readJson(`${folder}/package.json`)?.scripts?.bench !== undefined)
-  .flatMap((one) =>
-    one.name === 'outbox-and-event-sync'
-      ? [one, ...['sync', 'costs'].map((name) => ({ ...one, name, script: `bench:${name}` }))]
-      : [one],
-  );
+  .flatMap((one) => [
+    one,
+    ...(FURTHER[one.name] ?? []).map((name) => ({ ...one, name, script: `bench:${name}` })),
+  ]);
 
 /** Tables that help to tune the code but decide nothing for a user. They stay in the data, and off the page. */
 export const DETAILS =

@@ -1,4 +1,5 @@
 // A partitioned group of one, two and four processes, whose handlers wait 5 ms, four at a time. Then the first is killed.
+// `BROKERS=nats,redis` chooses some.
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { queueSchema } from '@quorate/outbox-and-event-sync/postgres';
@@ -8,7 +9,7 @@ import { compiled, isolated } from '@quorate/testing';
 import { ask, readable, reportTable } from '@quorate/testing/bench';
 import { LEASE_MS, OPEN } from './member-brokers.js';
 import type { Answer } from './member-process.js';
-import { db, server as postgres } from './stage.js';
+import { db, pool, server as postgres } from './stage.js';
 
 /** More than a process handles while it is measured. */
 const BACKLOG = 1_300;
@@ -63,24 +64,21 @@ async function measure(
   };
 }
 
-/** `BROKERS=nats,redis` chooses some. */
-export async function members(): Promise<void> {
-  await migrate(db, queueSchema);
-  const program = await compiled(join(import.meta.dirname, 'member-process.ts'));
-  const rows: Record<string, Record<string, string>> = {};
-  for (const name of Object.keys(OPEN) as (keyof typeof OPEN)[]) {
-    if (process.env['BROKERS']?.split(',').includes(name) === false) continue;
-    const settings = name === 'redis' || name === 'mqtt' ? SETTINGS[name] : {};
-    await using server = name === 'postgres' ? undefined : await isolated(name, { settings });
-    const start = (): ChildProcess => fork(program, [name, (server ?? postgres).url], { execArgv: [] });
-    const [publisher, all] = [start(), Array.from({ length: 4 }, start)];
-    try {
-      rows[name] = await measure(publisher, all);
-    } finally {
-      for (const child of [publisher, ...all]) child.kill('SIGKILL');
-    }
+await migrate(db, queueSchema);
+const program = await compiled(join(import.meta.dirname, 'member-process.ts'));
+const rows: Record<string, Record<string, string>> = {};
+for (const name of Object.keys(OPEN) as (keyof typeof OPEN)[]) {
+  if (process.env['BROKERS']?.split(',').includes(name) === false) continue;
+  const settings = name === 'redis' || name === 'mqtt' ? SETTINGS[name] : {};
+  await using server = name === 'postgres' ? undefined : await isolated(name, { settings });
+  const start = (): ChildProcess => fork(program, [name, (server ?? postgres).url], { execArgv: [] });
+  const [publisher, all] = [start(), Array.from({ length: 4 }, start)];
+  try {
+    rows[name] = await measure(publisher, all);
+  } finally {
+    for (const child of [publisher, ...all]) child.kill('SIGKILL');
   }
-  // The part "brokers" has a group of the same name.
-  await db.query('truncate queue_message, queue_group, queue_lease');
-  reportTable('A partitioned group of two and four processes, as multiples of the rate of one', rows);
 }
+reportTable('A partitioned group of two and four processes, as multiples of the rate of one', rows);
+await pool.end();
+await postgres.stop();

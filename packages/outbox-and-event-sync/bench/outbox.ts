@@ -3,7 +3,6 @@
 import { choiceOption } from '@quorate/runtime';
 import { brokers } from './brokers.js';
 import { drain, million, peers, processes, snapshot } from './delivery.js';
-import { members } from './members.js';
 import { keyIndex, producer } from './producer.js';
 import { pool, server } from './stage.js';
 
@@ -15,7 +14,6 @@ const PARTS = {
   snapshot,
   peers,
   brokers,
-  members,
   million,
 };
 const names = Object.keys(PARTS) as (keyof typeof PARTS)[];
