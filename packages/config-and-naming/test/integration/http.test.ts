@@ -135,7 +135,7 @@ describe('the command line, over HTTP', () => {
     const watching = namingMain(['watch', '--url', url, '--token', token], { out: print, error: print });
     await expect.poll(() => lines).toHaveLength(1);
     await naming.register('shop', { address: 'http://10.0.0.8' });
-    await expect.poll(() => lines.at(-1)).toBe('{"stock":"http://10.0.0.7","shop":"http://10.0.0.8"}');
+    await expect.poll(() => lines.at(-1)).toBe('{"shop":"http://10.0.0.8","stock":"http://10.0.0.7"}');
     server.closeAllConnections();
     expect(await watching).toBe(1);
   });
