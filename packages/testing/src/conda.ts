@@ -10,14 +10,14 @@ const installed = new Map<string, Promise<string | undefined>>();
  * `undefined` where micromamba is missing or cannot have the package.
  */
 export function condaPrograms(name: string): Promise<string | undefined> {
-  const programs = installed.get(name) ?? install(name);
+  const micromamba = which('micromamba');
+  if (micromamba === undefined) return Promise.resolve(undefined);
+  const programs = installed.get(name) ?? install(micromamba, name);
   installed.set(name, programs);
   return programs;
 }
 
-async function install(name: string): Promise<string | undefined> {
-  const micromamba = which('micromamba');
-  if (micromamba === undefined) return undefined;
+async function install(micromamba: string, name: string): Promise<string | undefined> {
   console.error(`[services] taking ${name} from conda-forge ...`);
   const supervisor = Supervisor.shared();
   const folder = await supervisor.folder('quorate-conda-');
