@@ -5,6 +5,8 @@ import { counted } from './words.js';
 
 const MAX_STEPS = 500;
 const MAX_CHILDREN = 10;
+/** A saga that waits without a time limit is due after a century. */
+const FIFTY_YEARS_MS = 50 * 365 * 86_400_000;
 
 /** The colour of each status. */
 export const TONES: Readonly<Record<Instance['status'], Tone>> = {
@@ -68,7 +70,7 @@ export function itemOf(instance: Instance): PanelItem {
       key: dedupeKey,
       begun: instance.createdAt,
       ended: instance.endedAt,
-      'next attempt': status === 'stuck' || instance.owner !== undefined ? undefined : instance.nextRunAt,
+      'next attempt': nextAttemptOf(instance),
       'undone because': reason,
       coordinator: instance.owner,
       'rerun of': rerun?.of,
@@ -92,7 +94,7 @@ export function itemOf(instance: Instance): PanelItem {
 }
 
 /** The error that holds an instance up now. A refusal is none: it only turns the instance back. */
-export function troubleOf({ status, error, steps, branches, endedAt }: Instance): string | undefined {
+export function troubleOf({ status, error, thrown, steps, branches, endedAt }: Instance): string | undefined {
   if (endedAt !== undefined) return undefined;
   const ofSteps = Object.entries(steps).flatMap(([name, step]) => {
     if (step.compensationError !== undefined && step.compensatedMs === undefined)
@@ -110,7 +112,7 @@ export function troubleOf({ status, error, steps, branches, endedAt }: Instance)
         : [];
     },
   );
-  return error ?? [...ofSteps, ...ofBranches].at(-1);
+  return (error === thrown ? undefined : error) ?? [...ofSteps, ...ofBranches].at(-1);
 }
 
 /** The error that turned an instance back. */
@@ -120,6 +122,12 @@ function refusalOf({ reason, error: thrown, steps, branches }: Instance): string
     ...Object.values(branches).map(({ tryError }) => tryError),
   ];
   return reason === undefined ? undefined : (thrown ?? errors.findLast((one) => one !== undefined));
+}
+
+function nextAttemptOf({ status, owner, queued, createdAt, nextRunAt }: Instance): Date | undefined {
+  if (status === 'stuck' || owner !== undefined || queued === true || nextRunAt === undefined)
+    return undefined;
+  return nextRunAt.getTime() - createdAt.getTime() < FIFTY_YEARS_MS ? nextRunAt : undefined;
 }
 
 function toneOf(instance: Instance): Tone {
@@ -212,6 +220,9 @@ function timelineOf(instance: Instance): TimelineSpan[] {
     const outcome = (note: string, tone: Tone): TimelineSpan =>
       span(name, begunMs, endedMs ?? step.compensatedMs ?? endMs, { note, tone, error: cause });
     if (step.inherited === true) return outcome('kept from the earlier run', 'neutral');
+    // The time at which a wait lost its race is not stored.
+    if (step.dropped === true) return span(name, begunMs, begunMs, { note: 'not needed', tone: 'neutral' });
+    if (step.timedOut === true && cause === undefined) return outcome('timed out', 'neutral');
     if (state === 'skipped') return outcome(state, 'neutral');
     if (cause !== undefined)
       return outcome(state === 'running' ? failed(step) : state === 'refused' ? state : 'failed', 'warning');

@@ -1,6 +1,13 @@
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { BranchRefused, createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
+import {
+  BranchRefused,
+  createCoordinator,
+  defineSaga,
+  type FunctionSaga,
+  memoryStore,
+  saga,
+} from '@quorate/tcc-saga';
 import { expect, it } from 'vitest';
 
 const order = saga<boolean>('order')
@@ -51,4 +58,56 @@ it.each([
 ])('a search for %s finds the sagas of that status', async (status, id) => {
   const found = await (await panelOfTwo()).find?.(status, request);
   expect(found?.rows.map((row) => row.id)).toEqual([id]);
+});
+
+/** The page of a function saga after ten seconds. */
+async function pageOf(definition: FunctionSaga) {
+  const runtime = createVirtualRuntime();
+  const db = memoryStore({ runtime });
+  const coordinator = createCoordinator({ db, runtime, definitions: [definition], onError: () => undefined });
+  await coordinator.start();
+  await coordinator.begin(definition, { id: 'it', input: null });
+  await runtime.advance(10_000);
+  return sagaPanel(coordinator).item?.('it');
+}
+
+it.each([
+  ['stuck', 'bad', 'compensation of reserve: it is down', () => Promise.reject(new Error('it is down'))],
+  ['compensating', 'busy', 'BRANCH_REFUSED: no credit', () => new Promise(() => undefined)],
+  ['compensated', 'neutral', 'BRANCH_REFUSED: no credit', () => 1],
+])(
+  'a function saga that threw and is %s has the tone %s and the cause %s',
+  async (status, tone, cause, compensate) => {
+    const refused = defineSaga('refused', async (s) => {
+      await s.step('reserve', {
+        run: () => 1,
+        compensate,
+        timeoutMs: 60_000,
+        retry: { compensationAttempts: 1 },
+      });
+      throw new BranchRefused('no credit');
+    });
+    expect(await pageOf(refused)).toMatchObject({ status, tone, cause });
+  },
+);
+
+it('tells waits that timed out, lost a race or have no time limit from work that is done or due', async () => {
+  const page = await pageOf(
+    defineSaga('waits', async (s) => {
+      await s.waitFor('late', { timeoutMs: 1_000 });
+      await s.race({ lost: s.waitFor('lost'), pause: s.sleep('pause', 1_000) });
+      await s.waitFor('open');
+    }),
+  );
+  expect(
+    page?.timeline?.slice(1).map(({ label, note, endMs }) => [label, note, endMs === undefined]),
+  ).toEqual([
+    ['late', 'timed out', false],
+    ['lost', 'not needed', false],
+    ['pause', 'done', false],
+    ['open', 'waits', true],
+  ]);
+  expect(page?.facts?.['next attempt']).toBeUndefined();
+  const asleep = await pageOf(defineSaga('sleeps', (s) => s.sleep('night', 60_000)));
+  expect(asleep?.facts?.['next attempt']).toBeInstanceOf(Date);
 });

@@ -52,6 +52,8 @@ export interface Instance {
   readonly endedAt: Date | undefined;
   /** The value that the function of a completed saga returned. */
   readonly result?: unknown;
+  /** The error that left its function and turned it back. `error` has it too, unless something else has failed since. */
+  readonly thrown?: string;
   /** The id of the saga whose child it is. */
   readonly parent?: string;
   /** The id of the run that goes on in its place. */
@@ -121,6 +123,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
     error: found.error ?? thrown,
     origin: { seed, startedMs },
     ...(result !== undefined && { result: outputOf(result) }),
+    ...(thrown !== undefined && { thrown }),
     ...(parent !== undefined && { parent }),
     ...(continuedAs !== undefined && { continuedAs }),
     ...(found.queued === true && found.endedMs === undefined && { queued: true }),
