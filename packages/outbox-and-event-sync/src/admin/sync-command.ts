@@ -19,7 +19,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
-import { isDataError, isForeignKeyViolation, migrate, quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import { isDataError, isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { Table } from '../sync/table.js';
@@ -106,19 +106,20 @@ async function copyTables(
     const [table = '', schema] = id.split('.').reverse();
     const names = (db: SqlDatabase): { table: string; schema?: string } =>
       schema !== undefined && (db === source || db.dialect === 'postgres') ? { table, schema } : { table };
-    const path = (db: SqlDatabase): string =>
-      quoteIdentifier(
-        db.dialect,
-        ...((names(db).schema === undefined ? [table] : [schema, table]) as [string]),
-      );
-    const from = sqlTable({ db: source, ...names(source), batchSize: 2_000 });
-    const to = sqlTable({ db: copy, ...names(copy) });
+    const read = (db: SqlDatabase, only: boolean): Promise<Table> =>
+      db.transaction((tx) => Table.read(tx, { ...names(db), only }));
     show(`${id}: comparing`);
-    if (!dryRun) (await copy.transaction((tx) => Table.read(tx, names(copy)))).checkNoTriggers();
+    // Where both have tables that inherit, their rows would arrive twice: in the parent, and in their own table.
+    const only =
+      (await read(source, false)).layout.isInherited && (await read(copy, false)).layout.isInherited;
+    const [original, target] = [await read(source, only), await read(copy, only)];
+    const from = sqlTable({ db: source, ...names(source), only, batchSize: 2_000 });
+    const to = sqlTable({ db: copy, ...names(copy), only });
+    if (!dryRun) target.checkNoTriggers();
     let copied = 0;
-    if (!dryRun && (await copy.query(`select 1 from ${path(copy)} limit 1`)).rowCount === 0) {
+    if (!dryRun && (await copy.query(`select 1 from ${target.scope} limit 1`)).rowCount === 0) {
       const total = Number(
-        (await source.query(`select count(*) as total from ${path(source)}`)).rows[0]?.['total'],
+        (await source.query(`select count(*) as total from ${original.scope}`)).rows[0]?.['total'],
       );
       // An interrupted load needs no position: the next comparison finds what is missing.
       const name = `quorate-outbox sync ${randomId(systemRuntime)}`;

@@ -74,6 +74,11 @@ export interface TableOptions extends Pick<TableNames, 'table' | 'watermark'>, E
    * or a function as `merge`, is refused with it
    */
   readonly allowTriggers?: boolean;
+  /**
+   * Leaves out the rows of tables that inherit from it, like PostgreSQL's `only`. Partitions always count.
+   * @defaultValue false
+   */
+  readonly only?: boolean;
 }
 
 /** Options of {@link sqlTable} for a table with one key column and a version. */
@@ -131,6 +136,7 @@ const OPTIONS = {
   batchSize: true,
   timeoutMs: true,
   allowTriggers: true,
+  only: true,
   onError: true,
   logger: true,
 } as const;
@@ -151,6 +157,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     quoteIdentifier(db.dialect, name);
 
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
+  booleanOption('only', options.only ?? false);
   const report = errorReporter(systemRuntime, options);
 
   let isWarned = allowTriggers;

@@ -39,7 +39,7 @@ const rowSql = (table: Table, columns: readonly Column[]): string =>
 
 function fromSql(table: Table, { bits, ranges }: Ranges): string {
   const list = ranges.map(Number).join() || 'null';
-  return `from ${table.path}${bits === 0 ? '' : ` where ${rangeSql(table, bits)} in (${list})`}`;
+  return `from ${table.scope}${bits === 0 ? '' : ` where ${rangeSql(table, bits)} in (${list})`}`;
 }
 
 /** The digests of the ranges of `bits` bits that lie `within` larger ones. Scans the table. */

@@ -86,7 +86,7 @@ function lengthOf(type: string): number | undefined {
 const POSTGRES = `
   select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
     'children', array(select conrelid::text from pg_constraint where confrelid = c.oid),
-    'isInherited', c.relkind = 'r' and c.relhassubclass,
+    'isInherited', c.relkind = 'r' and exists (select from pg_inherits where inhparent = c.oid),
     'triggers', array(select distinct tgname from pg_trigger where not tgisinternal and tgenabled in ('O', 'A')
       and c.relkind <> 'v' and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),

@@ -277,8 +277,12 @@ async function updateInMysql(
 export async function moveRow(tx: SqlConnection, table: Table, from: string, to: string): Promise<void> {
   const values: unknown[] = [];
   const parts = table.splitKey(to);
-  const set = table.key.map(
-    (column, index) => `${column.quoted} = ${bind(table, column, parts[index], values)}`,
+  const former = table.splitKey(from);
+  // The server refuses to set an identity, even to the value that it has.
+  const set = table.key.flatMap((column, index) =>
+    column.isIdentity && parts[index] === former[index]
+      ? []
+      : [`${column.quoted} = ${bind(table, column, parts[index], values)}`],
   );
   await tx.query(
     `${table.verb('update')} ${table.scope} set ${set.join(', ')} where ${keyIs(table, from, values)}`,

@@ -72,6 +72,12 @@ export class Table {
     const all = [...this.key, ...(this.version ? [this.version] : []), ...others];
     this.columns = [...new Map(all.map((column) => [column.name, column])).values()];
     this.writable = this.columns.filter(({ generated }) => !generated);
+    // A row is a plain object, in which this name is the prototype.
+    if (this.writable.some(({ name }) => name === '__proto__'))
+      throw new OutboxError(
+        'COLUMN_MISSING',
+        `column __proto__ of ${this.path} cannot be copied; rename it, or list the others in \`columns\``,
+      );
     const names = this.key.map(({ name }) => name);
     const isUnique = layout.uniqueKeys.some((unique) =>
       unique.every((name) => this.key.some((one) => this.#isNamed(one, name))),
