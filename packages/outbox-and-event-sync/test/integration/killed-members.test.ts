@@ -38,7 +38,7 @@ it.concurrent.for(['nats', 'rabbitmq', 'redisCluster'] as const)(
         .toBe(true);
     const complete: number[] = [];
     const stuckMember = async () => {
-      const program = await compiled(join(import.meta.dirname, 'stuck-member.ts'));
+      const program = await compiled(join(import.meta.dirname, 'stuck-member.fixture.ts'));
       const child = fork(program, [kind, url, String(LEASE_MS), name], { execArgv: [] });
       onTestFinished(() => void child.kill('SIGKILL'));
       let isHolding = false;
