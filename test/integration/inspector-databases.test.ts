@@ -19,7 +19,7 @@ const first = (filters = {}, limit = 10) => ({ after: undefined, limit, filters 
 async function counted(dialect: Dialect) {
   if (dialect === 'sqlite') {
     const file = countedSqlite((name) => new Database(name));
-    onTestFinished(() => file[Symbol.asyncDispose]() as Promise<void>);
+    onTestFinished(() => file[Symbol.asyncDispose]());
     return { db: sqliteDatabase(file.client) as SqlDatabase<Dialect>, readsOf: file.readsOf };
   }
   const fresh = await freshDatabase(dialect);

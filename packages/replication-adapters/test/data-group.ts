@@ -110,12 +110,12 @@ export async function dataGroup<T = unknown>(mode: Mode, setup: Setup = {}) {
     clockOf,
     /** The store or, in the mode consensus, the log. */
     dataOf: (id: string) => running.get(id)?.log ?? stores.get(id) ?? memoryStore(),
-    async restart(id: string, store?: ReplicaStore): Promise<void> {
+    restart: async (id: string, store?: ReplicaStore): Promise<void> => {
       await stop(id);
       if (store !== undefined) stores.set(id, store);
       await settled(open(id));
     },
-    isolate(id: string, cut: 'sever' | 'restore' = 'sever'): void {
+    isolate: (id: string, cut: 'sever' | 'restore' = 'sever'): void => {
       for (const other of members) if (other !== id) network[cut](id, other);
     },
     primary: () =>
@@ -128,7 +128,7 @@ export async function dataGroup<T = unknown>(mode: Mode, setup: Setup = {}) {
         ),
       ),
     /** Collects the events of a watch. */
-    watching(id: string, options: WatchOptions = {}) {
+    watching: (id: string, options: WatchOptions = {}) => {
       const events: WatchEvent<T>[] = [];
       const stopped = new AbortController();
       const ended = (async () => {

@@ -20,7 +20,7 @@ let seed = 0;
 export function withMethods(transport: Transport, methods: Partial<Transport>): Transport {
   return new Proxy(transport, {
     get(target, name: keyof Transport) {
-      const member: unknown = methods[name] ?? target[name];
+      const member: unknown = Reflect.get(methods, name) ?? Reflect.get(target, name);
       return typeof member === 'function' ? (member.bind(target) as unknown) : member;
     },
   });

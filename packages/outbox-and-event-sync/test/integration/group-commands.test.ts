@@ -16,8 +16,14 @@ async function run(...args: string[]) {
 it.for(['postgres', 'redis', 'nats', 'rabbitmq'] as const)('runs a group on %s', async (kind) => {
   await using database = kind === 'postgres' ? await freshDatabase(kind) : undefined;
   const url = database?.url ?? (await service(kind));
-  const { broker, end } = await brokers[kind](url, 60_000);
-  await using _ = { [Symbol.asyncDispose]: () => broker.close().then(async () => void (await end?.())) };
+  const { broker: opened, end } = await brokers[kind](url, 60_000);
+  await using client = {
+    opened,
+    async [Symbol.asyncDispose]() {
+      await end?.();
+    },
+  };
+  await using broker = client.opened;
   const name = newName();
   const json = async (...args: string[]): Promise<unknown> =>
     JSON.parse((await run(...args, '--broker', url, '--group', name, '--json')).text);

@@ -14,9 +14,11 @@ it.concurrent.for(['nats', 'rabbitmq', 'redisCluster'] as const)(
     await using cluster = kind === 'redisCluster' ? await startRedisCluster(3) : undefined;
     const url = kind === 'redisCluster' ? (cluster?.masters[0]?.url ?? '') : await service(kind);
     const name = newName();
-    const { broker, end } = await brokers[kind](url, LEASE_MS);
-    onTestFinished(async () => void (await end?.()));
-    await using _ = broker;
+    const { broker: opened, end } = await brokers[kind](url, LEASE_MS);
+    onTestFinished(async () => {
+      await end?.();
+    });
+    await using broker = opened;
     await broker.declare([name], name);
 
     let keys = 0;

@@ -12,6 +12,7 @@ import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { widening } from '../../src/brokers/window.js';
 
 export const LEASE_MS = 3_000;
+const FAILS_NEVER: (key: string) => boolean = () => false;
 
 interface Consumer {
   readonly request: ConsumeRequest;
@@ -42,7 +43,7 @@ export function simulatedGroup(seed: number, maxBytes = 2_000) {
     windows: [] as number[],
     mostInTransit: 0,
     loss: 0,
-    fails: (_key: string): boolean => false,
+    fails: FAILS_NEVER,
   };
 
   function pump(): void {

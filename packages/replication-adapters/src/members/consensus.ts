@@ -57,8 +57,8 @@ export class LogMember {
     const to = membersAfter(voters, request);
     if (this.#pending !== undefined) throw refused('another change is in progress; wait for it');
     using limit = deadline(this.runtime, request.timeoutMs, options);
-    const joining = add.filter((id) => !voters.includes(id));
-    const pending = (this.#pending = { to, waitingFor: joining as readonly string[] });
+    const joining: readonly string[] = add.filter((id) => !voters.includes(id));
+    const pending = (this.#pending = { to, waitingFor: joining });
     const apply = async (next: LogMembers): Promise<void> => {
       const timeoutMs = Math.min(STEP_MS, limit.remainingMs());
       await this.log.changeMembership(next, { timeoutMs, signal: limit.signal });

@@ -210,7 +210,8 @@ export class PrimaryData<T> implements DataSource<T> {
       return noChanges(after);
     }
     const [base, page] = await Promise.all([log.at(after.seq), log.read(after.seq, WATCH_PAGE_BYTES)]);
-    if (!log.complete) return noChanges(after);
+    // A new copy may have begun meanwhile.
+    if (!this.node.log.complete) return noChanges(after);
     if (base?.epoch !== epoch || after.seq < log.notes.compacted) return undefined;
     const entries = page.filter(({ seq }) => seq <= commit);
     const changes = entries

@@ -61,7 +61,8 @@ export class PrimaryExpiry {
   async #load({ stopping, progress }: Turn): Promise<number> {
     const times = new Map<string, number>();
     const end = this.log.last.seq;
-    for (let after = 0; after < end && !stopping.aborted; progress()) {
+    let after = 0;
+    while (after < end && !stopping.aborted) {
       const page = await this.log.read(after, PAGE_BYTES);
       for (const entry of page) {
         const atMs = expiryOf(entry);
@@ -69,6 +70,7 @@ export class PrimaryExpiry {
         else times.set(entry.key, atMs);
       }
       after = page.at(-1)?.seq ?? end;
+      progress();
     }
     for (const [key, atMs] of times) this.#queue.checkBy(key, atMs);
     return Infinity;

@@ -49,7 +49,8 @@ export class KeyLists<T> {
   async list(range: KeyRange, count: number, isNewest: boolean, limit: Deadline): Promise<Page<string>> {
     const { signal } = limit;
     try {
-      for (; ; await sleep(this.parts.runtime, REFILL_POLL_MS, { signal })) {
+      for (let round = 0; ; round++) {
+        if (round > 0) await sleep(this.parts.runtime, REFILL_POLL_MS, { signal });
         const { layout } = this.parts;
         if (this.#isStranger) continue;
         const own = layout.isFull && !isNewest ? await abortable(this.#own(range, count), signal) : undefined;

@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +8,7 @@ import {
   type S3ClientConfig,
 } from '@aws-sdk/client-s3';
 import { memoryStore, replicate } from '@quorate/replication-adapters';
+import { systemRuntime } from '@quorate/runtime';
 import {
   backup,
   listBackups,
@@ -104,7 +104,7 @@ it('sends and fetches a large file in parts, and leaves nothing of one that fail
       Object.assign(input, { Bucket: 'missing' });
   });
   const storage = s3Storage(client, { bucket, prefix: 'large', partBytes: 5 * MIB, attempts: 1 });
-  const bytes = randomBytes(10 * MIB + 1);
+  const bytes = Buffer.from(systemRuntime.randomBytes(10 * MIB + 1));
   await storage.put('big', bytes);
   expect(bytes.equals((await storage.get('big')) ?? Buffer.alloc(0))).toBe(true);
   for (const name of ['UploadPartCommand', 'GetObjectCommand'])

@@ -168,7 +168,8 @@ class World {
   }
 
   async #operate(node: Node, runtime: Runtime): Promise<void> {
-    for (; ; await sleep(runtime, 200)) {
+    for (let round = 0; ; round++) {
+      if (round > 0) await sleep(runtime, 200);
       if (this.#members === this.#wanted) continue;
       const { members, change } = node.status();
       if (change === undefined && members.includes('n4')) {
@@ -276,7 +277,8 @@ class World {
   async #mirror(id: string, node: Node, runtime: Runtime): Promise<void> {
     const mirror = this.#mirrors.get(id) ?? { token: undefined, values: new Map<string, string[]>() };
     this.#mirrors.set(id, mirror);
-    for (; ; await sleep(runtime, 100)) {
+    for (let round = 0; ; round++) {
+      if (round > 0) await sleep(runtime, 100);
       try {
         for await (const event of node.watch({ after: mirror.token })) {
           if (event.type === 'write') mirror.values.set(event.key, event.value);
