@@ -112,6 +112,8 @@ export class ClusterGuard {
     }
     this.#identity.advance(status, () => randomId(this.#host.transport.runtime));
     this.#update(status);
+    // The peers' marks ride on the core's next state, and a core may write none for as long as its leader stays.
+    if (isRound && !this.#host.hardState.isWritten && !this.#host.stopped.aborted) void this.#save();
     for (const [peer, contact] of this.#contacts) {
       const matters = members.includes(peer) || peers.has(peer) || contact.held.length > 0;
       if (isRound && !contact.isGreeting && this.#saving === undefined) contact.held = [];
@@ -196,15 +198,16 @@ export class ClusterGuard {
     const mustWait = record.names.length !== before.names.length || record.isLost !== before.isLost;
     const hasNewTerm = [...record.marks].some(([id, { term }]) => term !== before.marks.get(id)?.term);
     if (record.names.length === 0 || !(mustWait || hasNewTerm || identityDiffers(record, before))) return;
-    const saving = hardState
-      .save()
-      .catch((error: unknown) => this.#host.failed(error))
-      .then(() => {
-        if (this.#saving !== saving) return;
-        this.#saving = undefined;
-        this.#update(this.#host.status());
-      });
+    const saving = this.#save().then(() => {
+      if (this.#saving !== saving) return;
+      this.#saving = undefined;
+      this.#update(this.#host.status());
+    });
     if (mustWait) this.#saving = saving;
+  }
+
+  #save(): Promise<void> {
+    return this.#host.hardState.save().catch((error: unknown) => this.#host.failed(error));
   }
 
   #report(status: CoreStatus): void {

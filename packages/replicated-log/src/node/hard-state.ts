@@ -10,6 +10,7 @@ export class HardState {
   #record: ClusterRecord;
   #prefix: Uint8Array;
   #core: Uint8Array;
+  #isWritten = true;
 
   /** Throws `MalformedBytesError` for a damaged record. */
   constructor(storage: LogStorage, stored: Uint8Array) {
@@ -33,12 +34,19 @@ export class HardState {
   set record(record: ClusterRecord) {
     this.#record = record;
     this.#prefix = encodeRecord(record);
+    this.#isWritten = record.names.length === 0;
+  }
+
+  /** Whether the storage was given the record. One without a name is never stored. */
+  get isWritten(): boolean {
+    return this.#isWritten;
   }
 
   /** Writes a batch of the core. */
   write(batch: PersistBatch, options: { readonly sync: boolean }): Promise<void> {
     if (batch.state === undefined) return this.#storage.write(batch, options);
     this.#core = batch.state;
+    this.#isWritten = true;
     const state = new Uint8Array(this.#prefix.length + batch.state.length);
     state.set(this.#prefix);
     state.set(batch.state, this.#prefix.length);

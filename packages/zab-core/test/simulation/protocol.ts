@@ -33,7 +33,10 @@ export function judgedZab(
 }
 
 /** Zab for the simulations of consensus cores; `create` may come from sources with a planted fault. */
-export function zabProtocol(create: typeof createZab): Protocol<ZabMessage, ZabStatus> {
+export function zabProtocol(
+  create: typeof createZab,
+  { weights = true } = {},
+): Protocol<ZabMessage, ZabStatus> {
   return {
     codec: zabCodec({ group: 'sim' }),
     configure(draw: Draw, _changing: boolean, tight: boolean) {
@@ -44,7 +47,7 @@ export function zabProtocol(create: typeof createZab): Protocol<ZabMessage, ZabS
         maxBytesPerMessage: tight ? 1 : draw(200, 65_536),
         maxInflightMessages: tight ? 1 : draw(2, 64),
         ...(leases && { leaseDriftBound: DRIFT_BOUND }),
-        ...(draw(true, false, false) && { weights: { n2: 2 } }),
+        ...(draw(true, false, false) && weights && { weights: { n2: 2 } }),
       };
       return { ...judgedZab(options, create), leases };
     },

@@ -12,7 +12,8 @@ export function stackScenarios(create: typeof createZab): Scenario[] {
     consensusScenario(protocol, { name: 'zab-5-membership', nodes: 5, founders: 3 }),
     consensusScenario(protocol, { name: 'zab-elections', nodes: 3, focus: 'elections' }),
     consensusScenario(protocol, { name: 'zab-snapshots', nodes: 5, founders: 3, focus: 'snapshots' }),
-    historyScenario(protocol, { name: 'zab-history', nodes: 3 }),
+    // It takes any one node away and expects progress, which a node with half of all weight would prevent.
+    historyScenario(zabProtocol(create, { weights: false }), { name: 'zab-history', nodes: 3 }),
   ];
 }
 

@@ -12,6 +12,8 @@ const PINNED: Readonly<Record<string, readonly number[]>> = {
   // A new member waited for a removed one that never led (1662, 8263). Removed voters elected a candidate with an old
   // log again and again (5945).
   'zab-5-membership': [1_662, 5_945, 8_263],
+  // A member restarted without having stored how far a peer had come, and elected a leader with that peer's older log.
+  'zab-history': [7],
 };
 
 /** Runs the same seeds every time; `npm run simulate -- --scenario zab-3 --seeds 10000` runs more. */
