@@ -11,6 +11,8 @@ const PINNED: Readonly<Record<string, readonly number[]>> = {
   // answered the leader (705).
   // A node learned decisions from a neighbour, and then let a former leader continue its log (7760).
   'paxos-5-membership': [705, 5_015, 7_760],
+  // A node stayed degraded for a failed transfer of a snapshot that another node had sent since.
+  'paxos-history': [11],
 };
 
 /** Runs the same seeds every time; `npm run simulate -- --scenario paxos-3 --seeds 10000` runs more. */

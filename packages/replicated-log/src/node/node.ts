@@ -337,6 +337,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     const status = this.#core.status();
     this.#troubles.inspect(status);
     this.#guard.tick(status);
+    this.#snapshots.tick();
     this.#markDue = true;
     const foreign = this.#guard.refusal;
     if (foreign !== undefined)

@@ -8,6 +8,9 @@ import { ReplicatedLogError } from '../errors.js';
 import type { Retention } from './retention.js';
 import type { Troubles } from './troubles.js';
 
+/** A failed transfer that is not tried again for so long is no longer needed: another node has served the peer. */
+const GIVEN_UP_TICKS = 500;
+
 /** The node as the transfer of snapshots sees it. */
 export interface SnapshotHost<M> {
   readonly core: ConsensusCore<M>;
@@ -41,6 +44,8 @@ const CHUNKS_UNDER_WAY = 2;
 export class Snapshots<M> {
   readonly #host: SnapshotHost<M>;
   readonly #sending = new Map<NodeId, AbortController>();
+  /** For each peer to which a transfer has failed: the ticks since, without another try. */
+  readonly #idleTicks = new Map<NodeId, number>();
   readonly #stop = new AbortController();
   readonly #leave: () => void;
 
@@ -59,9 +64,11 @@ export class Snapshots<M> {
     if (this.#sending.has(to)) return;
     const controller = new AbortController();
     this.#sending.set(to, controller);
+    this.#idleTicks.delete(to);
     const { core, retention, troubles } = this.#host;
     const end = (sent: boolean): void => {
       this.#sending.delete(to);
+      if (!sent) this.#idleTicks.set(to, 0);
       retention.release(to, sent);
       if (this.#stop.signal.aborted) return;
       core.reportSnapshot(to, sent ? 'finished' : 'failed');
@@ -78,6 +85,16 @@ export class Snapshots<M> {
         end(false);
       },
     );
+  }
+
+  /** Ends the troubles of transfers that nobody asks for any more. */
+  tick(): void {
+    for (const [peer, ticks] of this.#idleTicks) {
+      this.#idleTicks.set(peer, ticks + 1);
+      if (ticks < GIVEN_UP_TICKS) continue;
+      this.#idleTicks.delete(peer);
+      this.#host.troubles.over('send-snapshot', peer);
+    }
   }
 
   close(): void {
