@@ -13,7 +13,7 @@ import { audit } from './audit.js';
 import { CUSTOMERS, type Mode, type Stock } from './protocol.js';
 import { Shop } from './shop.js';
 
-/** What to show, and where. */
+/** The options of one run of the demo. */
 export interface DemoOptions {
   readonly mode: Mode;
   readonly seconds: number;

@@ -117,12 +117,12 @@ export class FunctionRun extends StepRun<FunctionSaga> {
         continue;
       }
       this.#turnIfAsked();
-      const todo = this.#todo();
+      const steps = this.#stepsToInvoke();
       const nowMs = this.nowMs();
-      const due = todo.filter(([, step]) => (step.dueMs ?? 0) <= nowMs).map(([name]) => name);
+      const due = steps.filter(([, step]) => (step.dueMs ?? 0) <= nowMs).map(([name]) => name);
       const laterMs = Math.min(
         this.#isGoing() && replay.end === undefined ? waits.dueMs() : Infinity,
-        ...todo.map(([, { dueMs = 0 }]) => (dueMs > nowMs ? dueMs : Infinity)),
+        ...steps.map(([, { dueMs = 0 }]) => (dueMs > nowMs ? dueMs : Infinity)),
       );
       if (due.length + this.#inFlight.size === 0) return this.#rest(laterMs, waits);
       // No step is invoked before its intent is durable, and none is compensated before the turn is.
@@ -188,7 +188,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** The steps to invoke, now or after their pause. */
-  #todo(): [string, StepRecord][] {
+  #stepsToInvoke(): [string, StepRecord][] {
     const table = this.#table;
     if (table.turned) {
       const name = this.#inFlight.size > 0 ? undefined : table.nextToUndo();
@@ -200,10 +200,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   /** Invokes the steps that are still due, and durable as they stand. Returns whether a transaction ran, which nothing may overlap. */
   async #invokeAll(due: readonly string[]): Promise<boolean> {
-    const todo = new Map(this.isStopped() ? [] : this.#todo());
-    const ready = due.filter((name) => todo.has(name) && !this.#table.changed.has(name));
-    const local = ready.find((name) => todo.get(name)?.via === 'transaction');
-    for (const name of ready) if (todo.get(name)?.via !== 'transaction') void this.#invoke(name);
+    const steps = new Map(this.isStopped() ? [] : this.#stepsToInvoke());
+    const ready = due.filter((name) => steps.has(name) && !this.#table.changed.has(name));
+    const local = ready.find((name) => steps.get(name)?.via === 'transaction');
+    for (const name of ready) if (steps.get(name)?.via !== 'transaction') void this.#invoke(name);
     if (local !== undefined) await (this.writing = this.#transact(local));
     return local !== undefined;
   }
