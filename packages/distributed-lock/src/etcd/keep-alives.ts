@@ -33,7 +33,10 @@ export class KeepAlives {
       if (this.#isClosed) throw closedError();
       if (used !== undefined && used === this.#current) this.#retire(used);
       used = this.#current ??= this.#open();
-      return used.keep(lease);
+      // The last copy of a request has no later one that would replace its stream.
+      const stream = used;
+      const timer = this.#runtime.setTimer(this.#requests.timeoutMs, () => this.#giveUp(stream));
+      return stream.keep(lease).finally(() => timer.cancel());
     });
   }
 
@@ -53,10 +56,11 @@ export class KeepAlives {
 
   #retire(stream: KeepAliveStream): void {
     this.#current = undefined;
-    const { timeoutMs } = this.#requests;
-    this.#runtime.setTimer(timeoutMs, () => {
-      stream.end(new Error(`etcd did not answer a keep-alive within ${String(timeoutMs)} ms`));
-    });
+    this.#runtime.setTimer(this.#requests.timeoutMs, () => this.#giveUp(stream));
+  }
+
+  #giveUp(stream: KeepAliveStream): void {
+    stream.end(new Error(`etcd did not answer a keep-alive within ${String(this.#requests.timeoutMs)} ms`));
   }
 }
 

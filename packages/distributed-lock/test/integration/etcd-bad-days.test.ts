@@ -5,6 +5,8 @@ import { cuttingRelay, isolated, service } from '@quorate/testing';
 import { Etcd3 } from 'etcd3';
 import { once } from 'node:events';
 import { it } from 'vitest';
+import { KeepAlives } from '../../src/etcd/keep-alives.js';
+import { Requests } from '../../src/etcd/requests.js';
 
 /** Long timers never fire, so these locks never poll, renew or give up. */
 const runtime: Runtime = {
@@ -18,7 +20,10 @@ it.concurrent('renewals leave a member that has frozen', async ({ expect }) => {
   const url = await service('etcd');
   const members = await Promise.all([1, 2].map(() => cuttingRelay(url)));
   const client = new Etcd3({ hosts: members.map((member) => new URL(member.url).origin) });
-  const locks = createLocks(etcdBackend({ client, timeoutMs: 2_000 }), unhurried);
+  const locks = createLocks(etcdBackend({ client, timeoutMs: 2_000 }), {
+    ...unhurried,
+    runtime: systemRuntime,
+  });
   const lease = await locks.acquire(randomId(systemRuntime));
   await lease.extend();
   // One of the two has the stream of keep-alives.
@@ -31,6 +36,21 @@ it.concurrent('renewals leave a member that has frozen', async ({ expect }) => {
   await locks.close();
   client.close();
   await Promise.all(members.map((member) => member.close()));
+});
+
+it.concurrent('a keep-alive fails when all its copies go to a frozen member', async ({ expect }) => {
+  await using member = await cuttingRelay(await service('etcd'));
+  const client = new Etcd3({ hosts: new URL(member.url).origin });
+  const { ID } = await client.leaseClient.leaseGrant({ TTL: 600 });
+  const requests = new Requests(systemRuntime, 2_000);
+  requests.fit(1_000);
+  const keepAlives = new KeepAlives(client.leaseClient, requests, systemRuntime);
+  member.freeze();
+  await expect(keepAlives.keep(ID)).rejects.toThrow('etcd did not answer a keep-alive within 2000 ms');
+  member.thaw();
+  await expect.poll(() => keepAlives.keep(ID)).toBe(600);
+  keepAlives.close();
+  client.close();
 });
 
 it.concurrent('a lock is handed over without a poll after the token has ended', async ({ expect }) => {
