@@ -30,7 +30,7 @@ import { onAccept, onAccepted, onForward, ownDurable, propose, replicate } from 
 import { type Dropped, PaxosState, type Role } from './core/state.js';
 import { changeMembership } from './core/stop-sign.js';
 import type { PaxosMessage, Snapshot } from './messages.js';
-import { checkOptions, type PaxosOptions, type Quorums } from './options.js';
+import { checkOptions, type PaxosOptions, type Quorums, quorumsOf } from './options.js';
 
 /** A leader's progress with one member. */
 export interface MemberProgress {
@@ -216,6 +216,10 @@ class Paxos implements PaxosCore {
 
   compact(meta: SnapshotMeta, to: Index): void {
     this.state.log.compact(meta, to);
+  }
+
+  canElect(voters: readonly NodeId[], votes: (voter: NodeId) => boolean): boolean {
+    return voters.filter(votes).length >= quorumsOf(voters.length, this.state.options.quorums).prepare;
   }
 
   status(): PaxosStatus {

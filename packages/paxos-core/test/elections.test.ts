@@ -147,3 +147,9 @@ describe('ballot leader election (Omni-Paxos, sections 2 and 5)', () => {
     expect(net.commands(two)).toEqual(['x', 'y']);
   });
 });
+
+it('tells the driver that it takes the quorum of the first phase to elect', () => {
+  const core = new Net(five, { quorums: { prepare: 2, accept: 4 } }).node('a');
+  expect(core.canElect?.(five, (id) => id >= 'd')).toBe(true);
+  expect(core.canElect?.(five, (id) => id === 'e')).toBe(false);
+});

@@ -184,6 +184,8 @@ export interface ConsensusCore<M, S extends CoreStatus = CoreStatus> {
   snapshotMeta(): SnapshotMeta | undefined;
   /** The storage holds the snapshot `meta`: entries up to `to` (at most `meta.index`) are no longer needed. */
   compact(meta: SnapshotMeta, to: Index): void;
+  /** Whether those of `voters` that vote are enough to elect a leader. Absent if that always takes a majority. */
+  canElect?(voters: readonly NodeId[], votes: (voter: NodeId) => boolean): boolean;
   status(): Readonly<S>;
 }
 

@@ -7,12 +7,12 @@ import {
   encodeRecord,
   NO_RECORD,
 } from '../src/core/cluster-format.js';
-import { ClusterIdentity } from '../src/core/cluster-identity.js';
+import { type CanElect, ClusterIdentity } from '../src/core/cluster-identity.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-function member(id: string, isNew = true) {
-  const identity = new ClusterIdentity(NO_RECORD, isNew);
+function member(id: string, isNew = true, canElect?: CanElect) {
+  const identity = new ClusterIdentity(NO_RECORD, isNew, canElect);
   const membership = { voters: ['a', 'b', 'c'], learners: [] };
   const log = { commit: 5, applied: 5, first: 1, last: 5 };
   const status: CoreStatus = { id, term: 1, role: 'any', leader: undefined, membership, ...log };
@@ -57,6 +57,24 @@ describe('the name of a cluster', () => {
       expect(identity.strangers).toEqual([]);
     }
   });
+});
+
+it.each([
+  ['follows a leader that a majority vouches for', undefined, true],
+  [
+    'waits while it and the silent members could have elected another',
+    ((_, votes) => votes('d') && votes('e')) as CanElect,
+    false,
+  ],
+])('an emptied member %s', (_, canElect, follows) => {
+  const emptied = member('e', true, canElect);
+  const mark = { term: 1, commit: 5 };
+  const whole = { names: ['x'], isSettled: true, isLost: false, term: 1, last: 5, mark, remembered: mark };
+  const status = { ...emptied.status, last: 0 };
+  for (const id of ['b', 'c', 'a'])
+    emptied.identity.meet(id, { ...whole, leads: id === 'a' ? ['a', 'b', 'c', 'd', 'e'] : [] }, status);
+  expect(emptied.identity.record.isLost).toBe(true);
+  expect(emptied.identity.admits('a', status)).toBe(follows);
 });
 
 describe('version 1', () => {

@@ -209,6 +209,10 @@ class Zab implements ZabCore {
     this.state.log.compact(meta, to);
   }
 
+  canElect(voters: readonly NodeId[], votes: (voter: NodeId) => boolean): boolean {
+    return this.state.quorums.isQuorum(voters, votes);
+  }
+
   status(): ZabStatus {
     const { state } = this;
     const { log, led } = state;

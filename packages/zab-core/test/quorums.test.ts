@@ -7,6 +7,13 @@ import { Net } from './net.js';
 const ids = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i'];
 
 describe('quorums', () => {
+  it('tell the driver who can elect', () => {
+    const voters = ['a', 'b', 'c'];
+    const core = createZab({ id: 'a', seed: 1, membership: { voters, learners: [] }, weights: { c: 3 } });
+    expect(core.canElect?.(voters, (id) => id === 'c')).toBe(true);
+    expect(core.canElect?.(voters, (id) => id !== 'c')).toBe(false);
+  });
+
   it('of one set of voters always meet, whatever the weights and groups', () => {
     const layout = fc.record({
       voters: fc.subarray(ids, { minLength: 1 }),

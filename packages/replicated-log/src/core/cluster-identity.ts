@@ -16,12 +16,15 @@
  * The reasoning is that of recovery in B. Liskov and J. Cowling, "Viewstamped Replication Revisited" (2012), section 4.3.
  */
 import type { NodeId } from '@quorate/transport';
-import type { CoreStatus, Membership } from '../contract.js';
+import type { ConsensusCore, CoreStatus } from '../contract.js';
 import type { ClusterRecord, Greeting, Identity, Mark } from './cluster-format.js';
-import { voteOutcome } from './quorum.js';
+import { majority } from './quorum.js';
 
 /** A peer with its latest greeting, one of another cluster, or one of a release that does not greet. */
 type Peer = Greeting | 'foreign' | 'unchecked';
+
+/** The rule of a core for its elections. */
+export type CanElect = NonNullable<ConsensusCore<unknown>['canElect']>;
 
 /** The most peers whose marks are kept. Those that were met first go first. */
 const MAX_MARKS = 1_000;
@@ -35,18 +38,20 @@ export class ClusterIdentity {
   readonly peers = new Map<NodeId, Peer>();
   /** Whether the storage was empty when this run began. */
   readonly #isNew: boolean;
+  readonly #canElect: CanElect;
   /** Set once this run has made up for a loss, of which peers may go on telling. */
   #isRefilled = false;
 
-  constructor(record: ClusterRecord, isNew: boolean) {
+  constructor(record: ClusterRecord, isNew: boolean, canElect: CanElect = isMajority) {
     this.record = record;
     this.#isNew = isNew;
+    this.#canElect = canElect;
   }
 
   greeting(to: NodeId, { id, leader, term, last, membership }: CoreStatus): Greeting {
-    const { marks, ...identity } = this.record;
+    const { names, isSettled, isLost, marks } = this.record;
     const leads = leader === id ? membership.voters : [];
-    return { ...identity, term, last, leads, mark: this.mark, remembered: marks.get(to) };
+    return { names, isSettled, isLost, term, last, leads, mark: this.mark, remembered: marks.get(to) };
   }
 
   /** Judges a peer by its greeting, and this member by what the peer remembers. */
@@ -107,13 +112,17 @@ export class ClusterIdentity {
 
   /** The peers of another cluster. */
   get strangers(): NodeId[] {
-    return [...this.peers].filter(([, known]) => known === 'foreign').map(([id]) => id);
+    const strangers: NodeId[] = [];
+    for (const [id, known] of this.peers) if (known === 'foreign') strangers.push(id);
+    return strangers;
   }
 
-  /** Whether this member has met another cluster, and has neither a leader nor a majority to show that its own is right. */
+  /** Whether this member has met another cluster, and has neither a leader nor a quorum to show that its own is right. */
   isOutnumbered({ id, leader, membership }: CoreStatus): boolean {
     if (leader !== undefined || this.strangers.length === 0) return false;
-    return !isMajority(membership, (voter) => voter === id || this.#isKin(this.peers.get(voter)));
+    const isKin = (voter: NodeId): boolean => voter === id || this.#isKin(this.peers.get(voter));
+    const { voters, outgoing = [] } = membership;
+    return !this.#canElect(voters, isKin) || (outgoing.length > 0 && !this.#canElect(outgoing, isKin));
   }
 
   #isForeign(peer: NodeId, greeting: Greeting, { last }: CoreStatus): boolean {
@@ -143,7 +152,7 @@ export class ClusterIdentity {
       if (voter === self || typeof known !== 'object') return false;
       return sharesName(known, leader) && !known.isLost && known.term <= leader.term;
     };
-    return !isMajority({ voters: leader.leads }, (voter) => !vouches(voter));
+    return !this.#canElect(leader.leads, (voter) => !vouches(voter));
   }
 
   /**
@@ -177,9 +186,6 @@ function sharesName(one: Pick<Identity, 'names'>, other: Pick<Identity, 'names'>
   return one.names.some((name) => other.names.includes(name));
 }
 
-function isMajority(
-  { voters, outgoing = [] }: Pick<Membership, 'voters' | 'outgoing'>,
-  counts: (voter: NodeId) => boolean,
-): boolean {
-  return voters.length > 0 && voteOutcome({ incoming: voters, outgoing }, counts) === 'won';
+function isMajority(voters: readonly NodeId[], votes: (voter: NodeId) => boolean): boolean {
+  return voters.filter(votes).length >= majority(voters.length);
 }

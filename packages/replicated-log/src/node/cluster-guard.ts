@@ -9,7 +9,7 @@ import {
   type Mark,
   RECOVERED,
 } from '../core/cluster-format.js';
-import { ClusterIdentity } from '../core/cluster-identity.js';
+import { type CanElect, ClusterIdentity } from '../core/cluster-identity.js';
 import { foreignLog, foreignPeer, lostLog, type ReplicatedLogError } from '../errors.js';
 import type { NodeStatus } from '../replicated-log.js';
 import type { HardState } from './hard-state.js';
@@ -23,6 +23,7 @@ export interface GuardHost {
   readonly hardState: HardState;
   readonly troubles: Troubles;
   readonly stopped: AbortSignal;
+  readonly canElect: CanElect | undefined;
   status(): CoreStatus;
   /** The storage rejected a write. */
   failed(error: unknown): void;
@@ -61,7 +62,7 @@ export class ClusterGuard {
   constructor(host: GuardHost) {
     const { transport, options, hardState } = host;
     this.#host = host;
-    this.#identity = new ClusterIdentity(hardState.record, host.status().last === 0);
+    this.#identity = new ClusterIdentity(hardState.record, host.status().last === 0, host.canElect);
     this.#leave = [
       transport.respond(`${options.channel}.cluster`, async ({ from, body }) => {
         this.#meet(from, decodeGreeting(body));

@@ -116,6 +116,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       hardState,
       troubles,
       stopped: this.#stop.signal,
+      canElect: core.canElect?.bind(core),
       status: () => core.status(),
       failed: this.#storageFailed,
     }));

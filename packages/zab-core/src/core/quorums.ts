@@ -70,7 +70,7 @@ export class Quorums {
     return indices.find(isReached) ?? 0;
   }
 
-  private isQuorum(voters: readonly NodeId[], has: (voter: NodeId) => boolean): boolean {
+  isQuorum(voters: readonly NodeId[], has: (voter: NodeId) => boolean): boolean {
     const groups = new Map<number, { total: number; held: number }>();
     for (const id of voters) {
       const name = this.groupOf.get(id) ?? -1;
