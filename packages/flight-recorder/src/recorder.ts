@@ -144,6 +144,7 @@ export async function openFlightRecorder(options: FlightRecorderOptions): Promis
         status: () => core.status(),
         hasEffects: () => core.hasEffects(),
         snapshotMeta: () => core.snapshotMeta(),
+        ...(core.canElect && { canElect: core.canElect.bind(core) }),
       };
     },
     close,

@@ -6,7 +6,7 @@ import { ValueReader, ValueWriter } from './values.js';
 /** The methods that can change a core. */
 export type InputName = Exclude<
   keyof ConsensusCore<unknown>,
-  'id' | 'status' | 'hasEffects' | 'snapshotMeta'
+  'id' | 'status' | 'hasEffects' | 'snapshotMeta' | 'canElect'
 >;
 
 /** An object, so that the compiler notices when the contract gains a method. */
