@@ -1,4 +1,4 @@
-import { memoryStore } from '@quorate/replication-adapters';
+import { memoryStore, type MultiPrimaryReplicated } from '@quorate/replication-adapters';
 import { backup, restore, verifyBackup } from '@quorate/replication-adapters/backup';
 import { sleep } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
@@ -224,4 +224,80 @@ describe.each(WITH_STORES)('a scan in the mode %s', (mode) => {
     }
     expect(errors).toEqual([]);
   });
+});
+
+// A clock that jumps makes a key due before the timer for its deletion has fired.
+describe.each(['primary', 'consensus'] as const)('a key that is due but not deleted: %s', (mode) => {
+  async function due() {
+    const group = await dataGroup(mode);
+    const { version } = await group.settled(group.at('a').write('lock', 'old', { ttlMs: 5_000 }));
+    await group.runtime.advance(300);
+    const setClocks = (skewMs: number): void => {
+      for (const id of group.members) group.skews.set(id, skewMs);
+    };
+    setClocks(6_000);
+    return { ...group, version, setClocks };
+  }
+
+  it.each(['write', 'check'] as const)('has lost its version for a %s', async (type) => {
+    const { at, settled, values, version: ifVersion } = await due();
+    const call =
+      type === 'write'
+        ? at('b').write('lock', 'renewed', { ifVersion })
+        : at('b').transact([
+            { type, key: 'lock', ifVersion },
+            { type: 'write', key: 'guarded', value: 1 },
+          ]);
+    await expect(settled<unknown>(call)).rejects.toMatchObject({ code: 'VERSION_CONFLICT' });
+    expect([await values('lock'), await values('guarded')]).toEqual([GONE, GONE]);
+  });
+
+  it('is free for exactly one writer', async () => {
+    const { at, settled, members } = await due();
+    const takers = members.map((id) => at(id).write('lock', id, { ifVersion: null }));
+    const outcomes = await settled(Promise.allSettled(takers));
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+  });
+
+  it('stays gone once a transaction has counted on that', async () => {
+    const { at, settled, values, setClocks, runtime } = await due();
+    await settled(
+      at('b').transact([
+        { type: 'check', key: 'lock', ifVersion: null },
+        { type: 'write', key: 'guarded', value: 1 },
+      ]),
+    );
+    setClocks(0);
+    await runtime.advance(300);
+    expect([await values('lock'), await values('guarded')]).toEqual([GONE, [1, 1, 1]]);
+  });
+});
+
+it.each(MODES)('begins an update again if its key expires while it is changed: %s', async (mode) => {
+  const merge = (values: readonly string[]) => values.join();
+  const options = mode === 'quorum' || mode === 'multi-primary' ? { merge } : {};
+  const { at, settled, runtime, skews, members } = await dataGroup<string>(mode, { options });
+  await settled(at('a').write('session', 'old', { ttlMs: 5_000 }));
+  await runtime.advance(300);
+  const renew = (found = 'none'): string => {
+    for (const id of members) skews.set(id, 6_000);
+    return `after ${found}`;
+  };
+  expect((await settled(at('b').update('session', renew, { ttlMs: HOUR }))).value).toBe('after none');
+});
+
+it('shows no value that is due among the conflicts, and lets a counter take its key', async () => {
+  const { at, settled, runtime, skews } = await dataGroup('multi-primary');
+  const node = at('a') as MultiPrimaryReplicated<unknown>;
+  const { context } = await settled(node.read('cart'));
+  await settled(node.write('cart', 'short', { context, ttlMs: 5_000 }));
+  await settled(node.write('cart', 'lasting', { context }));
+  await settled(node.write('visits', 'plain', { ttlMs: 5_000 }));
+  await runtime.advance(300);
+  skews.set('a', 6_000);
+  const shown: unknown[] = [];
+  for await (const { values } of node.conflicts()) shown.push(...values.map(({ value }) => value));
+  expect(shown).toEqual([undefined, 'lasting']);
+  await settled(node.counter('visits').add(2));
+  expect(await settled(node.counter('visits').value())).toBe(2);
 });

@@ -238,7 +238,7 @@ export class CausalData<T> implements DataSource<T> {
       await sleep(transport.runtime, CHANGE_POLL_MS);
       throwIfLate(signal, 'updates wait for the last steps of a change of members; nothing was written');
     }
-    if (home === transport.self) return this.calls.store(change, signal);
+    if (home === transport.self) return this.#storeUpdate(change, signal);
     const question = new ByteWriter()
       .u8(VERSION)
       .string(key)
@@ -270,6 +270,12 @@ export class CausalData<T> implements DataSource<T> {
     return { token, version: from.string(), degraded: false };
   }
 
+  /** A value that has become due since the update read it is deleted first, so that the update begins again. */
+  async #storeUpdate(change: OwnChange, signal: AbortSignal): Promise<WriteResult> {
+    await this.#current(change.key, signal);
+    return this.calls.store(change, signal);
+  }
+
   /** Undefined while the homes move: the new ones must first have all updates that the old ones took. */
   #homeOf(key: string): string | undefined {
     const { change, sets } = this.parts.membership.roster;
@@ -299,7 +305,7 @@ export class CausalData<T> implements DataSource<T> {
         expiresAtMs: atMs === 0 ? undefined : atMs,
         ifVersion: version === '' ? null : version,
       };
-      const written = await this.calls.store(change, signal);
+      const written = await this.#storeUpdate(change, signal);
       return new ByteWriter().u8(WRITTEN).string(written.token).string(written.version).finish();
     } catch (error) {
       if (errorCode(error) !== 'VERSION_CONFLICT') throw error;

@@ -1,7 +1,7 @@
 /** Turns the writes that wait at a primary into entries. */
 import type { Change } from '../core/messages.js';
-import type { Attributes } from '../core/position.js';
-import { expiryTime, type Step, type Transaction } from '../core/transactions.js';
+import { type Attributes, expiryOf } from '../core/position.js';
+import { expiryTime, isDue, type Step, type Transaction } from '../core/transactions.js';
 import { versionConflict } from '../data/source.js';
 import type { ReplicaLog } from '../replica-log.js';
 import type { Entry } from '../store.js';
@@ -15,14 +15,26 @@ interface Write {
 export const stepsOf = (change: Change | Transaction): readonly Step[] =>
   'steps' in change ? change.steps : [change];
 
-/** Refuses writes with a key that does not have the version that they expect, counting earlier writes of the same batch. */
+/**
+ * Refuses writes with a key that does not have the version that they expect, counting earlier writes of the same batch.
+ * A key that is due has none. Its deletion goes first, made a write by `ownWrite`, so that no other clock finds it again.
+ */
 export async function withoutConflicts<W extends Write>(
   log: ReplicaLog,
   batch: readonly W[],
+  clock: { now(): number },
+  ownWrite: (step: Step) => W,
 ): Promise<readonly W[]> {
   const asked = batch.flatMap(({ steps }) => steps.filter(({ ifVersion }) => ifVersion !== undefined));
   if (asked.length === 0) return batch;
   const found = new Map(await Promise.all(asked.map(async ({ key }) => [key, await log.get(key)] as const)));
+  const deletions: W[] = [];
+  for (const [key, entry] of found) {
+    const atMs = expiryOf(entry);
+    if (atMs === undefined || !isDue(atMs, clock.now())) continue;
+    deletions.push(ownWrite({ key, value: undefined, expiry: { atMs } }));
+    found.delete(key);
+  }
   const written = new Set<string>();
   const fails = ({ key, ifVersion }: Step): boolean => {
     if (ifVersion === undefined) return false;
@@ -31,12 +43,13 @@ export async function withoutConflicts<W extends Write>(
     if (ifVersion === null) return entry?.value !== undefined;
     return entry?.seq !== ifVersion.seq || entry.epoch !== ifVersion.epoch;
   };
-  return batch.filter(({ steps, reject }) => {
+  const accepted = batch.filter(({ steps, reject }) => {
     const failed = steps.find(fails);
     if (failed !== undefined) reject(versionConflict(failed.key));
     else for (const { key, checks } of steps) if (checks !== true) written.add(key);
     return failed === undefined;
   });
+  return [...deletions, ...accepted];
 }
 
 /** The content of the entries for writes, and for each write the index of its last entry. */

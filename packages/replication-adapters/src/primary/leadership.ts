@@ -36,6 +36,12 @@ interface QueuedWrite {
   readonly reject: (error: unknown) => void;
 }
 
+/** A write of the primary itself, for which nobody waits. */
+function unawaited(step: Step): QueuedWrite {
+  const ignore = (): void => undefined;
+  return { steps: [step], ack: 'async', bytes: 0, resolve: ignore, reject: ignore };
+}
+
 /** A write that is stored here and waits for its copies. */
 class UncopiedWrite extends DeadlineEntry {
   constructor(
@@ -225,7 +231,7 @@ export class Leadership {
   }
 
   async #store(batch: readonly QueuedWrite[]): Promise<void> {
-    const writes = await withoutConflicts(this.log, batch);
+    const writes = await withoutConflicts(this.log, batch, this.group.runtime, unawaited);
     if (writes.length === 0) return;
     const { changes, ends } = changesOf(writes, this.group.runtime.now());
     const entries = await this.log.extend(this.epoch, changes, { commit: this.#progress.commit });

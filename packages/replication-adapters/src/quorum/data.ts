@@ -6,7 +6,7 @@ import { encodeValue, fromStore, limited } from '../call.js';
 import type { QuorumReadResult } from '../contract.js';
 import { formatPlace, isOfHistory, parsePlace, type Place } from '../core/data-tokens.js';
 import { BEFORE_ALL, expiryWrite, nextExpiry, seenAt } from '../core/siblings.js';
-import { type Expiry, expiryTime } from '../core/transactions.js';
+import { type Expiry, expiryTime, isDue } from '../core/transactions.js';
 import {
   decodeVersion,
   decodeVersions,
@@ -20,7 +20,14 @@ import type { CallOptions, Item, ReadOptions } from '../data-contract.js';
 import { requireLevel } from '../data/level.js';
 import { changesIn, endOf, historiesOf } from '../data/own-log.js';
 import { readPage } from '../data/pages.js';
-import { type Changes, type DataSource, type Draft, expiring, type SourcePage } from '../data/source.js';
+import {
+  type Changes,
+  type DataSource,
+  type Draft,
+  expiring,
+  type SourcePage,
+  versionConflict,
+} from '../data/source.js';
 import { ReplicationError } from '../errors.js';
 import type { KeyRange } from '../store.js';
 import { ANSWER_MS, type QuorumParts } from './group.js';
@@ -199,6 +206,7 @@ export class QuorumData<T> implements DataSource<T> {
       ...found,
       replace: async (value, expiry, how) => {
         if (how.ack !== undefined) throw unsupported('acknowledges by `w`, not by `ack`');
+        if (isDue(found.expiresAt?.getTime(), this.parts.runtime.now())) throw versionConflict(key);
         const bytes = value === undefined ? undefined : encodeValue(codec, key, value, maxValueBytes);
         const version = await this.#within(how, (limit) =>
           this.write(key, bytes, { expiry, context: found.context }, limit),

@@ -17,6 +17,7 @@ import {
   type MergingType,
   type MergingValue,
 } from '../core/merging.js';
+import { isDue } from '../core/transactions.js';
 import type { Versions } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
 import type { NodeOf } from '../history/replicas.js';
@@ -73,7 +74,7 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
   ): Promise<WriteResult> {
     const { maxValueBytes } = this.parts;
     return this.writeWith(key, options, (known, write) => {
-      const value = valueOf(key, type, known);
+      const value = valueOf(key, type, known, this.parts.runtime.now());
       const next = encodeMerging(change(value, new Map(changes(latestFields(value), write.by)), write));
       if (next.length > maxValueBytes)
         throw new ReplicationError(
@@ -89,14 +90,14 @@ export class MultiPrimaryNode<T> extends QuorumNode<T> implements NodeOf<MultiPr
     type: MergingType,
     options: CallOptions | undefined,
   ): Promise<ReadonlyMap<string, unknown>> {
-    return latestFields(valueOf(key, type, await this.versionsOf(key, options)));
+    return latestFields(valueOf(key, type, await this.versionsOf(key, options), this.parts.runtime.now()));
   }
 }
 
 /** Merges what several nodes wrote at the same time. */
-function valueOf(key: string, type: MergingType, versions: Versions): MergingValue {
-  return versions.values.reduce<MergingValue>((merged, { value, merging }) => {
-    if (value === undefined) return merged;
+function valueOf(key: string, type: MergingType, versions: Versions, nowMs: number): MergingValue {
+  return versions.values.reduce<MergingValue>((merged, { value, merging, expiresAtMs }) => {
+    if (value === undefined || isDue(expiresAtMs, nowMs)) return merged;
     const other = merging === true ? decodeMerging(value) : undefined;
     if (other?.type !== type) {
       throw new ReplicationError(

@@ -21,6 +21,7 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
+import { isDue } from '../core/transactions.js';
 import {
   decodeVersion,
   encodeVersion,
@@ -108,15 +109,18 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   }
 
   async *conflicts(): AsyncIterable<Conflict<T>> {
-    const { keys, codec } = this.parts;
+    const { keys, codec, runtime } = this.parts;
     await this.#within({}, () => Promise.resolve());
     for (const key of [...keys.conflicts]) {
       const { values } = await keys.get(key);
       yield {
         key,
-        values: values.map(({ atMs, value, merging }) => ({
+        values: values.map(({ atMs, value, merging, expiresAtMs }) => ({
           atMs,
-          value: value === undefined || merging === true ? undefined : codec.decode(value),
+          value:
+            value === undefined || merging === true || isDue(expiresAtMs, runtime.now())
+              ? undefined
+              : codec.decode(value),
         })),
       };
     }
