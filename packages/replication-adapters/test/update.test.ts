@@ -1,7 +1,8 @@
-import type { QuorumReplicated } from '@quorate/replication-adapters';
+import { memoryStore, type QuorumReplicated } from '@quorate/replication-adapters';
+import { sleep } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
-import { dataGroup, type Mode, MODES } from './data-group.js';
+import { countingStore, dataGroup, type Mode, MODES } from './data-group.js';
 
 const merge = (carts: readonly string[][]) => [...new Set(carts.flat())].sort();
 const hasSiblings = (mode: Mode) => mode === 'quorum' || mode === 'multi-primary';
@@ -125,6 +126,24 @@ it('takes a context and an expiry on a node that does not own the key', async ()
   expect((await settled(at('a').read('cart', { level: 'newest' }))).value).toBeUndefined();
   await runtime.advance(10);
   expect((await settled(at('b').read('cart', { level: 'newest' }))).value).toBeUndefined();
+});
+
+it('rejects an update that gets its turn too late with an error of the group', async () => {
+  let slowDown = (): Promise<void> => Promise.resolve();
+  const store = () => {
+    const disk = memoryStore();
+    const get = (key: string) => slowDown().then(() => disk.get(key));
+    return { ...countingStore({ calls: 0, entries: 0 }, disk), get };
+  };
+  const { at, settled, runtime } = await dataGroup('causal', { members: ['a'], store });
+  const first = at('a').update('count', async () => {
+    await sleep(runtime, 99.75);
+    slowDown = () => sleep(runtime, 0.5);
+    throw new Error('left alone');
+  });
+  const second = at('a').update('count', () => 1, { timeoutMs: 100 });
+  await expect(settled(first)).rejects.toThrow('left alone');
+  await expect(settled(second)).rejects.toThrow(/VERSION_CONFLICT.*nothing was written/);
 });
 
 it('refuses an update in a causal group while the home of its key is away', async () => {

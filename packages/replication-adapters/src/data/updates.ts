@@ -48,6 +48,7 @@ export class Updates<T> {
     await wait(turn);
     for (let attempt = 0; ; attempt++) {
       const draft = await this.source().draft(key, step());
+      if (limit.signal.reason instanceof DeadlineError) throw tooBusy(key, timeoutMs);
       const value = await abortable(Promise.resolve(change(draft.value)), limit.signal);
       const kept = options.expiresAt === null ? undefined : draft.expiresAt;
       const expiry = value === undefined ? undefined : (wanted ?? (kept && { atMs: kept.getTime() }));
