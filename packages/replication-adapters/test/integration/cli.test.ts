@@ -6,12 +6,14 @@ import { main } from '@quorate/replication-adapters/cli';
 import { redisStore } from '@quorate/replication-adapters/redis';
 import { sqlStore } from '@quorate/replication-adapters/sql';
 import { randomId, systemRuntime } from '@quorate/runtime';
+import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { freshDatabase, service } from '@quorate/testing';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import Database from 'better-sqlite3';
 import { Redis } from 'ioredis';
+import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 
@@ -48,6 +50,12 @@ const STORES: Record<string, () => Promise<{ url: string; open(name: string): Pr
     const pool = new pg.Pool({ connectionString: database.url });
     onTestFinished(() => pool.end().then(() => database.drop()));
     return { url: database.url, open: (name) => sqlStore(pgDatabase(pool), { name }) };
+  },
+  async mysql() {
+    const database = await freshDatabase('mysql');
+    const pool = createPool({ uri: database.url });
+    onTestFinished(() => pool.end().then(() => database.drop()));
+    return { url: database.url, open: (name) => sqlStore(mysqlDatabase(pool), { name }) };
   },
   async redis() {
     const url = await service('redis');
