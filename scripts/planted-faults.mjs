@@ -5,7 +5,7 @@
 //  A package lists its faults in packages/<name>/test/simulation/planted-faults.ts, which exports `faults`, a list of
 // { what, package, file, find, replace, found, scenario }. `package` is the core's own unless it is given. With
 // `scenario` the fault must show within 500 seeds of that simulation, which is in stack.scenario.ts beside the list, or
-// in the file that the list exports as `scenarioFile`.
+// in the file that the fault or the list names as `scenarioFile`.
 // Without it, within a minute of
 // calls of `run(core, seed, fault)`, exported by the list: it runs one seed of a simulation with the exports of the copy,
 // and throws or rejects if it finds a fault.
@@ -77,7 +77,7 @@ async function search(core, at, copy) {
   const { faults, run, scenarioFile = 'stack.scenario.ts' } = await import(pathToFileURL(listOf(core)).href);
   const fault = faults[at];
   if (fault.scenario !== undefined) {
-    await searchScenario(copy, core, scenarioFile, fault.scenario);
+    await searchScenario(copy, core, fault.scenarioFile ?? scenarioFile, fault.scenario);
     return;
   }
   const planted = await import(pathToFileURL(join(copy, core, 'src', 'index.ts')).href);

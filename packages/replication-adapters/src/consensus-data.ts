@@ -56,6 +56,8 @@ export interface ConsensusCalls<T> {
   readonly transactions: boolean;
   readonly runtime: Runtime;
   readonly kv: KvClient;
+  /** Throws on a node whose copy is empty or stands still, because it is no member. */
+  checkServing(canWait: boolean): void;
   call<R>(options: CallOptions, work: (step: NextStep) => Promise<R>): Promise<R>;
   indexOf(token: string, foreign: (token: string) => Error, step: NextStep): Promise<number>;
   expected(key: string, ifVersion: string | null, step: NextStep): Promise<number>;
@@ -185,6 +187,7 @@ export class ConsensusData<T> implements DataSource<T> {
 
   present(signal: AbortSignal | undefined): Promise<Place | undefined> {
     return this.calls.call(signal === undefined ? {} : { signal }, async (step) => {
+      this.calls.checkServing(true);
       const { present } = await this.#recent();
       const history = (await this.#ensureOrigin(step)) ?? '';
       if (present !== undefined) return placeOf(history, present);
@@ -196,6 +199,7 @@ export class ConsensusData<T> implements DataSource<T> {
   changes(range: KeyRange, after: Place, signal: AbortSignal | undefined): Promise<Changes<T> | undefined> {
     const { originInTokens, runtime } = this.calls;
     return this.calls.call(signal === undefined ? {} : { signal }, async (step) => {
+      this.calls.checkServing(true);
       const history =
         (await readOrigin(this.log, { level: 'stale' })) ?? (await readOrigin(this.log, step())) ?? '';
       const from = { index: after.seq, timeMs: Number(after.text) };
@@ -247,8 +251,8 @@ export class ConsensusData<T> implements DataSource<T> {
     const { kv, runtime, originInTokens } = this.calls;
     const atLeast =
       typeof level === 'object' ? await this.calls.indexOf(level.atLeast, foreignToken, step) : 0;
-    if (level !== 'eventual')
-      await kv.get(CLOCK_KEY, { ...step(), level: level === 'newest' ? 'linearizable' : { atLeast } });
+    if (level === 'eventual') this.calls.checkServing(false);
+    else await kv.get(CLOCK_KEY, { ...step(), level: level === 'newest' ? 'linearizable' : { atLeast } });
     const isLate = ([, item]: KvAnswer[number]): boolean =>
       valueOf(item) !== undefined && isDue(item.expiresAtMs, runtime.now());
     let found = await read();

@@ -16,6 +16,7 @@ import type {
 } from './contract.js';
 import { foreignVersion, splitToken, withOrigin } from './core/group-token.js';
 import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
+import { isDue } from './core/transactions.js';
 import { DataCalls } from './data/calls.js';
 import { expiryOfWrite, refuseContext } from './data/input.js';
 import { versionConflict } from './data/source.js';
@@ -48,6 +49,9 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     this.#data = new ConsensusData(log, {
       ...settings,
       kv: this.#kv,
+      checkServing: (canWait) => {
+        this.#member.checkServing(canWait);
+      },
       call: (...call) => this.#call(...call),
       indexOf: (...call) => this.#indexOf(...call),
       expected: (...call) => this.#expected(...call),
@@ -134,6 +138,8 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   async #expected(key: string, ifVersion: string | null, step: NextStep): Promise<number> {
     if (ifVersion !== null) return this.#indexOf(ifVersion, foreignVersion, step);
     const item = await this.#kv.get(key, step());
+    // The write brings the log up to this node's time, and then the log decides whether the key has expired.
+    if (isDue(item?.expiresAtMs, this.settings.runtime.now())) return 0;
     if (valueOf(item) !== undefined) throw versionConflict(key);
     return item?.version ?? 0;
   }

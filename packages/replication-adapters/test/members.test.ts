@@ -101,6 +101,20 @@ describe.each(Object.entries(MODES))('the members of the mode %s', (name, option
     expect(await group.read('c', 'later')).toBe(2);
   });
 
+  it('take a removal again after its end: on any node, after other changes, and while a member is down', async () => {
+    const group = await filled(options);
+    for (const id of ['d', 'e']) await group.start(id);
+    const replacement = { add: ['d'], remove: ['c'] };
+    for (const id of ['c', 'c', 'a', 'b'])
+      expect(await change(group, id, replacement)).toEqual(['a', 'b', 'd']);
+    await change(group, 'a', { add: ['e'] });
+    await group.stop('b', 'c');
+    expect(await change(group, 'e', replacement)).toEqual(['a', 'b', 'd', 'e']);
+    await expect(change(group, 'e', { remove: ['x'] })).rejects.toMatchObject({ code: 'INVALID_OPTION' });
+    await group.stop('a', 'd');
+    await expect(change(group, 'e', replacement)).rejects.toMatchObject({ code: 'CHANGE_REFUSED' });
+  });
+
   it('refuse a change that is not safe, and stay as they are', async () => {
     const group = await filled(options);
     const refuses = (what: MemberChange, text: string) =>

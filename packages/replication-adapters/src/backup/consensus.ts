@@ -11,7 +11,7 @@ import {
 } from '@quorate/replication-adapters';
 import type { Runtime } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { valueOf } from '../core/log-values.js';
+import { FORMER_MEMBER, valueOf } from '../core/log-values.js';
 import { chain, expiryOf } from '../core/position.js';
 import { ORIGIN_KEY } from '../log-origin.js';
 import type { LogNotes } from '../notes.js';
@@ -35,7 +35,7 @@ const PAGE_KEYS = 256;
 /** Reads all keys in one linearizable query. The values are shared with the state machine, not copied. */
 async function itemsOf(log: Log): Promise<KvAnswer> {
   const items = await createKvClient(log).list('', { limit: Number.MAX_SAFE_INTEGER });
-  return items.filter(([key]) => key !== ORIGIN_KEY);
+  return items.filter(([key]) => key !== ORIGIN_KEY && !key.startsWith(FORMER_MEMBER));
 }
 
 function restoringIn(items: KvAnswer): string | undefined {

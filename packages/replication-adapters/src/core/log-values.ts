@@ -8,6 +8,9 @@ export const DELETED: Uint8Array = Uint8Array.of(0);
 export const TOMBSTONE_MS = 3_600_000;
 const VALUE = Uint8Array.of(1);
 
+/** Begins the key of each node that was to be removed from the log. Users cannot write it, and backups leave it out. */
+export const FORMER_MEMBER = '\0member ';
+
 export const encodeLogValue = (bytes: Uint8Array): Uint8Array => Buffer.concat([VALUE, bytes]);
 
 /** The bytes of the user's value in an item of the log; undefined for a deletion. */

@@ -39,9 +39,12 @@ export interface Roster {
   /** The members, and after them the targets of changes that were superseded when they already decided. */
   readonly sets: readonly (readonly string[])[];
   readonly change?: Transition | undefined;
-  /** The nodes that the last change removed. */
+  /** The nodes that were removed, the latest first, up to {@link KEPT_LEAVERS}. */
   readonly left?: readonly string[] | undefined;
 }
+
+/** A roster is stored with every write, so it cannot keep all names. */
+const KEPT_LEAVERS = 16;
 
 /** The ballot of the members that the options name. */
 const FIRST: Ballot = { round: 0, by: '' };
@@ -98,14 +101,13 @@ export function beginChange(
     sets.some((set) => set.includes(id)),
   );
   const givenUp = [...forcedOut, ...(base.change?.forced === true ? base.change.absent : [])];
-  const left = [
-    ...new Set([...base.sets.flat(), ...targetOf(base), ...(base.change ? (base.left ?? []) : [])]),
-  ];
+  const leaving = new Set([...base.sets.flat(), ...targetOf(base)].filter((id) => !to.includes(id)));
+  const left = [...new Set([...leaving, ...(base.left ?? [])])].filter((id) => !to.includes(id));
   return {
     ballot,
     sets,
     change: { stage: 'copying', to, absent, forced: absent.every((id) => givenUp.includes(id)) },
-    left: left.filter((id) => !to.includes(id)),
+    left: left.slice(0, Math.max(KEPT_LEAVERS, leaving.size)),
   };
 }
 

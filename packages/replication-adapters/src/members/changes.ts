@@ -67,7 +67,10 @@ export class MemberChanges {
     try {
       // Another change at the same time may win. Then this one follows it.
       do {
-        const { active } = membership.roster;
+        const { active, stored } = membership.roster;
+        const hasLeft =
+          request.remove.includes(channels.self) && request.remove.every((id) => stored.left?.includes(id));
+        if (hasLeft && stored.change === undefined && isDone()) break;
         if (!active.includes(channels.self)) throw notAMember(channels.self, active);
         if (!(await abortable(this.#propose(request), signal))) {
           await sleep(this.#runtime, 10 * POLL_MS * this.#runtime.random(), { signal });
@@ -75,7 +78,7 @@ export class MemberChanges {
         }
         while (membership.roster.change !== undefined) await sleep(this.#runtime, POLL_MS, { signal });
       } while (membership.roster.change !== undefined || !isDone());
-      return await this.#confirmed(signal);
+      return await this.#confirmed(request.remove, signal);
     } catch (error) {
       const isCutOff = error instanceof DeadlineError || error === this.#stopped.signal.reason;
       throw isCutOff ? unfinished(this.#waitingFor(), error) : error;
@@ -109,11 +112,11 @@ export class MemberChanges {
   }
 
   /** Returns the members once most of them know that the change is over, so that the caller's own node may leave. */
-  async #confirmed(signal: AbortSignal): Promise<readonly string[]> {
+  async #confirmed(leavers: readonly string[], signal: AbortSignal): Promise<readonly string[]> {
     const { membership } = this.parts;
     const { stored, active } = membership.roster;
     for (;;) {
-      await abortable(membership.tell([...active, ...(stored.left ?? [])]), signal);
+      await abortable(membership.tell([...active, ...leavers]), signal);
       const behind = active.filter((id) => isLater(stored, membership.cardOf(id)?.lineage.roster));
       if (behind.length < active.length / 2) return [...active];
       await sleep(this.#runtime, POLL_MS, { signal });

@@ -61,7 +61,7 @@ export class Proposals {
     parts.channels.respond(CHANNEL, async ({ body }) => encode(await this.#answer(decode(body) as Question)));
   }
 
-  /** Begins a change. Returns false if another one came between. Throws if it is refused. */
+  /** Begins a change, unless it is over. Returns false if another one came between. Throws if it is refused. */
   async propose(request: ChangeRequest): Promise<boolean> {
     const { membership, channels } = this.parts;
     await membership.tell(membership.roster.others);
@@ -71,6 +71,14 @@ export class Proposals {
     if (stranger !== undefined)
       throw new InvalidOptionError('remove', stranger, `one of the members: ${targetOf(base).join(', ')}`);
     const to = membersAfter(targetOf(base), request);
+    // A change that is repeated after its end needs no ballot, and so no more than a majority.
+    if (
+      base.ballot.round > 0 &&
+      base.change === undefined &&
+      isSameSet(to, targetOf(base)) &&
+      (await this.#isLatest(base))
+    )
+      return true;
     const forcedOut = request.force ? request.remove : [];
     // A promise holds up the change before it, so it is only asked for a change that can begin.
     const asked = await this.#poll(base, to, forcedOut);
@@ -81,6 +89,25 @@ export class Proposals {
     if (promised === undefined) return false;
     await membership.announce(promised.next);
     return true;
+  }
+
+  /** Whether most members answer, and none of them knows a later roster. */
+  async #isLatest(base: Roster): Promise<boolean> {
+    const { channels, log } = this.parts;
+    const to = targetOf(base);
+    const question = { origin: log.lineage.origin?.id ?? '', to };
+    const asked = await Promise.allSettled(
+      to.map((id) => (id === channels.self ? this.#answer(question) : this.#ask(id, question))),
+    );
+    const rosters = asked.flatMap((one) =>
+      one.status === 'fulfilled' && one.value.store !== 'foreign' ? [one.value.roster] : [],
+    );
+    return rosters.length > to.length / 2 && !rosters.some((roster) => isLater(roster, base));
+  }
+
+  async #ask(id: string, question: Question): Promise<Answer> {
+    const { channels } = this.parts;
+    return decode(await channels.request(id, CHANNEL, encode(question), { timeoutMs: ANSWER_MS })) as Answer;
   }
 
   /** Asks all nodes, and judges their answers. Returns undefined if one knows a later roster or ballot. */
@@ -100,8 +127,7 @@ export class Proposals {
     await Promise.all(
       others.map(async (id) => {
         try {
-          const bytes = await channels.request(id, CHANNEL, encode(question), { timeoutMs: ANSWER_MS });
-          const answer = decode(bytes) as Answer;
+          const answer = await this.#ask(id, question);
           if (answer.store !== 'foreign' || !members.includes(id)) answers.set(id, answer);
         } catch (error) {
           // A group gets its origin once all members have met that know origins.

@@ -72,8 +72,9 @@ export function unfinished(waitingFor: readonly string[], cause: unknown): Repli
 
 /** The error for a call on a node that takes none. */
 export function notAMember(self: string, members: readonly string[]): ReplicationError {
+  const others = members.filter((id) => id !== self).join(', ');
   return new ReplicationError(
     'NOT_A_MEMBER',
-    `${self} was removed from the group, or is not added yet; ask one of ${members.filter((id) => id !== self).join(', ')}`,
+    `${self} was removed from the group, or is not added yet; ask one of ${others || 'its members'}`,
   );
 }

@@ -1,4 +1,5 @@
-// Faults that `npm run planted-faults -- replication` puts into a copy of the sources. Each removes one guard of history.
+// Faults that `npm run planted-faults -- replication` puts into a copy of the sources. Each removes one guard of
+// history, or of a change of members.
 
 export const scenarioFile = 'history.scenario.ts';
 
@@ -66,5 +67,32 @@ export const faults = [
     replace: 'false',
     scenario: 'history-consensus',
     found: /convergence/,
+  },
+  {
+    what: 'members: a leaver goes before the others have read its writes',
+    file: 'causal/node.ts',
+    find: "(roster.change?.stage !== 'syncing' || this.#refill.hasReadAllIn(roster))",
+    replace: 'true',
+    scenarioFile: 'members.scenario.ts',
+    scenario: 'members-causal',
+    found: /durability|deletion|wrong answer/,
+  },
+  {
+    what: 'members: a change of a log is over while the old voters still count',
+    file: 'members/consensus.ts',
+    find: 'outgoing.length > 0 || pending.waitingFor.length > 0',
+    replace: 'pending.waitingFor.length > 0',
+    scenarioFile: 'members.scenario.ts',
+    scenario: 'members-consensus',
+    found: /progress|members/,
+  },
+  {
+    what: 'members: the leader of a log leaves with half of the voters',
+    file: 'members/consensus.ts',
+    find: 'const next = canLeave ? to : [...to, id];',
+    replace: 'const next = to;',
+    scenarioFile: 'members.scenario.ts',
+    scenario: 'members-consensus',
+    found: /progress|members/,
   },
 ];
