@@ -191,7 +191,7 @@ export class ConsensusData<T> implements DataSource<T> {
       const { present } = await this.#recent();
       const history = (await this.#ensureOrigin(step)) ?? '';
       if (present !== undefined) return placeOf(history, present);
-      await this.#advanceTime(step);
+      await this.advanceTime(step);
       return undefined;
     });
   }
@@ -206,7 +206,7 @@ export class ConsensusData<T> implements DataSource<T> {
       if (!isOfHistory(after, [history]) || !Number.isFinite(from.timeMs)) return undefined;
       const recent = await this.#recent(from);
       if (recent.present === undefined) {
-        await this.#advanceTime(step);
+        await this.advanceTime(step);
         return noChanges(after);
       }
       const all = recent.changes;
@@ -257,7 +257,7 @@ export class ConsensusData<T> implements DataSource<T> {
       valueOf(item) !== undefined && isDue(item.expiresAtMs, runtime.now());
     let found = await read();
     if (found.rows.some(isLate)) {
-      const advance = (next: NextStep): Promise<true> => this.#advanceTime(next);
+      const advance = (next: NextStep): Promise<true> => this.advanceTime(next);
       const isAdvanced = await (level === 'eventual' ? this.#briefly(step, advance) : advance(step));
       found =
         isAdvanced === true ? await read() : { ...found, rows: found.rows.filter((row) => !isLate(row)) };
@@ -282,7 +282,8 @@ export class ConsensusData<T> implements DataSource<T> {
     }
   }
 
-  async #advanceTime(step: NextStep): Promise<true> {
+  /** Lets the log expire the keys that are due by this node's clock, if it trusts that clock. */
+  async advanceTime(step: NextStep): Promise<true> {
     await this.calls.kv.delete(CLOCK_KEY, step()).catch((cause: unknown) => {
       step().signal?.throwIfAborted();
       throw new ReplicationError('NO_PRIMARY', 'the log could not be brought up to the present time', {

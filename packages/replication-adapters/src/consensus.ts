@@ -18,7 +18,7 @@ import { foreignVersion, splitToken, withOrigin } from './core/group-token.js';
 import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
 import { isDue } from './core/transactions.js';
 import { DataCalls } from './data/calls.js';
-import { expiryOfWrite, refuseContext } from './data/input.js';
+import { checkLevelName, expiryOfWrite, refuseContext } from './data/input.js';
 import { versionConflict } from './data/source.js';
 import { ReplicationError, type ReplicationErrorCode } from './errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
@@ -76,6 +76,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     key: string,
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
+    checkLevelName(options.level);
     return this.#data.read(identifierOption('key', key), options);
   }
 
@@ -137,9 +138,11 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   /** The version that the log must find. A deleted key has one too, although users do not see it. */
   async #expected(key: string, ifVersion: string | null, step: NextStep): Promise<number> {
     if (ifVersion !== null) return this.#indexOf(ifVersion, foreignVersion, step);
-    const item = await this.#kv.get(key, step());
-    // The write brings the log up to this node's time, and then the log decides whether the key has expired.
-    if (isDue(item?.expiresAtMs, this.settings.runtime.now())) return 0;
+    let item = await this.#kv.get(key, step());
+    if (isDue(item?.expiresAtMs, this.settings.runtime.now())) {
+      await this.#data.advanceTime(step);
+      item = await this.#kv.get(key, step());
+    }
     if (valueOf(item) !== undefined) throw versionConflict(key);
     return item?.version ?? 0;
   }
@@ -179,7 +182,9 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
       return await work(() => ({ timeoutMs: leftMs(), ...(signal !== undefined && { signal }) }));
     } catch (error) {
       if (!(error instanceof ReplicatedLogError)) throw error;
-      throw new ReplicationError(codeOf(error), error.message, { cause: error });
+      throw new ReplicationError(codeOf(error), error.message.replace(`${codeOf(error)}: `, ''), {
+        cause: error,
+      });
     }
   }
 }

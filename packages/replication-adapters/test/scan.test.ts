@@ -68,6 +68,13 @@ describe.each(MODES)('a scan in the mode %s', (mode) => {
       expect(await scanAt(level, 30_000)).toEqual(exists ? ['k/1', 'k/2'] : 'UNSUPPORTED');
   });
 
+  it('takes no mistyped level for eventual, and neither does a read', async () => {
+    const { at, settled } = await dataGroup(mode, { members: ['a'] });
+    const options = { level: 'latest' as 'newest' };
+    await expect(settled(at('a').scan(options))).rejects.toThrow(/INVALID_OPTION: level/);
+    await expect(settled(at('a').read('x', options))).rejects.toThrow(/INVALID_OPTION: level/);
+  });
+
   it('refuses a page of another scan or another group, and invalid options', async () => {
     const [group, other] = [await filled(mode, numbered(3)), await filled(mode, numbered(3))];
     const { next = '' } = await group.settled(group.at('a').scan({ prefix: 'k/', limit: 1 }));

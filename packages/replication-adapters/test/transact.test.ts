@@ -127,3 +127,15 @@ it('is refused over a log until the operator says that every member is updated',
   const { at } = await dataGroup('consensus', { members: ['a'], options: { transactions: false } });
   await expect(at('a').transact(writes(1, 'x', 'y'))).rejects.toThrow(/UNSUPPORTED.*`transactions: true`/);
 });
+
+it('refuses an acknowledgement that does not exist, on every node', async () => {
+  const { at, settled, members, values } = await dataGroup('primary');
+  const options = { ack: 'all' as 'sync' };
+  for (const id of members) {
+    await expect(settled(at(id).write('x', 1, options))).rejects.toThrow(/INVALID_OPTION: ack/);
+    await expect(settled(at(id).transact(writes(1, 'x', 'y'), options))).rejects.toThrow(
+      /INVALID_OPTION: ack/,
+    );
+  }
+  expect(await values('x')).toEqual([undefined, undefined, undefined]);
+});

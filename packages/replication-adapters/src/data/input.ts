@@ -65,7 +65,12 @@ export function boundOption(name: string, value: unknown): string | undefined {
 
 export function checkLevel(level: ReadLevel | undefined): void {
   if (typeof level === 'object') optionNames('level', level, { atLeast: true });
-  else if (level !== undefined) choiceOption('level', level, ['eventual', 'newest']);
+  else checkLevelName(level);
+}
+
+/** A mistyped level must not pass for `eventual`. Unlike {@link checkLevel}, it lets a token come with other fields. */
+export function checkLevelName(level: ReadLevel | undefined): void {
+  if (level !== undefined && typeof level !== 'object') choiceOption('level', level, ['eventual', 'newest']);
 }
 
 /** Checks a list of keys or steps. */

@@ -20,6 +20,7 @@ import type {
 } from '../contract.js';
 import type { ReplicatedData } from '../data-contract.js';
 import { DataCalls } from '../data/calls.js';
+import { checkLevelName } from '../data/input.js';
 import type { DataSource } from '../data/source.js';
 import type { ChangeMembersOptions, GroupMember, MemberChange, MemberStatus } from '../members/contract.js';
 import type { SupervisedNode, Supervisor } from './supervisor.js';
@@ -55,6 +56,7 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
     key: string,
     options?: CallOptions & { readonly level?: ReadLevel },
   ): Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>> {
+    checkLevelName(options?.level);
     return this.supervisor.node.read(key, options) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
   }
 

@@ -1,4 +1,11 @@
-import { abortable, deadline, type Deadline, DeadlineError, identifierOption } from '@quorate/runtime';
+import {
+  abortable,
+  choiceOption,
+  deadline,
+  type Deadline,
+  DeadlineError,
+  identifierOption,
+} from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
 import { encodeValue, fromStore, limited } from '../call.js';
 import type {
@@ -14,6 +21,7 @@ import type {
 } from '../contract.js';
 import { foreignToken, foreignVersion, splitToken } from '../core/group-token.js';
 import {
+  ACKS,
   changeAnswer,
   changeRequest,
   type ChangeResult,
@@ -154,6 +162,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   async #change(key: string, value: Uint8Array | undefined, options: WriteOptions): Promise<WriteResult> {
     identifierOption('key', key);
     const { ack = this.settings.ack, ifVersion } = options;
+    choiceOption('ack', ack, ACKS);
     const expiry = expiryOfWrite(options, value === undefined, this.group.runtime);
     refuseContext(options, 'primary');
     const { position, degraded } = await this.#within(options, async (limit) => {
@@ -174,6 +183,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
   /** An update without an expiry is a plain write, which every release takes. */
   async #transact(transaction: Transaction, limit: Deadline): Promise<ChangeResult> {
     const { steps, ack } = transaction;
+    choiceOption('ack', ack, ACKS);
     const plain = steps.length === 1 && steps[0]?.expiry === undefined ? steps[0] : undefined;
     if (plain === undefined)
       await requireLevel(this.group, steps.length > 1 ? 'a transaction' : 'a key that expires', limit.signal);

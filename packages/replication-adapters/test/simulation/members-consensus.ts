@@ -106,7 +106,9 @@ class World {
   /** Asks any node that believes that it leads. */
   async #insist(change: Required<MemberChange>): Promise<void> {
     const { simulation } = this;
-    for (this.#open.set(change, 'no leader'); ; await simulation.sleep(simulation.random() * 60)) {
+    this.#open.set(change, 'no leader');
+    for (let round = 0; ; round++) {
+      if (round > 0) await simulation.sleep(simulation.random() * 60);
       const leaders = [...this.#nodes].filter(
         ([id, { log }]) => simulation.nodes.get(id)?.up === true && log.status().leader === id,
       );

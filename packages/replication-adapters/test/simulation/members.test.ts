@@ -1,11 +1,19 @@
 import { checkSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
+import { consensusMembersScenario } from './members-consensus.js';
 import { memberCounts } from './members-world.js';
 import { scenarios } from './members.scenario.js';
 
 describe('a group whose members change', () => {
   it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
     await checkSeeds(scenario, { from: 1, count: 3 });
+  });
+
+  it.each([
+    { seed: 28, what: 'a removal is repeated at another leader' },
+    { seed: 37, what: 'the leader leaves with half of the voters' },
+  ])('goes on over a log when $what', async ({ seed }) => {
+    await checkSeeds(consensusMembersScenario, { from: seed, count: 1 });
   });
 
   it('met changes that ended, and changes that were refused', () => {
