@@ -32,7 +32,7 @@ export async function withoutConflicts<W extends Write>(
   for (const [key, entry] of found) {
     const atMs = expiryOf(entry);
     if (atMs === undefined || !isDue(atMs, clock.now())) continue;
-    deletions.push(ownWrite({ key, value: undefined, expiry: { atMs } }));
+    deletions.push(ownWrite({ key, value: undefined, ifVersion: undefined, expiry: { atMs } }));
     found.delete(key);
   }
   const written = new Set<string>();

@@ -11,7 +11,7 @@ describe('a group whose members change', () => {
 
   it.each([
     { seed: 28, what: 'a removal is repeated at another leader' },
-    { seed: 37, what: 'the leader leaves with half of the voters' },
+    { seed: 10, what: 'the leader leaves with half of the voters' },
   ])('goes on over a log when $what', async ({ seed }) => {
     await checkSeeds(consensusMembersScenario, { from: seed, count: 1 });
   });
