@@ -103,6 +103,8 @@ export default defineConfig(
       '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true }],
       '@typescript-eslint/no-confusing-void-expression': ['error', { ignoreArrowShorthand: true }],
       '@typescript-eslint/no-empty-function': 'off',
+      // We declare no enums, and the rule takes a quarter of the time.
+      '@typescript-eslint/no-unsafe-enum-assignment': 'off',
       // Modules of Nest are empty classes.
       '@typescript-eslint/no-extraneous-class': ['error', { allowWithDecorator: true }],
       ...noAmbient,
