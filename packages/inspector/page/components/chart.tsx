@@ -28,8 +28,13 @@ export function Chart({ title, points, untilMs, spanMs }: Props): JSX.Element {
     const made = new Plot(optionsOf(element, span, setPointedMs), [[], []], element);
     const resizes = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
     resizes.observe(element);
+    // A canvas keeps the colours that it was drawn in.
+    const scheme = matchMedia('(prefers-color-scheme: dark)');
+    const redraw = (): void => made.redraw(false);
+    scheme.addEventListener('change', redraw);
     plot.current = made;
     return () => {
+      scheme.removeEventListener('change', redraw);
       resizes.disconnect();
       made.destroy();
     };

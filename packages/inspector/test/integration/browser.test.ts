@@ -241,6 +241,22 @@ describe('the night of an incident', () => {
     await page.keyboard.press('Escape');
   });
 
+  it('draws its charts anew when the colours change', async () => {
+    await visit('#');
+    await page.locator('canvas').first().waitFor();
+    const hasGridInPageColour = `(() => {
+      const canvas = document.querySelector('canvas');
+      const { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+      const pixels = new DataView(data.buffer);
+      const line = parseInt(getComputedStyle(canvas).getPropertyValue('--line').slice(1) + 'ff', 16);
+      return data.some((_, at) => at % 4 === 0 && pixels.getUint32(at) === line);
+    })()`;
+    for (const colorScheme of ['light', 'dark'] as const) {
+      await page.emulateMedia({ colorScheme });
+      await expect.poll(() => page.evaluate(hasGridInPageColour), { message: colorScheme }).toBe(true);
+    }
+  });
+
   it('says on its first page what needs a person, and why', async () => {
     await visit('#');
     await expect
