@@ -36,7 +36,7 @@ function unpack(tree) {
     );
 }
 
-function run(cwd, action, folder) {
+function run(cwd, action, folder, more = {}) {
   mkdirSync(folder, { recursive: true });
   const args = [
     '--conditions=@quorate/source',
@@ -48,7 +48,10 @@ function run(cwd, action, folder) {
     folder,
     ...names,
   ];
-  return spawnSync(process.execPath, args, { cwd, stdio: 'inherit' }).status === 0;
+  return (
+    spawnSync(process.execPath, args, { cwd, env: { ...process.env, ...more }, stdio: 'inherit' }).status ===
+    0
+  );
 }
 
 const work = mkdtempSync(join(tmpdir(), 'quorate-golden-'));
@@ -58,7 +61,7 @@ try {
   const passed =
     command === 'add'
       ? run(tree, 'write', join(golden, release))
-      : run(root, 'write', data) && run(tree, 'read', data);
+      : run(root, 'write', data, { GOLDEN_REVERSE: '1' }) && run(tree, 'read', data);
   process.exitCode = passed ? 0 : 1;
 } finally {
   rmSync(work, { recursive: true, force: true });

@@ -1,5 +1,6 @@
 // A replicated log of one node, with its files in a site's folder.
 import { join } from 'node:path';
+import type { LogStorage } from '@quorate/durable-log';
 import { createFileLog } from '@quorate/durable-log/file';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { type Recovered, type ReplicatedLog, startNode, type StateMachine } from '@quorate/replicated-log';
@@ -18,6 +19,7 @@ export async function openNode<R, Q, A>(
   const { runtime } = site;
   const transport = createTransport(createMemoryNetwork({ runtime }).link('a'), { runtime });
   const storage = createFileLog({ directory: join(site.folder, folder), segmentBytes: 4_096 });
+  if (process.env['GOLDEN_REVERSE'] !== undefined) await withoutClusterName(storage);
   const common = { transport, storage, stateMachine, tickMs: 5, keepEntries: 0, timeoutMs: 120_000 };
   const options = (recovered: Recovered, seed: number) => ({
     id: 'a',
@@ -60,4 +62,12 @@ export async function openNode<R, Q, A>(
     return leader === 'a' && applied === last;
   });
   return { log, close, loadedTerm };
+}
+
+/** A cluster stores its name only when no member runs an earlier release, which a cluster of one never does. */
+async function withoutClusterName(storage: LogStorage): Promise<void> {
+  const { decodeRecord } = await import('../../packages/replicated-log/src/core/cluster-format.js');
+  const write = storage.write.bind(storage);
+  storage.write = (batch, options) =>
+    write(batch.state === undefined ? batch : { ...batch, state: decodeRecord(batch.state).core }, options);
 }
