@@ -102,6 +102,17 @@ describe('what is in flight', () => {
     expect(new InFlight({ callOf: 'key' }).admit(page).map((call) => call.length)).toEqual([2, 1]);
     expect(new InFlight({ callOf: 'apart' }).admit(page)).toEqual([[page[0], page[1]]]);
   });
+
+  it('divides a long page between its keys, and leaves what a key has beyond one call', () => {
+    const page = ['a', 'e', 'i', 'a', 'i', 'i', 'i', 'm'].map((key, n) => message(key, n + 1));
+    const flight = new InFlight({ callOf: 'page', maxPerCall: 3 });
+    expect(flight.admit(page).map((call) => call.map(({ key, seq }) => `${key}${seq}`))).toEqual([
+      ['a1', 'e2', 'a4'],
+      ['i3', 'i5', 'i6'],
+      ['m8'],
+    ]);
+    expect(flight.messages).toBe(7);
+  });
 });
 
 /** An outbox, a relay's core and a publisher that fails and is slow at random, without clock and database. */
@@ -124,7 +135,7 @@ describe('order and loss, whatever the publisher does', () => {
           const published: Deliverable[] = [];
           const buried: Deliverable[] = [];
           const blocked = new Set<string>();
-          const flight = new InFlight<Deliverable>({ callOf });
+          const flight = new InFlight<Deliverable>({ callOf, maxPerCall: 4 });
           const calls: Deliverable[][] = [];
           let step = 0;
           const choose = (): number => choices[step++ % choices.length] ?? 0;

@@ -100,6 +100,11 @@ export interface CallShape {
    */
   readonly callOf: 'page' | 'key' | 'apart';
   /**
+   * The most messages in a call of `page` or `apart`. A longer page is divided between its keys.
+   * @defaultValue Infinity
+   */
+  readonly maxPerCall?: number;
+  /**
    * The most messages in a call for a single key, so that a few keys that hang cannot take all the room.
    * @defaultValue Infinity
    */
@@ -119,6 +124,7 @@ export interface CallShape {
  */
 export class InFlight<M extends Deliverable> {
   readonly #shape: CallShape['callOf'];
+  readonly #maxPerCall: number;
   readonly #maxPerKey: number;
   readonly #longCallsUpTo: number;
   readonly #perKey = new Map<number, number>();
@@ -128,7 +134,8 @@ export class InFlight<M extends Deliverable> {
 
   constructor(shape: CallShape) {
     this.#shape = shape.callOf;
-    this.#maxPerKey = shape.maxPerKey ?? Number.POSITIVE_INFINITY;
+    this.#maxPerCall = shape.maxPerCall ?? Number.POSITIVE_INFINITY;
+    this.#maxPerKey = Math.min(shape.maxPerKey ?? Number.POSITIVE_INFINITY, this.#maxPerCall);
     this.#longCallsUpTo = shape.callOf === 'key' ? (shape.longCallsUpTo ?? 0) : 0;
   }
 
@@ -185,7 +192,7 @@ export class InFlight<M extends Deliverable> {
         together.push(message);
       }
     }
-    const calls = together.length > 0 ? [together, ...byKey.values()] : [...byKey.values()];
+    const calls = [...divide(together, this.#maxPerCall), ...byKey.values()];
     for (const call of calls) {
       for (const message of call) {
         this.#count(message, 1);
@@ -205,6 +212,29 @@ export class InFlight<M extends Deliverable> {
     add(this.#perPartition, message.partition, by);
     add(this.#perTopic, message.topic, by);
   }
+}
+
+/** Makes calls of at most `most` messages, in their order, that share no key. A key keeps what does not fit into one. */
+function divide<M extends Deliverable>(messages: M[], most: number): M[][] {
+  if (messages.length <= most) return messages.length === 0 ? [] : [messages];
+  const counts = new Map<number, number>();
+  for (const { keyHash } of messages) add(counts, keyHash, 1);
+  const calls: M[][] = [];
+  const callOf = new Map<number, M[] | undefined>();
+  let room = 0;
+  for (const [keyHash, count] of counts) {
+    if (count > room) {
+      calls.push([]);
+      room = most;
+    }
+    room -= count;
+    callOf.set(keyHash, calls.at(-1));
+  }
+  for (const message of messages) {
+    const call = callOf.get(message.keyHash);
+    if (call !== undefined && call.length < most) call.push(message);
+  }
+  return calls;
 }
 
 function add<Key>(counts: Map<Key, number>, key: Key, by: number): void {

@@ -53,6 +53,8 @@ export class Courier<T extends object> {
   readonly #active = new Set<Call<T>>();
   #verdicts: Judged<T>[] = [];
   #writing = false;
+  /** Whether the last page filled a call. */
+  #hasBacklog = false;
   readonly #idle = deferred();
   #closing: AbortSignal | undefined;
 
@@ -93,7 +95,8 @@ export class Courier<T extends object> {
       this.#waiting.filledSinceMs(topic, concurrency) <= runtime.monotonic() - BACKED_UP_MS;
     const topics = shape.callOf === 'key' ? [...this.#inFlight.perTopic] : [];
     const withoutTopics = topics.filter(hadShare).map(([topic]) => topic);
-    if (withoutTopics.length === 0) return this.hungry ? { limit: batchSize, withoutTopics } : undefined;
+    if (withoutTopics.length === 0)
+      return this.hungry ? { limit: this.#pageSize(room), withoutTopics } : undefined;
     if (room <= 0 || this.#freshWithout(withoutTopics) >= concurrency) return undefined;
     return { limit: Math.min(batchSize, Math.ceil(room / 2)), withoutTopics };
   }
@@ -110,8 +113,10 @@ export class Courier<T extends object> {
 
   /** Takes calls whose messages were admitted as in flight. */
   accept(calls: readonly (readonly Fetched<T>[])[]): void {
-    const { runtime, shape } = this.#settings;
+    const { batchSize, runtime, shape } = this.#settings;
     const nowMs = runtime.monotonic();
+    this.#hasBacklog =
+      shape.callOf !== 'key' && calls.reduce((sum, call) => sum + call.length, 0) >= batchSize;
     // A publisher of batches is one destination, whatever the topics.
     for (const call of calls)
       this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
@@ -141,6 +146,12 @@ export class Courier<T extends object> {
     this.#checkIdle();
     await this.#idle.promise;
     drain[Symbol.dispose]();
+  }
+
+  /** Pages are read one after the other, so a backlog drains faster when each feeds two calls. */
+  #pageSize(room: number): number {
+    const { batchSize } = this.#settings;
+    return this.#hasBacklog && this.#slots.free >= 2 && room >= 2 * batchSize ? 2 * batchSize : batchSize;
   }
 
   #freshWithout(topics: readonly string[]): number {

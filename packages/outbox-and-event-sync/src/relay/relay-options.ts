@@ -58,7 +58,7 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly timeoutMs?: number;
   /**
-   * The most messages that are fetched at a time and handed over in one call.
+   * The most messages that are handed over in one call. As many are fetched at a time; from a backlog of many keys, those of two calls.
    * @defaultValue 500
    */
   readonly batchSize?: number;
@@ -201,6 +201,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     topics: () => (typeof publish === 'function' ? null : Object.getOwnPropertyNames(publish).sort()),
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
+      maxPerCall: batchSize,
       maxPerKey: MAX_PER_KEY,
       longCallsUpTo: (maxInFlight - batchSize) / 2,
     },

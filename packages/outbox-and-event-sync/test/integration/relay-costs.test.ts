@@ -10,6 +10,7 @@ import { pgDatabase } from '@quorate/sql/pg';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { describe, expect, it, vi } from 'vitest';
+import { InFlight } from '../../src/core/delivery.js';
 import { useRelays, useRelaysOn } from './relay-fixture.js';
 
 const times = <T>(count: number, make: (n: number) => T): T[] =>
@@ -120,6 +121,32 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('behind a clogged head, 
       bad: ['urgent'],
       ...Object.fromEntries(keys.map((key) => [key, [0, 1, 2, 3, 4]])),
     });
+  });
+});
+
+describe('a backlog of many keys', () => {
+  const fixture = useRelays();
+
+  it('is read for two calls at a time, neither of which is longer than batchSize', async () => {
+    await fixture.publish(...times(2_000, (n) => ({ topic: 't', key: `k${n % 1_000}`, payload: n })));
+    const calls: number[] = [];
+    const relay = fixture.relay({
+      runtime: createVirtualRuntime(),
+      batchSize: 50,
+      maxInFlight: 4_000,
+      publish(messages) {
+        calls.push(messages.length);
+        return Promise.resolve(messages.map(() => 'published' as const));
+      },
+    });
+    const pages = vi.spyOn(InFlight.prototype, 'admit');
+    fixture.cleanup(() => {
+      pages.mockRestore();
+    });
+    await relay.drain();
+    expect(calls.reduce((sum, length) => sum + length)).toBe(2_000);
+    expect(Math.max(...calls)).toBe(50);
+    expect(Math.max(...pages.mock.calls.map(([page]) => page.length))).toBe(100);
   });
 });
 
