@@ -189,8 +189,10 @@ create table queue_message (
   created_at double precision not null,
   holder text,
   until timestamp with time zone,
+  lane text collate "C" not null default ''::text,
   constraint queue_message_pkey PRIMARY KEY (group_name, seq)
 );
+CREATE INDEX queue_message_lane ON queue_message USING btree (((group_name || chr(1)) || topic) COLLATE "C", lane, (seq + 0));
 
 create table quorate_entry (
   name text not null,
@@ -723,6 +725,48 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION queue_first(wanted text, topics text[], member text, most integer, passed text[], shares integer[], after bigint)
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+declare
+  numbers bigint[] := '{}';
+  one_topic text;
+  one_lane text;
+begin
+  foreach one_topic in array topics loop
+    one_lane := '';
+    while one_lane is not null loop
+      if one_lane = '' or (one_lane <> all (passed) and (shares is null or (hashtext(one_lane) & 63) = any (shares))) then
+        numbers := array(
+          select unnest(numbers) union (
+            select seq from queue_message
+            where (group_name || chr(1) || topic) collate "C" = wanted || chr(1) || one_topic and lane = one_lane
+              and seq + 0 > after and seq + 0 < coalesce(numbers[most], 9223372036854775807) and key <> all (passed)
+              and case when shares is null then holder is null or until < statement_timestamp()
+                else holder is distinct from member and (hashtext(key) & 63) = any (shares) end
+            order by seq + 0 limit most
+          )
+          order by 1 limit most
+        );
+      end if;
+      one_lane := (
+        select lane from queue_message
+        where (group_name || chr(1) || topic) collate "C" = wanted || chr(1) || one_topic and lane > one_lane
+        order by lane limit 1
+      );
+    end loop;
+  end loop;
+  return numbers;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION queue_take(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean)
  RETURNS SETOF queue_message
  LANGUAGE plpgsql
@@ -749,23 +793,54 @@ begin
 end
 $function$;
 
-CREATE OR REPLACE FUNCTION queue_take_share(wanted text, topics text[], member text, lease_ms double precision, most integer, passed text[], shares integer[])
+CREATE OR REPLACE FUNCTION queue_take_next(wanted text, topics text[], member text, lease_ms double precision, most integer, ordered boolean, passed text[], shares integer[])
  RETURNS SETOF queue_message
  LANGUAGE plpgsql
  SET enable_bitmapscan TO 'off'
  SET enable_seqscan TO 'off'
  SET enable_sort TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
  SET jit TO 'off'
 AS $function$
 declare
-  places tid[];
+  numbers bigint[] := queue_first(wanted, topics, member, most, passed, shares, 0);
+  places tid[] := '{}';
+  one_topic text;
 begin
-  execute 'select array(
-    select ctid from queue_message
-    where group_name = $1 and topic = any ($2) and holder is distinct from $3 and key <> all ($4)
-      and (hashtext(key) & 63) = any ($5)
-    order by seq limit $6 for update)'
-  into places using wanted, topics, member, passed, shares, most;
+  if ordered then
+    places := array(
+      select m.ctid from unnest(numbers) as n, lateral (
+        select ctid from queue_message
+        where group_name = wanted and seq = n and (shares is not null or holder is null or until < statement_timestamp())
+        for update
+      ) as m
+    );
+  else
+    -- Other members may be taking the same ones.
+    while cardinality(numbers) > 0 loop
+      places := array(
+        select m.ctid from unnest(numbers) as n, lateral (
+          select ctid from queue_message
+          where group_name = wanted and seq = n and (holder is null or until < statement_timestamp())
+          for update skip locked
+        ) as m
+      );
+      exit when cardinality(places) > 0;
+      numbers := queue_first(wanted, topics, member, most, passed, shares, numbers[cardinality(numbers)]);
+    end loop;
+  end if;
+  if cardinality(passed) > 0 then
+    foreach one_topic in array topics loop
+      update queue_message set lane = key where ctid = any (array(
+        select ctid from queue_message
+        where (group_name || chr(1) || topic) collate "C" = wanted || chr(1) || one_topic and lane = ''
+          and seq + 0 < coalesce(numbers[most], 9223372036854775807)
+          and key = any (passed) and holder is null and octet_length(key) between 1 and 1000
+        order by seq + 0 limit 1000
+        for update skip locked
+      ));
+    end loop;
+  end if;
   return query
   update queue_message
   set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'

@@ -188,13 +188,44 @@ async function queue({ db, inserting }: SqlStage): Promise<Subject> {
     ),
     flat: {
       'publish, subscribe and close, beside another group': pass('own'),
+      'publish, subscribe and close, behind another topic of the group': pass('behind'),
       'lag, beside another group': () => admin('own').lag(['own']),
       'listDead, beside another group': () => admin('own').listDead(),
       'remove, beside another group': () => admin('own').remove(['own']),
     },
-    linear: {
-      lag: () => admin('behind').lag(['other']),
-      'subscribe, behind another topic of the group': pass('behind'),
+    linear: { lag: () => admin('behind').lag(['other']) },
+  };
+}
+
+async function failingKeys({ db, inserting }: SqlStage): Promise<Subject> {
+  await migrate(db, queueSchema);
+  const insert = `insert into queue_message (group_name, id, topic, key, payload, headers, created_at)`;
+  const backlog = inserting(`${insert} select 'failing', n, 't', concat('bad', n % 2), '1', '{}', 0`);
+  const take = async (passed: string[], shares: number[] | null = null) => {
+    const { rows } = await db.query<{ seq: string }>(
+      `select seq from queue_take_next('failing', '{t}', 'm', 1000, 10, true, $1, $2)`,
+      [passed, shares],
+    );
+    await db.query(`delete from queue_message where group_name = 'failing' and seq = any ($1)`, [
+      rows.map(({ seq }) => seq),
+    ]);
+    return rows.length;
+  };
+  const failing = ['bad0', 'bad1'];
+  const pass = (shares?: number[]) => async () => {
+    await db.query(`${insert} values ('failing', 'm', 't', 'good', '1', '{}', 0)`);
+    assert.equal(await take(failing, shares), 1);
+  };
+  return {
+    async grow(from, to) {
+      await backlog(from, to);
+      // Each poll moves a thousand out of the way, and the next one clears their entries in the index.
+      for (let moved = from; moved <= to; moved += 1_000) assert.equal(await take(failing), 0);
+    },
+    flat: {
+      'a poll behind them': pass(),
+      'a poll of partitions behind them': pass(Array.from({ length: 64 }, (_, n) => n)),
+      'a poll once they work again': async () => assert.equal(await take([]), 10),
     },
   };
 }
@@ -331,7 +362,7 @@ const onServers = { ...everywhere, decisions, 'decisions, open ones of another c
 
 /** The subjects of each dialect. They can share a database. */
 export const SQL_SUBJECTS: Record<Dialect, Record<string, (stage: SqlStage) => Promise<Subject>>> = {
-  postgres: { ...onServers, queue, config },
+  postgres: { ...onServers, queue, 'queue, the backlog of failing keys': failingKeys, config },
   mysql: onServers,
   sqlite: everywhere,
 };

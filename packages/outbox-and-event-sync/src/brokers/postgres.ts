@@ -33,6 +33,7 @@ export const queueSchema: MigrationSet = {
     { id: 1, name: 'queue', sql: { postgres: sql['queue-1.postgres'] } },
     { id: 2, name: 'take by the primary key', sql: { postgres: sql['queue-2.postgres'] } },
     { id: 3, name: 'take from partitions', sql: { postgres: sql['queue-3.postgres'] } },
+    { id: 4, name: 'lanes', sql: { postgres: sql['queue-4.postgres'] } },
   ],
 };
 
@@ -52,11 +53,8 @@ export interface PostgresBrokerOptions extends BrokerOptions {
   readonly leaseMs?: number;
 }
 
-const TAKE = `select seq::text, id, topic, key, payload, headers, created_at
-  from queue_take($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean)`;
-
-const TAKE_SHARE = `select seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
-  from queue_take_share($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::text[], $7::integer[])`;
+const TAKE = `select seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
+  from queue_take_next($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean, $7::text[], $8::integer[])`;
 
 /**
  * Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock,
@@ -228,13 +226,16 @@ export function postgresBroker<T extends object = Topics>(
       most: number,
       partitions?: readonly number[],
     ): Promise<readonly Row[]> => {
-      const blocked = blockedKeys?.() ?? [];
-      const values = [group, own, holder, leaseMs, most];
       if (partitions?.length === 0) return [];
-      if (partitions !== undefined)
-        return (await db.query<Row>(TAKE_SHARE, [...values, blocked, partitions])).rows;
-      if (blocked.length === 0) return (await db.query<Row>(TAKE, [...values, ordered])).rows;
-      return (await db.query<Row>(sql['queue-take-others'], [...values, blocked])).rows;
+      const values = [group, own, holder, leaseMs, most, ordered, blockedKeys?.() ?? [], partitions ?? null];
+      return (await db.query<Row>(TAKE, values)).rows;
+    };
+    const free = async (
+      own: readonly string[],
+      kept: readonly string[],
+      of: string | null,
+    ): Promise<void> => {
+      await db.query(sql['queue-free'], [group, own.map((topic) => `${group}\u0001${topic}`), kept, of]);
     };
     /** Delivers the rows in their order, and returns how many there were. */
     const handOver = (rows: readonly Row[], signal: AbortSignal): number => {
@@ -276,8 +277,7 @@ export function postgresBroker<T extends object = Topics>(
           open.throwIfAborted();
           const own = ordered ? leases.held : topics;
           // Those of former members, and those whose answer was lost on its way to this one.
-          if (own.length !== freed)
-            await db.query(sql['queue-free'], [group, own, [...held], ordered && !share ? null : holder]);
+          if (own.length !== freed) await free(own, [...held], ordered && !share ? null : holder);
           freed = own.length;
           const fetch = async (partitions?: readonly number[]): Promise<number> =>
             handOver(await take(own, most, partitions), signal);
@@ -294,9 +294,7 @@ export function postgresBroker<T extends object = Topics>(
           { signal },
         );
       },
-      async release() {
-        await db.query(sql['queue-free'], [group, topics, [], holder]);
-      },
+      release: () => free(topics, [], holder),
       declare: () => declare(topics, group, ordered),
     };
   }

@@ -21,7 +21,7 @@ const OWN_NAME = new RegExp(
  * Routines that get another name. Those of tables that were migrated without the option find their tables by the search path,
  * which may be another application's: a call must fail instead.
  */
-const RENAMED = /^(?:outbox_(?:publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share)?)$/;
+const RENAMED = /^(?:outbox_(?:publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share|_next)?)$/;
 
 /** A comment, a quoted name, a string, or a word. The bodies of routines are read like the rest. */
 const TOKEN = /--.*|\/\*[^]*?\*\/|"[^"]*"|`[^`]*`|'[^']*'|[\w@$]+/g;
