@@ -130,6 +130,7 @@ export async function releaseClaim(
 /** Creates the signal only when a backend first reads it: few do, and creating one takes 2 µs. */
 class Attempt implements BackendCall {
   readonly controller = new AbortController();
+  aborted = false;
 
   get signal(): AbortSignal {
     return this.controller.signal;
@@ -150,6 +151,7 @@ function answerOf<T>(
     const giveUp = (reason: Error): void => {
       timer.cancel();
       unanswered?.add(answer);
+      attempt.aborted = true;
       attempt.controller.abort(reason);
       reject(reason);
     };

@@ -95,6 +95,8 @@ export interface ClaimWatch {
 export interface BackendCall {
   /** Aborts when nobody waits for the answer any more. */
   readonly signal: AbortSignal;
+  /** Where it is set, the same as `signal.aborted`, without the cost of making the signal. */
+  readonly aborted?: boolean;
 }
 
 /** The promises of a backend. The core refuses anything else before it sends a request. */

@@ -34,25 +34,6 @@ select
     end,
     true
   ) as state`,
-  'lease-free.postgres': `-- Frees rows that are still as given, and returns their places in the lists, from 1 on. Parameters, each a list: the keys
--- in hex, their fences and their states. Locked rows are skipped.
-update quorate_lock l
-set
-  fence = l.fence + 1,
-  state = '',
-  changed_at = clock_timestamp()
-from
-  unnest($1::text[], $2::bigint[], $3::text[]) with ordinality as a (hex, fence, state, n),
-  lateral (
-    select key
-    from quorate_lock
-    where key = decode(a.hex, 'hex') and fence = a.fence and state = a.state
-    for update skip locked
-  ) held
-where
-  l.key = held.key
-returning
-  a.n::int as n`,
   'lease-insert.mysql': `insert ignore into quorate_lock (\`key\`, fence, state, changed_at)
 select
   ?,
@@ -128,76 +109,6 @@ from
   left join quorate_lock l on l.key = $1
 where
   f.id = 1`,
-  'lease-take.postgres': `-- Grants locks that nobody holds, and reads their rows as they were before. Parameters, each a list: the keys in hex, the
--- highest fence that this client has seen, the text before the new state's end of lease and fence, the lease in ms, and
--- the text after them.
---
--- It waits only for other inserts, in the order of keys and before it locks a row. Locked rows are skipped.
-with
-  seen as materialized (
-    select
-      a.*,
-      decode(a.hex, 'hex') as key,
-      l.fence,
-      l.state,
-      f.fence as floor,
-      (extract(epoch from clock_timestamp()) * 1000)::double precision as now_ms
-    from
-      unnest($1::text[], $2::bigint[], $3::text[], $4::bigint[], $5::text[]) with ordinality as a (hex, least_fence, head, lease_ms, tail, n)
-      join quorate_lock_floor f on f.id = 1
-      -- The limit keeps this a lookup for each key.
-      left join lateral (select fence, state from quorate_lock where key = decode(a.hex, 'hex') limit 1) l on true
-  ),
-  claim as (
-    select
-      key,
-      fence as fence_before,
-      floor,
-      greatest(fence, floor) + 1 as fence,
-      head || (ceil(now_ms)::bigint + lease_ms)::text || ',' || (greatest(fence, floor) + 1)::text || tail as state
-    from
-      seen
-    where
-      coalesce(state, '') = ''
-      and greatest(fence, floor) >= least_fence
-  ),
-  inserted as (
-    insert into quorate_lock (key, fence, state)
-    select key, fence, state
-    from claim
-    where
-      fence_before is null
-      and floor = (select fence from quorate_lock_floor where id = 1 for share skip locked)
-    order by key
-    on conflict do nothing
-    returning key, state
-  ),
-  updated as (
-    update quorate_lock l
-    set
-      fence = claim.fence,
-      state = claim.state,
-      changed_at = clock_timestamp()
-    from
-      claim,
-      lateral (select key from quorate_lock where key = claim.key and fence = claim.fence_before for update skip locked) free
-    where
-      l.key = free.key
-      and (select count(*) from inserted) >= 0
-    returning l.key, l.state
-  )
-select
-  seen.fence,
-  seen.state,
-  seen.floor,
-  seen.now_ms,
-  taken.state as taken
-from
-  seen
-  left join (select * from inserted union all select * from updated) taken on taken.key = seen.key
-  and starts_with(taken.state, seen.head)
-order by
-  seen.n`,
   'lease-tell.postgres': `with written as (
   update quorate_lock
   set
@@ -290,6 +201,103 @@ begin
     using errcode = 'QF001', hint = 'Call fenceGuard(tx, key, lease.fence) first in the transaction.';
 end
 $$;`,
+  'lock-3.postgres': `-- Claims and releases of lease rows that nobody else wants. They are functions because planning their statements takes longer
+-- than running them. Each parameter has a line for each key, and keys are in hex.
+
+-- Grants locks that nobody holds, and reads their rows as they were before. \`least_fences\` are the highest that the client has
+-- seen. \`heads\` and \`tails\` stand around the end of the lease and the fence in the new state.
+--
+-- It waits only for other inserts, in the order of keys and before it locks a row. Locked rows are skipped.
+create function quorate_lock_take(keys text, least_fences text, heads text, leases_ms text, tails text)
+returns table (n bigint, fence bigint, state text, floor bigint, now_ms double precision, taken text)
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+set jit = off
+as $$
+#variable_conflict use_column
+declare
+  present double precision := date_part('epoch', clock_timestamp()) * 1000;
+begin
+  return query
+  with
+    seen as materialized (
+      select
+        a.n,
+        decode(a.hex, 'hex') as key,
+        l.fence,
+        l.state,
+        f.fence as floor,
+        case when coalesce(l.state, '') = '' and greatest(l.fence, f.fence) >= a.least_fence::bigint then
+          a.head || (ceil(present)::bigint + a.lease_ms::bigint)::text || ',' || (greatest(l.fence, f.fence) + 1)::text || a.tail
+        end as claim
+      from
+        unnest(
+          string_to_array(keys, chr(10)), string_to_array(least_fences, chr(10)), string_to_array(heads, chr(10)),
+          string_to_array(leases_ms, chr(10)), string_to_array(tails, chr(10))
+        ) with ordinality as a (hex, least_fence, head, lease_ms, tail, n)
+        join quorate_lock_floor f on f.id = 1
+        -- The limit keeps this a lookup for each key.
+        left join lateral (select fence, state from quorate_lock where key = decode(a.hex, 'hex') limit 1) l on true
+    ),
+    inserted as (
+      insert into quorate_lock (key, fence, state)
+      select key, floor + 1, claim
+      from seen
+      where
+        claim is not null
+        and fence is null
+        and floor = (select fence from quorate_lock_floor where id = 1 for share skip locked)
+      order by key
+      on conflict do nothing
+      returning key, state
+    ),
+    updated as (
+      update quorate_lock l
+      set fence = greatest(seen.fence, seen.floor) + 1, state = seen.claim, changed_at = clock_timestamp()
+      from
+        seen,
+        lateral (
+          select ctid from quorate_lock
+          where key = seen.key and fence = seen.fence and seen.claim is not null
+          for update skip locked
+        ) free
+      where l.ctid = free.ctid and (select count(*) from inserted) >= 0
+      returning l.key, l.state
+    )
+  select n, fence, state, floor, present,
+    case when ((key, claim) in (select * from inserted union all select * from updated)) is true then claim end
+  from seen;
+end
+$$
+;
+
+-- Frees rows that are still as given, and returns their places in the lists, from 1 on. Locked rows are skipped.
+create function quorate_lock_free(keys text, fences text, states text)
+returns setof integer
+language plpgsql
+set enable_bitmapscan = off
+set enable_seqscan = off
+set plan_cache_mode = force_generic_plan
+set jit = off
+as $$
+begin
+  return query
+  update quorate_lock l
+  set fence = l.fence + 1, state = '', changed_at = clock_timestamp()
+  from
+    unnest(string_to_array(keys, chr(10)), string_to_array(fences, chr(10)), string_to_array(states, chr(10)))
+      with ordinality as a (hex, fence, state, n),
+    lateral (
+      select ctid from quorate_lock
+      where key = decode(a.hex, 'hex') and fence = a.fence::bigint and state = a.state
+      for update skip locked
+    ) held
+  where l.ctid = held.ctid
+  returning a.n::integer;
+end
+$$`,
   'session-batch.postgres': `with
   asynchronous_commit as materialized (
     select set_config('synchronous_commit', 'off', true)

@@ -80,7 +80,12 @@ export function runOnLease<T>(
 
 /** The state of a row that one claim has to itself: the text before and after `<end of the lease>,<fence>`. */
 export function soleHolderParts(request: ClaimRequest): readonly [start: string, end: string] {
-  const state = encode([{ ...request, expiresAtMs: 1, fence: 1, upgrading: false }], [], () => '');
+  const { owner, mode, permits, total, leaseMs } = request;
+  const state = encode(
+    [{ owner, mode, permits, total, leaseMs, expiresAtMs: 1, fence: 1, upgrading: false }],
+    [],
+    () => '',
+  );
   const at = state.lastIndexOf('1,1');
   return [state.slice(0, at), state.slice(at + '1,1'.length)];
 }

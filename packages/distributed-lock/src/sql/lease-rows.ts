@@ -14,9 +14,11 @@ import type {
 import { LockClosedError } from '@quorate/distributed-lock';
 import {
   abortable,
+  type Backoff,
   backoff,
   InvalidOptionError,
   numberOption,
+  onAbort,
   randomId,
   type Runtime,
   sleep,
@@ -28,7 +30,7 @@ import { databaseOption, ours } from '@quorate/sql/internal';
 import { KnownRows } from '../core/known-rows.js';
 import { type LeaseOperation, type LeaseRead, runOnLease } from '../core/lease-row.js';
 import { raiseFloor, warnOfSetback } from './fence-history.js';
-import { type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
+import { isGivenUp, type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
 import { readRow, writeRow } from './lease-statements.js';
 import { asSqlLockError } from './lock-sql.js';
 
@@ -113,7 +115,7 @@ type Shortcut = { readonly claim: ClaimRequest } | { readonly release: ClaimId }
 interface Pending {
   readonly run: LeaseOperation<unknown>;
   readonly shortcut: Shortcut | undefined;
-  readonly signal: AbortSignal;
+  readonly call: BackendCall;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -122,6 +124,8 @@ interface Pending {
 interface Line {
   pending: Pending[];
   running: boolean;
+  /** Called when an operation has to wait for the round under way. */
+  onQueued?: (() => void) | undefined;
 }
 
 /** The claims of this process that wait for a key. */
@@ -182,18 +186,18 @@ class LeaseRows implements LockBackend {
     return this.#ask(request, call, watch, (table, nowMs) => table.convert(request, nowMs));
   }
 
-  renew(claim: ClaimId, leaseMs: number, { signal }: BackendCall): Promise<RenewResult> {
+  renew(claim: ClaimId, leaseMs: number, call: BackendCall): Promise<RenewResult> {
     this.#longestLeaseMs = Math.max(this.#longestLeaseMs ?? 0, leaseMs);
-    return this.#run(claim.key, signal, (table, nowMs) => table.renew(claim, leaseMs, nowMs));
+    return this.#run(claim.key, call, (table, nowMs) => table.renew(claim, leaseMs, nowMs));
   }
 
-  release(claim: ClaimId, { signal }: BackendCall): Promise<ReleaseResult> {
+  release(claim: ClaimId, call: BackendCall): Promise<ReleaseResult> {
     this.#forget(claim);
-    return this.#run(claim.key, signal, (table, nowMs) => table.release(claim, nowMs), { release: claim });
+    return this.#run(claim.key, call, (table, nowMs) => table.release(claim, nowMs), { release: claim });
   }
 
-  inspect(key: string, { signal }: BackendCall): Promise<LockStatus> {
-    return this.#run(key, signal, (table, nowMs) => table.inspect(key, nowMs));
+  inspect(key: string, call: BackendCall): Promise<LockStatus> {
+    return this.#run(key, call, (table, nowMs) => table.inspect(key, nowMs));
   }
 
   async close(): Promise<void> {
@@ -206,7 +210,7 @@ class LeaseRows implements LockBackend {
 
   async #ask<T extends ConvertResult>(
     request: ClaimRequest,
-    { signal }: BackendCall,
+    call: BackendCall,
     watch: ClaimWatch,
     operation: LeaseOperation<T>,
     shortcut?: Shortcut,
@@ -215,12 +219,12 @@ class LeaseRows implements LockBackend {
     this.#longestLeaseMs = Math.max(this.#longestLeaseMs ?? 0, leaseMs);
     // Listens before the claim is in the row, because a hand-over may follow at once.
     if (request.wait) {
-      await this.#listen(signal);
+      if (this.#listener !== undefined) await this.#listen(this.#listener, call.signal);
       const waiting = this.#waiting.get(key) ?? { watches: new Map<string, ClaimWatch>(), timer: undefined };
       waiting.watches.set(owner, watch);
       this.#waiting.set(key, waiting);
     }
-    const result = await this.#run(key, signal, operation, shortcut);
+    const result = await this.#run(key, call, operation, shortcut);
     if (result.state !== 'waiting') this.#forget(request);
     return result;
   }
@@ -233,29 +237,31 @@ class LeaseRows implements LockBackend {
   }
 
   /** Runs an operation together with all others on the key that arrive while one is under way. */
-  #run<T>(key: string, signal: AbortSignal, run: LeaseOperation<T>, shortcut?: Shortcut): Promise<T> {
+  #run<T>(key: string, call: BackendCall, run: LeaseOperation<T>, shortcut?: Shortcut): Promise<T> {
     if (this.#closing.signal.aborted) return Promise.reject(new LockClosedError(key));
     const line = this.#lines.get(key) ?? { pending: [], running: false };
     this.#lines.set(key, line);
     const settled = new Promise<T>((resolve, reject) => {
-      line.pending.push({ run, shortcut, signal, resolve: resolve as (result: unknown) => void, reject });
+      line.pending.push({ run, shortcut, call, resolve: resolve as (result: unknown) => void, reject });
     });
-    if (!line.running) void this.#drain(key, line);
+    if (line.running) line.onQueued?.();
+    else void this.#drain(key, line);
     return settled;
   }
 
   async #drain(key: string, line: Line): Promise<void> {
     line.running = true;
-    const pauses = backoff(this.#runtime, { minMs: 1, maxMs: 50 });
+    let pauses: Backoff | undefined;
     let taken: Pending[] = [];
     for (;;) {
       taken = [...taken, ...line.pending].filter(wanted);
       line.pending = [];
       if (taken.length === 0) break;
       const round = this.#round(key, taken);
-      const outcome = await untilNobodyWaits(round, taken);
+      const outcome = await untilNobodyWaits(round, taken, line);
       if (outcome === 'unwritten') {
         // Somebody else was quicker. The pause grows with each loss.
+        pauses ??= backoff(this.#runtime, { minMs: 1, maxMs: 50 });
         if (pauses.attempts > 0) await sleep(this.#runtime, pauses.nextMs());
         else pauses.nextMs();
         continue;
@@ -311,7 +317,7 @@ class LeaseRows implements LockBackend {
     const claim = shortcut !== undefined && 'claim' in shortcut ? shortcut.claim : undefined;
     const { read, taken: row } =
       claim !== undefined && alone !== undefined
-        ? await this.#shortcuts.take({ request: claim, leastFence: seen, signal: alone.signal })
+        ? await this.#shortcuts.take({ request: claim, leastFence: seen, call: alone.call })
         : { read: await readRow(this.#db, key), taken: undefined };
     if (claim !== undefined && row !== undefined) {
       this.#known.note(key, { ...read, row }, sentAtMs);
@@ -338,9 +344,8 @@ class LeaseRows implements LockBackend {
           });
   }
 
-  async #listen(signal: AbortSignal): Promise<void> {
-    if (this.#listener === undefined) return;
-    this.#listening ??= this.#listener.listen(this.#channel, (payload) => this.#hear(payload), {
+  async #listen(listener: HandOverListener, signal: AbortSignal): Promise<void> {
+    this.#listening ??= listener.listen(this.#channel, (payload) => this.#hear(payload), {
       missed: () => {
         for (const { watches } of this.#waiting.values())
           for (const watch of watches.values()) watch.changed();
@@ -376,37 +381,39 @@ class LeaseRows implements LockBackend {
   }
 }
 
-function wanted({ signal, reject }: Pending): boolean {
-  if (signal.aborted) reject(signal.reason);
-  return !signal.aborted;
+function wanted({ call, reject }: Pending): boolean {
+  if (!isGivenUp(call)) return true;
+  reject(call.signal.reason);
+  return false;
 }
 
 /**
- * Stops waiting for a round once all its callers have given up. However late it writes, it writes only on what it read.
+ * Stops waiting for a round that holds up others, once all its callers have given up. However late it writes, it writes only on
+ * what it read. Signals are costly, so it listens to none before somebody is held up.
  */
-async function untilNobodyWaits(
+function untilNobodyWaits(
   round: Promise<'done' | 'unwritten'>,
   taken: readonly Pending[],
+  line: Line,
 ): Promise<'done' | 'unwritten'> {
-  let left = taken.length;
-  let leave: () => void = () => undefined;
-  const abandoned = new Promise<'done'>((resolve) => {
-    leave = () => {
-      if (--left === 0) resolve('done');
+  return new Promise((resolve) => {
+    let left = taken.length;
+    let listeners: (() => void)[] = [];
+    const listen = (): void => {
+      line.onQueued = undefined;
+      listeners = taken.map(({ call }) =>
+        onAbort(call.signal, () => {
+          if (--left === 0) resolve('done');
+        }),
+      );
     };
+    line.onQueued = listen;
+    void round.then((outcome) => {
+      if (line.onQueued === listen) line.onQueued = undefined;
+      for (const ignore of listeners) ignore();
+      if (outcome === 'unwritten' && left === 0)
+        for (const { reject, call } of taken) reject(call.signal.reason);
+      resolve(outcome);
+    });
   });
-  for (const { signal } of taken) signal.addEventListener('abort', leave, { once: true });
-  try {
-    return await Promise.race([round, abandoned]);
-  } finally {
-    for (const { signal } of taken) signal.removeEventListener('abort', leave);
-    // Its operations settle when the round does.
-    round.then(
-      (outcome) => {
-        if (outcome === 'unwritten' && left === 0)
-          for (const { reject, signal } of taken) reject(signal.reason);
-      },
-      () => undefined,
-    );
-  }
 }

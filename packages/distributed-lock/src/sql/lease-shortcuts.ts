@@ -1,9 +1,8 @@
 /** Claims and releases that take one statement, because nobody else wants their keys. */
-import type { ClaimRequest } from '@quorate/distributed-lock';
+import type { BackendCall, ClaimRequest } from '@quorate/distributed-lock';
 import { coalesce } from '@quorate/runtime/internal';
-import { isDataError, type SqlConnection } from '@quorate/sql';
+import { isDataError, type SqlConnection, sqlStateOf } from '@quorate/sql';
 import { type LeaseRead, type LeaseRow, soleHolderParts } from '../core/lease-row.js';
-import { sql } from '../sql.gen.js';
 import { type Found, readOf, readRow } from './lease-statements.js';
 import { keyBytes } from './lock-sql.js';
 
@@ -11,8 +10,8 @@ import { keyBytes } from './lock-sql.js';
 interface Take {
   readonly request: ClaimRequest;
   readonly leastFence: number;
-  /** Once it has aborted, the claim is not sent. */
-  readonly signal: AbortSignal;
+  /** Once it is given up, the claim is not sent. */
+  readonly call: BackendCall;
 }
 
 /** The row as it was, and the new one if the lock was granted. */
@@ -36,20 +35,50 @@ export interface Shortcuts {
 }
 
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
+/** A function or its schema does not exist. */
+const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
+/** The batches that do without the functions, before those are tried again. */
+const BATCHES_WITHOUT = 1_000;
+
+/** Whether nobody waits for the answer any more. */
+export const isGivenUp = (call: BackendCall): boolean => call.aborted ?? call.signal.aborted;
 
 /**
  * In PostgreSQL, claims that arrive together share a statement and a commit, and so do releases. These statements skip rows
  * that are locked, whose callers go on alone: one key holds up no other. MySQL cannot tell which rows an update has changed.
  */
 export function shortcutsOn(db: SqlConnection): Shortcuts {
+  const onlyRead: Shortcuts['take'] = async ({ request }) => ({
+    read: await readRow(db, request.key),
+    taken: undefined,
+  });
   if (db.dialect === 'postgres') {
+    let without = 0;
+    /** Resolves with `undefined` until the third migration has run. */
+    const ifMigrated = async <T>(run: () => Promise<T>): Promise<T | undefined> => {
+      if (without-- > 0) return undefined;
+      try {
+        return await run();
+      } catch (error) {
+        if (!NOT_MIGRATED.has(sqlStateOf(error))) throw error;
+        without = BATCHES_WITHOUT;
+        return undefined;
+      }
+    };
     return {
-      take: coalesce((claims: readonly Take[]) => takeAll(db, claims), BATCHES),
-      free: coalesce((rows: readonly Free[]) => freeAll(db, rows), BATCHES),
+      take: coalesce(
+        async (claims: readonly Take[]) =>
+          (await ifMigrated(() => takeAll(db, claims))) ?? Promise.all(claims.map(onlyRead)),
+        BATCHES,
+      ),
+      free: coalesce(
+        async (rows: readonly Free[]) => (await ifMigrated(() => freeAll(db, rows))) ?? rows.map(() => false),
+        BATCHES,
+      ),
     };
   }
   return {
-    take: async ({ request }) => ({ read: await readRow(db, request.key), taken: undefined }),
+    take: onlyRead,
     async free({ key, row }) {
       // MySQL reserves the word, except after a dot.
       const text = `update quorate_lock set fence = fence + 1, state = '', changed_at = utc_timestamp(6) where quorate_lock.key = ? and fence = ? and state = ?`;
@@ -60,14 +89,17 @@ export function shortcutsOn(db: SqlConnection): Shortcuts {
 
 async function takeAll(db: SqlConnection, claims: readonly Take[]): Promise<Taken[]> {
   const parts = claims.map(({ request }) => soleHolderParts(request));
-  const { rows } = await db.query<Found & { taken: string | null }>(sql['lease-take.postgres'], [
-    claims.map(({ request }) => hexOf(request.key)),
-    // No fence is high enough for a caller that has given up.
-    claims.map(({ leastFence, signal }) => (signal.aborted ? Number.MAX_SAFE_INTEGER : leastFence)),
-    parts.map(([start]) => start),
-    claims.map(({ request }) => Math.ceil(request.leaseMs)),
-    parts.map(([, end]) => end),
-  ]);
+  const { rows } = await db.query<Found & { taken: string | null }>(
+    'select fence, state, floor, now_ms, taken from quorate_lock_take($1, $2, $3, $4, $5) order by n',
+    [
+      claims.map(({ request }) => hexOf(request.key)),
+      // No fence is high enough for a caller that has given up.
+      claims.map(({ leastFence, call }) => (isGivenUp(call) ? Number.MAX_SAFE_INTEGER : leastFence)),
+      parts.map(([start]) => start),
+      claims.map(({ request }) => Math.ceil(request.leaseMs)),
+      parts.map(([, end]) => end),
+    ].map(lines),
+  );
   return claims.map((_, at) => {
     const read = readOf(rows[at]);
     const state = rows[at]?.taken ?? undefined;
@@ -77,13 +109,21 @@ async function takeAll(db: SqlConnection, claims: readonly Take[]): Promise<Take
 }
 
 async function freeAll(db: SqlConnection, held: readonly Free[]): Promise<boolean[]> {
-  const { rows } = await db.query<{ n: unknown }>(sql['lease-free.postgres'], [
-    held.map(({ key }) => hexOf(key)),
-    held.map(({ row }) => row.fence),
-    held.map(({ row }) => row.state),
-  ]);
+  const { rows } = await db.query<{ n: unknown }>(
+    'select quorate_lock_free($1, $2, $3) as n',
+    [
+      held.map(({ key }) => hexOf(key)),
+      held.map(({ row }) => row.fence),
+      held.map(({ row }) => row.state),
+    ].map(lines),
+  );
   const freed = new Set(rows.map(({ n }) => Number(n)));
   return held.map((_, at) => freed.has(at + 1));
+}
+
+/** Drivers would escape each element of an array. States are JSON, which has no line breaks. */
+function lines(values: readonly (string | number)[]): string {
+  return values.join('\n');
 }
 
 function hexOf(key: string): string {

@@ -19,6 +19,7 @@ export const lockSchema: MigrationSet = Object.freeze({
       // MySQL has no setting that ends with a transaction, and no trigger for a whole statement.
       sql: { postgres: sql['lock-2.postgres'], mysql: 'do 0' },
     },
+    { id: 3, name: 'claims in batches', sql: { postgres: sql['lock-3.postgres'], mysql: 'do 0' } },
   ],
 });
 

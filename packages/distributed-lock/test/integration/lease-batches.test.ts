@@ -1,5 +1,6 @@
 import type { ClaimRequest, LockBackend } from '@quorate/distributed-lock';
-import { leaseRowBackend, pruneLeases } from '@quorate/distributed-lock/postgres';
+import { leaseRowBackend, lockSchema, pruneLeases } from '@quorate/distributed-lock/postgres';
+import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { countedPostgres, freshDatabase } from '@quorate/testing';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
@@ -102,6 +103,22 @@ describe('claims of lease rows that arrive together', () => {
     const ends = await Promise.allSettled(['a', 'refused', 'damaged', 'b'].map((key) => claim(backend, key)));
     expect(ends.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'rejected', 'fulfilled']);
   });
+});
+
+it('takes and frees locks in tables that lack the third migration', async () => {
+  await using own = await freshDatabase('postgres');
+  const earlier = pgClient(own.url);
+  try {
+    await migrate(earlier.db, { ...lockSchema, migrations: lockSchema.migrations.slice(0, 2) });
+    const backend = leaseRowBackend(earlier.db, SLOW);
+    for (const key of ['a', 'b']) {
+      expect(await claim(backend, key)).toMatchObject({ state: 'granted', fence: 1 });
+      expect(await claim(backend, key, 'other')).toMatchObject({ state: 'busy' });
+      expect(await release(backend, key)).toBe('released');
+    }
+  } finally {
+    await earlier.end();
+  }
 });
 
 it('reads no more rows for a lock, or for each row in a prune, with ten times as many keys', async () => {

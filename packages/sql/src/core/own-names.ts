@@ -12,7 +12,7 @@ const SCHEMA = /^(?!pg_|sqlite_|sqlite$)[a-z][a-z0-9_]{0,29}$/;
 
 /** Our tables, sequences, routines, indexes and constraints. */
 const OWN_NAME = new RegExp(
-  '^(?:(?:outbox|inbox|queue)_\\w+|sync_position|quorate_lock(?:_floor|_guard|_fence|_since_crash|_check_fence)?|' +
+  '^(?:(?:outbox|inbox|queue)_\\w+|sync_position|quorate_lock(?:_floor|_guard|_fence|_since_crash|_check_fence|_take|_free)?|' +
     '(?:config_(?:change|entry|revision)|saga_instance|tx_(?:barrier|decision|log)|' +
     'quorate_(?:entry|replica|log|migration))(?:_\\w+)?)$',
 );
@@ -21,7 +21,8 @@ const OWN_NAME = new RegExp(
  * Routines that get another name. Those of tables that were migrated without the option find their tables by the search path,
  * which may be another application's: a call must fail instead.
  */
-const RENAMED = /^(?:outbox_(?:publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share|_next)?)$/;
+const RENAMED =
+  /^(?:outbox_(?:publish_hashed|fetch(?:_heads|_keys)?)|queue_take(?:_share|_next)?|quorate_lock_(?:take|free))$/;
 
 /** A comment, a quoted name, a string, or a word. The bodies of routines are read like the rest. */
 const TOKEN = /--.*|\/\*[^]*?\*\/|"[^"]*"|`[^`]*`|'[^']*'|[\w@$]+/g;
