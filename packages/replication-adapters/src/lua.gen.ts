@@ -1,36 +1,58 @@
 // Written by `npm run embed` from src/lua/. Edit those files.
 export const lua = {
   'store-compact': `-- ARGV: up to where, up to where tombstones may go, the same of the call before.
-for _, seq in ipairs(redis.call('ZRANGEBYSCORE', order, '(' .. ARGV[3], ARGV[1])) do
-  local key = redis.call('HGET', keys, seq)
-  -- Marks of epochs stay.
-  if key and #key > 1 then
-    local earlier = redis.call('HGET', before, seq)
-    while earlier do
-      local next = redis.call('HGET', before, earlier)
-      forget(earlier)
-      earlier = next
+
+-- Calls \`visit\` with the places of a range, 500 at a time, and with their marked keys.
+local function pages(after, to, visit)
+  local all = redis.call('ZRANGEBYSCORE', order, '(' .. after, to)
+  for from = 1, #all, 500 do
+    local places = { unpack(all, from, math.min(from + 499, #all)) }
+    visit(places, redis.call('HMGET', keys, unpack(places)))
+  end
+end
+
+-- Unlinks these places from the ones that they replaced, and returns those.
+local function unlink(places)
+  local earlier = {}
+  if #places == 0 then return earlier end
+  for _, seq in ipairs(redis.call('HMGET', before, unpack(places))) do
+    if seq then earlier[#earlier + 1] = seq end
+  end
+  redis.call('HDEL', before, unpack(places))
+  return earlier
+end
+
+pages(ARGV[3], ARGV[1], function(places, names)
+  local writes = {}
+  for at, key in ipairs(names) do
+    -- Marks of epochs stay.
+    if key and #key > 1 then writes[#writes + 1] = places[at] end
+  end
+  local replaced = unlink(writes)
+  while #replaced > 0 do
+    local earlier = unlink(replaced)
+    forget(unpack(replaced))
+    replaced = earlier
+  end
+end)
+pages(ARGV[4], ARGV[2], function(places, names)
+  for at, key in ipairs(names) do
+    if key:sub(1, 1) == '-' and #key > 1 then
+      if redis.call('HGET', newest, key:sub(2)) == places[at] then redis.call('HDEL', newest, key:sub(2)) end
+      forget(places[at])
     end
-    redis.call('HDEL', before, seq)
   end
-end
-for _, seq in ipairs(redis.call('ZRANGEBYSCORE', order, '(' .. ARGV[4], ARGV[2])) do
-  local key = redis.call('HGET', keys, seq)
-  if key:sub(1, 1) == '-' and #key > 1 then
-    if redis.call('HGET', newest, key:sub(2)) == seq then redis.call('HDEL', newest, key:sub(2)) end
-    forget(seq)
-  end
-end
+end)
 return {}`,
   'store-prelude': `-- The entries of one copy. KEYS: 1 head (epoch, notes, last), 2 places in order, 3 bodies by place, 4 keys by place, with
 -- \`-\` before that of a deletion and \`+\` before others, 5 the place of the same key before, by place, 6 the newest place by key.
 local head, order, bodies, keys, before, newest = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5], KEYS[6]
 
-local function forget(seq)
-  redis.call('ZREM', order, seq)
-  redis.call('HDEL', bodies, seq)
-  redis.call('HDEL', keys, seq)
-  redis.call('HDEL', before, seq)
+local function forget(...)
+  redis.call('ZREM', order, ...)
+  redis.call('HDEL', bodies, ...)
+  redis.call('HDEL', keys, ...)
+  redis.call('HDEL', before, ...)
 end`,
   'store-read': `-- ARGV: what to read, and its arguments. Returns bodies; load returns the epoch and the notes first, peek the notes and the last place.
 if ARGV[1] == 'load' then
@@ -43,8 +65,9 @@ if ARGV[1] == 'peek' then
 end
 if ARGV[1] == 'get' then
   local found = redis.call('HMGET', newest, unpack(ARGV, 2))
-  for at, seq in ipairs(found) do found[at] = seq and redis.call('HGET', bodies, seq) end
-  return found
+  -- No entry has the place 0.
+  for at, seq in ipairs(found) do found[at] = seq or '0' end
+  return redis.call('HMGET', bodies, unpack(found))
 end
 if ARGV[1] == 'at' then
   local seq = redis.call('ZREVRANGEBYSCORE', order, ARGV[2], '-inf', 'LIMIT', 0, 1)[1]

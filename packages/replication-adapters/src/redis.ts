@@ -126,7 +126,7 @@ class RedisStore implements ReplicaStore {
     const rows = entries.flatMap((entry) => {
       const body = new ByteWriter((entry.value?.length ?? 0) + 128);
       writeEntry(body, entry);
-      return [entry.seq, `${entry.value === undefined ? '-' : '+'}${entry.key}`, Buffer.from(body.finish())];
+      return [entry.seq, `${entry.value === undefined ? '-' : '+'}${entry.key}`, Buffer.from(body.view())];
     });
     const stored = await this.#run(WRITE, [
       epoch,

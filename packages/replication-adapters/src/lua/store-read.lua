@@ -9,8 +9,9 @@ if ARGV[1] == 'peek' then
 end
 if ARGV[1] == 'get' then
   local found = redis.call('HMGET', newest, unpack(ARGV, 2))
-  for at, seq in ipairs(found) do found[at] = seq and redis.call('HGET', bodies, seq) end
-  return found
+  -- No entry has the place 0.
+  for at, seq in ipairs(found) do found[at] = seq or '0' end
+  return redis.call('HMGET', bodies, unpack(found))
 end
 if ARGV[1] == 'at' then
   local seq = redis.call('ZREVRANGEBYSCORE', order, ARGV[2], '-inf', 'LIMIT', 0, 1)[1]
