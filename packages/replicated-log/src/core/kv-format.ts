@@ -59,7 +59,7 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
   return writer.finish();
 }
 
-/** Throws `MalformedBytesError` for anything that {@link encodeKvCommand} does not write. */
+/** Throws `MalformedBytesError` for anything that {@link encodeKvCommand} does not write. The value is a view of `bytes`. */
 export function decodeKvCommand(bytes: Uint8Array): KvCommand {
   const reader = new ByteReader(bytes);
   if (reader.u8() !== VERSION) reader.fail('a command of an unknown version', 0);
@@ -74,7 +74,7 @@ export function decodeKvCommand(bytes: Uint8Array): KvCommand {
     return ifVersion === undefined ? { type: 'delete', key } : { type: 'delete', key, ifVersion };
   }
   const ttlMs = flags & HAS_TTL ? reader.varint() : undefined;
-  const put = { type: 'put' as const, key, value: new Uint8Array(reader.raw(reader.remaining)) };
+  const put = { type: 'put' as const, key, value: reader.raw(reader.remaining) };
   // A fast path: most puts have neither, and this runs for every command on every node.
   if (ifVersion === undefined && ttlMs === undefined) return put;
   return { ...put, ...(ifVersion !== undefined && { ifVersion }), ...(ttlMs !== undefined && { ttlMs }) };

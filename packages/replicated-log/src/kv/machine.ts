@@ -205,7 +205,9 @@ export class KvMachine implements StateMachine<KvResult, KvQuery, KvAnswer> {
       }
       return { applied: true, version: 0 };
     }
-    const { value, ttlMs } = command;
+    const { ttlMs } = command;
+    // A view would keep the whole message alive in which the entry came.
+    const value = new Uint8Array(command.value);
     const item: KvItem =
       ttlMs === undefined
         ? { value, version: index }
