@@ -11,7 +11,9 @@ export function readJson(path) {
 
 /** Scripts `bench:NAME` that have a section of their own, by package. */
 const FURTHER = {
+  'distributed-lock': ['postgres-locks'],
   'outbox-and-event-sync': ['members', 'sync', 'costs'],
+  'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
 };
 

@@ -6,7 +6,8 @@
  * - read, change and write one of many rows, or one hot row, with 16 at once: compare-and-set, row locks, and the one that
  *   turns to the other
  *
- * Private servers that wait for the disk, all contenders in each round. `--quick` for a look, `--postgres-locks` for those tables alone.
+ * Private servers that wait for the disk, all contenders in each round. `--quick` for a look. The locks of PostgreSQL are
+ * measured with `--postgres-locks`, and all else without it.
  */
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
@@ -43,12 +44,14 @@ async function compare(
     { dialect, url, what },
     place,
   );
+  // The first few thousand locks of a process take three times the CPU, until their code is compiled.
+  await rates(contenders, { width: widths[0] ?? 1, forMs: 2_500 }, 0);
   for (const width of widths) {
     if (width === 1) {
-      await showSequential(`${dialect}: ${what}`, contenders, place, 100, quick ? 3 : 50);
+      await showSequential(`${dialect}: ${what}`, contenders, place, 100, quick ? 3 : 25);
       continue;
     }
-    const found = await rates(contenders, { width, forMs: 400 }, quick ? 3 : 11);
+    const found = await rates(contenders, { width, forMs: 400 }, quick ? 3 : 9);
     showRates(`${dialect}: ${what}, ${String(width)} at once`, contenders, found);
   }
   await endProcesses();
@@ -68,8 +71,8 @@ const postgres = await isolated('postgres', { settings: { fsync: 'on' } });
 const pool = new Pool({ connectionString: postgres.url });
 await prepare(pgDatabase(pool));
 await pool.end();
-await compare(postgres, 'postgres', onPostgres(postgres.url), 'locks', [1, 64]);
-if (!onlyLocks) await compareRows(postgres, 'postgres', onPostgres(postgres.url));
+if (onlyLocks) await compare(postgres, 'postgres', onPostgres(postgres.url), 'locks', [1, 64]);
+else await compareRows(postgres, 'postgres', onPostgres(postgres.url));
 await postgres.stop();
 if (!onlyLocks) {
   const mysql = await isolated('mysql', { settings: { 'innodb-flush-log-at-trx-commit': '1' } });

@@ -5,6 +5,7 @@ import { migrate, type SqlTransaction } from '@quorate/sql';
 import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
 import { openPeers } from './peers.js';
 import {
+  BATCH,
   type Contender,
   db,
   DELAY_MS,
@@ -25,7 +26,7 @@ import {
 const FAR = `${DELAY_MS} ms added to each round trip`;
 /** Slow contenders get a shorter backlog, so that the run stays short. */
 const backlogOf = (name: string): number =>
-  Math.ceil(MESSAGES / (name.startsWith('BullMQ') ? 20 : name.startsWith('pg-boss') ? 4 : 1));
+  Math.ceil(MESSAGES / (name.startsWith('BullMQ') ? 40 : name.startsWith('pg-boss') ? 4 : 1));
 let ids = 0;
 const nextId = (): string => `m${ids++}`;
 
@@ -93,7 +94,8 @@ async function backlogs(peers: Record<string, Contender>): Promise<void> {
         new AbortController().signal,
       ),
     async consume(handled) {
-      const subscription = await broker.subscribe(['bench'], 'group', handled);
+      // Room for a batch like those of the peers, and for the one before it.
+      const subscription = await broker.subscribe(['bench'], 'group', handled, { maxInFlight: 2 * BATCH });
       return () => subscription.close();
     },
   };

@@ -26,7 +26,7 @@ import {
 } from '@quorate/testing/bench';
 
 const IDS = ['a', 'b', 'c'];
-const WARM_UP_MS = 5_000;
+const WARM_UP_MS = 10_000;
 
 interface Store {
   readonly name: string;

@@ -1,5 +1,5 @@
-// Measures the cost of raft: `npm run bench -w @quorate/raft-core` prints all tables in about five minutes. Run parts
-// of it with `-- --only core,durable,growth`, and measure longer with `--rounds 9` and `--ms 1000`.
+// Measures the cost of raft: `npm run bench -w @quorate/raft-core` measures the core and its growth, and `bench:durable-puts`
+// three processes. Choose parts with `-- --only core,durable,growth`, and measure longer with `--rounds 9` and `--ms 1000`.
 import { parseArgs } from 'node:util';
 import { benchCore } from './core.js';
 import { benchDurable } from './durable.js';
@@ -7,7 +7,7 @@ import { benchGrowth } from './growth.js';
 
 const { values } = parseArgs({
   options: {
-    only: { type: 'string', default: 'core,durable,growth' },
+    only: { type: 'string', default: 'core,growth' },
     rounds: { type: 'string', default: '5' },
     ms: { type: 'string', default: '500' },
     clients: { type: 'string', default: '1,64' },
