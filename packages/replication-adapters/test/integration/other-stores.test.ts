@@ -7,7 +7,7 @@ import { freshDatabase, service } from '@quorate/testing';
 import Sqlite from 'better-sqlite3';
 import { Redis } from 'ioredis';
 import { createPool } from 'mysql2/promise';
-import { afterAll, describe, it } from 'vitest';
+import { afterAll, describe, expect, it } from 'vitest';
 import { storesIn } from './sql-history.js';
 
 const runner = { describe, it };
@@ -60,4 +60,24 @@ storeConformance({
       return (into) => copyAll(copy, into);
     },
   },
+});
+
+it('a store in Redis compacts more entries than one command takes, and leaves nothing of the replaced ones', async () => {
+  const store = await open();
+  // One key is written all the time, and the others far apart.
+  const entries = Array.from({ length: 1_800 }, (_, at) => ({
+    seq: at + 1,
+    epoch: 1,
+    atMs: at,
+    hash: 'h',
+    key: at % 2 === 0 ? 'busy' : `k${at % 600}`,
+    value: new Uint8Array(1),
+  }));
+  await store.append({ epoch: 1, notes: '' }, 0, entries);
+  await store.compact(700, 0, { to: 0, reap: 0 });
+  await store.compact(1_800, 1_800, { to: 700, reap: 0 });
+  const newest = [...new Map(entries.map(({ key, seq }) => [key, seq])).values()].sort((a, b) => a - b);
+  expect((await store.read(0, 1_000_000)).map(({ seq }) => seq)).toEqual(newest);
+  const sizes = await Promise.all(['bodies', 'keys', 'before'].map((part) => redis.hlen(keyOf(store, part))));
+  expect(sizes).toEqual([301, 301, 0]);
 });
