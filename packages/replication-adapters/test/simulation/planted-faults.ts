@@ -78,13 +78,13 @@ export const faults = [
     found: /durability|deletion|wrong answer/,
   },
   {
-    what: 'members: a change of a log is over while the old voters still count',
+    what: 'members: a leader of a log takes the members that it knows for the present ones',
     file: 'members/consensus.ts',
-    find: 'outgoing.length > 0 || pending.waitingFor.length > 0',
-    replace: 'pending.waitingFor.length > 0',
+    find: 'await createKvClient(this.log).delete(FORMER_MEMBER, options);',
+    replace: 'await Promise.resolve(options);',
     scenarioFile: 'members.scenario.ts',
     scenario: 'members-consensus',
-    found: /progress|members/,
+    found: /VIOLATION: (progress|members|errors)/,
   },
   {
     what: 'members: the leader of a log leaves with half of the voters',
@@ -93,6 +93,6 @@ export const faults = [
     replace: 'const next = to;',
     scenarioFile: 'members.scenario.ts',
     scenario: 'members-consensus',
-    found: /progress|members/,
+    found: /VIOLATION: (progress|members|errors)/,
   },
 ];
