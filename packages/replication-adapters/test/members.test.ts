@@ -208,6 +208,14 @@ it.each(['primary', 'quorum', 'causal'])(
   },
 );
 
+it('adds a node that connects only just after the call', async () => {
+  const group = await filled({ mode: 'primary' });
+  const adding = group.at('a').changeMembers({ add: ['d'] });
+  await group.runtime.advance(300);
+  await group.start('d');
+  expect(await group.settled(adding)).toEqual(['a', 'b', 'c', 'd']);
+});
+
 it('calls no empty store complete before it has met its group', async () => {
   const group = await filled({ mode: 'multi-primary' });
   group.isolate('c');

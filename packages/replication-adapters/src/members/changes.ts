@@ -1,5 +1,13 @@
 /** Takes a node through the steps of each change of members. Every node does so, and so a change outlives its caller. */
-import { abortable, deadline, DeadlineError, linkSignals, type Runtime, sleep } from '@quorate/runtime';
+import {
+  abortable,
+  deadline,
+  type Deadline,
+  DeadlineError,
+  linkSignals,
+  type Runtime,
+  sleep,
+} from '@quorate/runtime';
 import type { Loop } from '@quorate/runtime/internal';
 import { inBackground } from '../background.js';
 import { compareBallots, isLater, nextStep, type RosterView, targetOf } from '../core/roster.js';
@@ -24,6 +32,7 @@ export interface ChangeParts extends Omit<ProposalParts, 'isComplete'> {
 }
 
 const POLL_MS = 50;
+const CONNECT_MS = 2_000;
 /** The pause before a change that a promise of this node holds up is proposed again. */
 const RESUME_MS = 1_000;
 
@@ -65,6 +74,7 @@ export class MemberChanges {
       return add.every((id) => members.includes(id)) && !remove.some((id) => members.includes(id));
     };
     try {
+      if (!isDone()) await this.#connected(request.add, limit);
       // Another change at the same time may win. Then this one follows it.
       do {
         const { active, stored } = membership.roster;
@@ -109,6 +119,16 @@ export class MemberChanges {
   stop(reason: ReplicationError): Promise<void> {
     this.#stopped.abort(reason);
     return this.#loop.stop(0);
+  }
+
+  /** Gives nodes that have just been started a moment to connect. */
+  async #connected(nodes: readonly string[], limit: Deadline): Promise<void> {
+    const { channels } = this.parts;
+    const isUp = (id: string): boolean =>
+      id === channels.self || channels.peers().some((peer) => peer.id === id && peer.up);
+    const untilMs = this.#runtime.monotonic() + Math.min(CONNECT_MS, limit.remainingMs() / 2);
+    while (!nodes.every(isUp) && this.#runtime.monotonic() < untilMs)
+      await sleep(this.#runtime, POLL_MS, { signal: limit.signal });
   }
 
   /** Returns the members once most of them know that the change is over, so that the caller's own node may leave. */
