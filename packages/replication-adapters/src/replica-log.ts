@@ -192,9 +192,11 @@ export class ReplicaLog {
     this.#lineage = { ...this.#lineage, ...change };
   }
 
-  /** Notes that the store has been refilled. */
-  async caughtUp(): Promise<void> {
-    if (this.#lineage.behind === true) await this.amend({ behind: undefined });
+  /** Notes that the store has been refilled. `isFinal` is false while a member that was away may have more. */
+  async caughtUp(isFinal = true): Promise<void> {
+    const { behind, provisional } = this.#lineage;
+    if (behind === true || (provisional === true && isFinal))
+      await this.amend({ behind: undefined, provisional: isFinal ? undefined : true });
   }
 
   /** Checks that the store answers and is unchanged and, if the last write failed, that it takes writes again. */

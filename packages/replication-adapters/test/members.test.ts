@@ -223,6 +223,28 @@ it('calls no empty store complete before it has met its group', async () => {
   expect(group.at('c').status()).toMatchObject({ complete: false, progress: 0 });
 });
 
+describe.each(['multi-primary', 'causal'])(
+  'a store of the mode %s that was filled without a member',
+  (mode) => {
+    it.each(['returns', 'is removed'])('serves, and is backed up only once that %s', async (end) => {
+      const group = await filled({ mode });
+      await group.stop('c');
+      await group.start('a', memoryStore());
+      await group.runtime.advance(5_000);
+      expect(await group.read('a', 'first')).toBe(1);
+      const backUp = () => backup(group.disk('a'), memoryStorage());
+      await expect(backUp()).rejects.toMatchObject(failure('STORE_INCOMPLETE', 'a member was away'));
+      await group.start('a');
+      await group.runtime.advance(2_000);
+      await expect(backUp()).rejects.toMatchObject({ code: 'STORE_INCOMPLETE' });
+      if (end === 'returns') await group.start('c');
+      else await change(group, 'a', { remove: ['c'] }, { force: true });
+      await group.runtime.advance(2_000);
+      await expect(backUp()).resolves.toHaveProperty('position');
+    });
+  },
+);
+
 it('does not remove the only owner of keys while it is down, even by force', async () => {
   const group = await filled({ mode: 'quorum', n: 1, placement: ring });
   await group.stop('c');

@@ -27,6 +27,8 @@ export function whyIncomplete(head: StoredLog): string | undefined {
     (head.last?.seq ?? 0) < completeAt || causal?.ready === false || causal?.gap !== undefined;
   if (isPartial || lineage?.behind === true || (lineage !== undefined && isOutdated(lineage, lineage.swept)))
     return 'is still being filled from the other members';
+  if (lineage?.provisional === true)
+    return 'was filled while a member was away, and may lack writes that it had';
   return undefined;
 }
 

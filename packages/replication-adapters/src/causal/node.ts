@@ -159,6 +159,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     // A leaver takes no more writes, and those in its queue are in its log before the others read that to the end.
     await this.#lastTurn;
     if (!roster.stays) return true;
+    // The member that was away may be the last other one.
+    if (roster.others.length === 0) await this.#finishRefill();
     return this.#isWhole() && (roster.change?.stage !== 'syncing' || this.#refill.hasReadAllIn(roster));
   }
 
@@ -289,8 +291,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   async #finishRefill(): Promise<void> {
-    if (!this.#notes.ready || !this.#refill.isDue || !this.#refill.isDone) return;
-    await this.parts.log.caughtUp();
+    const { log } = this.parts;
+    const { isDue, isFinal } = this.#refill;
+    const hasEnded = isDue ? this.#refill.isDone : log.lineage.provisional === true && isFinal;
+    if (!this.#notes.ready || !hasEnded) return;
+    await log.caughtUp(isFinal);
     this.#changed.notifyAll();
   }
 

@@ -47,6 +47,11 @@ export class Refill {
     return roster.others.every((id) => this.#readAt.get(id) === roster);
   }
 
+  /** Whether every member has answered, and given all that it has. */
+  get isFinal(): boolean {
+    return this.others.every((id) => (this.#outcomes.get(id) ?? 'failed') !== 'failed');
+  }
+
   /** Whether no member has more to give. */
   get isDone(): boolean {
     const { membership } = this.life;

@@ -37,6 +37,8 @@ export interface Lineage {
   readonly origin?: Origin | undefined;
   /** The store lacks writes that its node has acknowledged, or may have, and is being refilled. */
   readonly behind?: boolean | undefined;
+  /** It was refilled while a member was away, which may have writes that it had. It serves, but is not backed up. */
+  readonly provisional?: boolean | undefined;
   /**
    * Before a member forgets deletions, it announces a numbered sweep to all, who have these deletions by then. A store that
    * has not heard of a finished sweep is an earlier copy, and could bring deleted keys back.

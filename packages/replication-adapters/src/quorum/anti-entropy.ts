@@ -110,7 +110,7 @@ export class AntiEntropy<T> {
         if (counts) refill.compared(id);
       });
     }
-    if (refill.isNeeded) await this.#attempt(() => refill.finish());
+    if (refill.isOpen) await this.#attempt(() => refill.finish());
     for (const key of [...keys.strays]) await this.#attempt(() => this.#carryHome(key));
     await this.#attempt(() => this.#announceDeletions());
     await this.#attempt(() => this.#forgetDeletions());
@@ -119,7 +119,7 @@ export class AntiEntropy<T> {
 
   #nextRoundMs(): number {
     const { antiEntropyMs, runtime, membership } = this.parts;
-    const isUrgent = this.refill.isNeeded || membership.roster.change !== undefined;
+    const isUrgent = this.refill.isOpen || membership.roster.change !== undefined;
     return (isUrgent ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random());
   }
 

@@ -14,6 +14,11 @@ export class Refill<T> {
     return this.parts.log.lineage.behind === true;
   }
 
+  /** Whether a member may still have writes that this store lost. */
+  get isOpen(): boolean {
+    return this.isNeeded || this.parts.log.lineage.provisional === true;
+  }
+
   /** How far the furthest comparison has come, from 0 to 1; undefined if the store is complete. */
   get progress(): number | undefined {
     return this.isNeeded ? this.#progress : undefined;
@@ -31,7 +36,7 @@ export class Refill<T> {
 
   /** Whether a member has yet to be compared with. */
   needs(member: string): boolean {
-    return this.isNeeded && !this.#compared.has(member);
+    return this.isOpen && !this.#compared.has(member);
   }
 
   /** Notes a comparison that began after the loss, and found no key that could not be copied. */
@@ -45,10 +50,11 @@ export class Refill<T> {
     // Where reads may be stale anyway, one member that has all keys is enough.
     const isOneEnough = layout.isStale && layout.isFull;
     const hasOne = [...this.#compared].some((id) => membership.cardOf(id)?.lineage.behind !== true);
-    if (!this.#hasEnoughOf(layout.roster.active) && !(isOneEnough && hasOne)) return;
-    this.#compared.clear();
+    const isFinal = this.#hasEnoughOf(layout.roster.active);
+    if (!isFinal && !(isOneEnough && hasOne)) return;
+    if (isFinal) this.#compared.clear();
     this.#progress = 0;
-    await log.caughtUp();
+    await log.caughtUp(isFinal);
   }
 
   #hasEnoughOf(nodes: readonly string[]): boolean {

@@ -10,6 +10,11 @@ describe('a group whose store is emptied, set back or swapped', () => {
     await checkSeeds(scenario, { from: 1, count: 24 });
   });
 
+  it('backs up no store that was refilled from a member that lags, while the other is away', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'history-backup'))
+      await checkSeeds(scenario, { from: 201_408, count: 1 });
+  });
+
   it('met every fault at both moments, and both refusals', () => {
     const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
     expect(Object.keys(counts).sort()).toEqual(
