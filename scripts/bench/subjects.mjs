@@ -30,7 +30,7 @@ export const subjects = ['packages', 'examples']
 
 /** Tables that help to tune the code but decide nothing for a user. They stay in the data, and off the page. */
 export const DETAILS =
-  /on one CPU and clients on another|^(merge|compare), (3|128) |^allocated by|again and again|^Draining$|^Behind a snapshot/;
+  /^(?!postgres).*on one CPU and clients on another|^(merge|compare), (3|128) |^allocated by|again and again|^Draining$|^Behind a snapshot/;
 
 /** The figures of the main README. The table of each gets a chart of that column. */
 export const HEADLINES = [
@@ -43,7 +43,7 @@ export const HEADLINES = [
     column: 'of the first',
   },
   {
-    subject: 'distributed-lock',
+    subject: 'postgres-locks',
     what: 'a session lock on PostgreSQL, in sequence',
     against: 'the two raw statements',
     table: /^postgres: locks, in sequence/,
@@ -67,7 +67,7 @@ export const HEADLINES = [
     column: 'of the first',
   },
   {
-    subject: 'raft-core',
+    subject: 'durable-puts',
     what: 'a durable put with Raft, 64 clients',
     against: 'etcd',
     table: /^Three processes/,
