@@ -88,12 +88,7 @@ const count = (): Promise<Stock> =>
 async function run(task: Task): Promise<void> {
   if (task !== 'replace') return shelves.run?.(task);
   const [add, remove] = [SERVICES.slice(3), SERVICES.slice(2, 3)];
-  await shelves.data.changeMembers({ add, remove }, CALL).catch((error: unknown) => {
-    // An earlier call may have succeeded without an answer, and the group soon forgets who was removed.
-    const { members } = shelves.data.status();
-    const isDone = add.every((one) => members.includes(one)) && !remove.some((one) => members.includes(one));
-    if (errorCode(error) !== 'INVALID_OPTION' || !isDone) throw error;
-  });
+  await shelves.data.changeMembers({ add, remove }, CALL);
 }
 
 const served = Promise.all(Array.from({ length: CUSTOMERS }, (_, customer) => serve(customer)));
