@@ -191,9 +191,17 @@ async function queue({ db, inserting }: SqlStage): Promise<Subject> {
       'publish, subscribe and close, behind another topic of the group': pass('behind'),
       'lag, beside another group': () => admin('own').lag(['own']),
       'listDead, beside another group': () => admin('own').listDead(),
-      'remove, beside another group': () => admin('own').remove(['own']),
+      async 'remove, beside another group'() {
+        await open().declare(['retired'], 'retired');
+        await admin('retired').remove(['retired']);
+      },
     },
-    linear: { lag: () => admin('behind').lag(['other']) },
+    linear: {
+      async lag() {
+        await open().declare(['other'], 'behind');
+        await admin('behind').lag(['other']);
+      },
+    },
   };
 }
 

@@ -9,18 +9,20 @@ export type {
   Delivery,
   DriverConsumer,
   GroupTopics,
+  LeaseRecord,
+  LeaseRecords,
   Mailbox,
   Mailboxes,
   WaitingRecord,
 } from './brokers/contract.js';
 export { BrokerError, noSubscriber, UnusableMessageError } from './brokers/errors.js';
-export type { DeadLetter, DeadLetterFilter, GroupAdmin } from './brokers/group-admin.js';
+export type { DeadLetter, DeadLetterFilter, GroupAdmin, RemoveGroupOptions } from './brokers/group-admin.js';
 export { GroupMember, type MemberPort } from './brokers/group-member.js';
 export type { PartitionShare } from './brokers/partition-share.js';
 export { memoryBroker } from './brokers/memory.js';
 export type { ConsumerHandler, ReceivedMessage, SubscribeOptions } from './brokers/subscribe-options.js';
 export type { Subscription } from './brokers/subscription.js';
-export { type LeaseRecord, TopicLeases } from './brokers/topic-leases.js';
+export { TopicLeases } from './brokers/topic-leases.js';
 export { type CloudEvent, toCloudEvent } from './cloud-event.js';
 export type { PublishOutcome } from './core/delivery.js';
 export {

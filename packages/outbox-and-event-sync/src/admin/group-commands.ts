@@ -77,11 +77,15 @@ export const groupCommands: Readonly<Record<string, CliCommand>> = {
   ),
   retire: command(
     'Removes a group of consumers from topics, and drops the messages that wait for it.\n' +
-      'Stop its members first. Its dead letters stay.',
-    { group, topics: { value: 'A,B', required: true, help: 'the topics that it is to leave' } },
+      'Refuses while it has members. Its dead letters stay.',
+    {
+      group,
+      topics: { value: 'A,B', required: true, help: 'the topics that it is to leave' },
+      force: { help: 'do not wait for the lease of a member that has crashed' },
+    },
     async (broker, name, values) => {
       const names = await topicsOf(broker, name, values);
-      await broker.group(name).remove(names);
+      await broker.group(name).remove(names, { force: values['force'] !== undefined });
       return { removed: names.join(', ') };
     },
   ),

@@ -212,6 +212,7 @@ export function createBroker<T extends object = Topics>(
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,
+        isListed: async () => (await broker.groups()).some((one) => one.name === name),
         removed: (topics) => {
           known.delete(name, topics);
         },

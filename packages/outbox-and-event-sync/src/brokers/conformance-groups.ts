@@ -222,28 +222,86 @@ export const groupChecks: readonly Check[] = [
       await broker.declare([topic], group);
       if (!(await isSupported(retired.lag([topic])))) return;
       await context.publish(broker, ...range(3).map((n) => context.message('a', n)));
-      const lags = (expected: readonly number[]): Promise<void> =>
-        eventually(context, async () => {
-          assert.deepEqual([await retired.lag([topic]), await staying.lag([topic])], expected);
-        });
-      await lags([3, 3]);
+      await eventually(context, async () => {
+        assert.deepEqual([await retired.lag([topic]), await staying.lag([topic])], [3, 3]);
+      });
       if (!(await isSupported(retired.remove([topic])))) return;
-      await retired.remove([topic]);
       await context.publish(broker, context.message('a', 3));
-      await lags([0, 4]);
+      // A broker that cannot tell the topics of a group may keep its empty queue.
+      assert.ok([0, 'GROUP_NOT_FOUND'].includes((await retired.lag([topic]).catch(errorCode)) ?? ''));
+      await eventually(context, async () => {
+        assert.equal(await staying.lag([topic]), 4);
+      });
       const inbox = new Inbox();
       await broker.subscribe([topic], group, inbox.add);
       await assert.rejects(staying.remove([topic]), { code: 'GROUP_IN_USE' });
       await inbox.count(context, 4);
-      await lags([0, 0]);
+      await eventually(context, async () => {
+        assert.equal(await staying.lag([topic]), 0);
+      });
     },
   },
+  {
+    name: 'refuses every operation on a group that does not exist',
+    async run(context) {
+      const { topic, group } = context;
+      const broker = await context.open();
+      await broker.declare([topic], group);
+      await context.publish(broker, context.message('a', 0));
+      const misspelt = broker.group(`${group}x`);
+      for (const call of [
+        () => misspelt.lag([topic]),
+        () => misspelt.listDead(),
+        () => misspelt.redrive(),
+        () => misspelt.remove([topic]),
+        () => misspelt.remove([topic], { force: true }),
+      ])
+        await assert.rejects(call, { code: /^(GROUP_NOT_FOUND|BROKER_UNSUPPORTED)$/ });
+    },
+  },
+  ...(['key', 'none'] as const).map(
+    (orderBy): Check => ({
+      name: `keeps a group with orderBy '${orderBy}' while another process has a member, which tells of a removal by force`,
+      async run(context) {
+        const { topic, group } = context;
+        const operator = await context.open();
+        const admin = operator.group(group);
+        await operator.declare([topic], `${group}-spare`);
+        if (!(await isSupported(operator.group(`${group}-spare`).remove([topic])))) return;
+        await operator.declare([topic], `${group}-neighbour`);
+        const inbox = new Inbox();
+        const codes: unknown[] = [];
+        const onError = ({ cause }: Error): void => void codes.push(errorCode(cause));
+        const member = await (await context.open()).subscribe([topic], group, inbox.add, { orderBy, onError });
+        /** Publishes until the member has one of these messages. */
+        const reach = (payload: string): Promise<void> =>
+          eventually(context, async () => {
+            await context.publish(operator, context.message('a', payload));
+            assert.ok(inbox.payloads().includes(payload), `the member gets nothing ${payload} the removal`);
+          });
+        await reach('before');
+        await assert.rejects(admin.remove([topic]), { code: 'GROUP_IN_USE' });
+        const refusal = await admin.remove([topic], { force: true }).catch(errorCode);
+        await reach('after');
+        if (refusal === undefined) {
+          await eventually(context, async () => {
+            await reach('long after');
+            assert.ok(codes.includes('GROUP_REMOVED'), `onError got ${JSON.stringify(codes)}`);
+          });
+          assert.ok(member.health().lastError, 'health does not tell of the removal');
+        } else assert.equal(refusal, 'GROUP_IN_USE');
+        await member.close();
+        await admin.remove([topic]);
+      },
+    }),
+  ),
   {
     name: 'lists dead letters, and redrives them to their group alone, or says that it cannot',
     async run(context) {
       const { topic, group } = context;
       const broker = await context.open();
       const admin = broker.group(group);
+      await broker.declare([topic], group);
       if (!(await isSupported(admin.listDead()))) return;
       const [inbox, neighbour] = [new Inbox(), new Inbox()];
       let isBroken = true;

@@ -125,6 +125,21 @@ export interface Mailboxes {
   readonly open: (team: string, member: string, receive: (text: string) => void) => Promise<Mailbox>;
 }
 
+/** The place of a group's record on the server. A record that is missing or has expired is the empty text. */
+export interface LeaseRecord {
+  readonly read: (signal?: AbortSignal) => Promise<string>;
+  /** Stores `next` for `forMs` milliseconds if the record is still `expected`, and returns whether it was. */
+  readonly swap: (expected: string, next: string, forMs: number, signal?: AbortSignal) => Promise<boolean>;
+}
+
+/** The records on a server that expire, by their names. That of an ordered group's lease has the group's name. */
+export interface LeaseRecords {
+  /** How long a silent member counts, in milliseconds. */
+  readonly leaseMs: number;
+  /** The record of a name. Asks the server nothing. */
+  readonly open: (name: string) => LeaseRecord;
+}
+
 /**
  * A broker, for authors of adapters: pass it to `createBroker`, which adds everything that brokers have in common, and
  * check the result with `@quorate/outbox-and-event-sync/conformance`.
@@ -159,6 +174,10 @@ export interface BrokerDriver {
   readonly covers?: (pattern: string, topic: string) => boolean;
   /** Lists the topics of all groups on the server. */
   readonly groups?: () => Promise<readonly (readonly [group: string, topic: string])[]>;
+  /** Those of the topics that the group is not declared for, as far as the server tells. */
+  readonly missing?: (topics: readonly string[], group: string) => Promise<readonly string[]>;
+  /** Lets `remove` see the members of other processes. Without it the driver's own `remove` must refuse while there are any. */
+  readonly leases?: LeaseRecords;
   /** Counts the messages of the topics that the group has not acknowledged. */
   readonly lag?: (topics: readonly string[], group: string) => Promise<number>;
   /** The messages of a topic that the group has not acknowledged, the oldest first. Read in pages, and left where they are. */

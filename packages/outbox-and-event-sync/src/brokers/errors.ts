@@ -9,7 +9,10 @@ import { OutboxError } from '../errors.js';
  * - `NO_SUBSCRIBER`: no group would get the message. Subscribe or `declare` first.
  * - `TOPIC_NOT_SUBSCRIBED`: a member got a topic that its group has and it has not. Give all members the same topics.
  * - `GROUP_TOPICS_DIFFER`: this broker has one queue for a group. Subscribe once with all topics, or use a group for each.
- * - `GROUP_IN_USE`: the group cannot be removed while it has a subscription. Close that first.
+ * - `GROUP_IN_USE`: the group cannot be removed while it has a member, in any process. Close that first.
+ * - `GROUP_NOT_FOUND`: the broker has no such group, or not with that topic. Check both names.
+ * - `GROUP_REMOVED`: a member has found its group gone, with the messages that waited for it, and has declared it again.
+ *   Publish those again, or stop the members of a group that is to be retired.
  * - `BROKER_UNSUPPORTED`: this broker does not have the operation or option. Use the tools of its server, or leave the option out.
  * - `BROKER_CLOSED`: `close()` was called.
  * - `MESSAGES_LOST`: the server has dropped messages that a group had not finished. Publish them again, and let the server

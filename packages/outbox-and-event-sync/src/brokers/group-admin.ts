@@ -1,8 +1,9 @@
-import { identifierOption, integerOption, optionNames } from '@quorate/runtime';
+import { booleanOption, identifierOption, integerOption, optionNames } from '@quorate/runtime';
 import type { Topics } from '../message.js';
 import { parsePayload } from '../payload-json.js';
 import type { BrokerDriver, BrokerRecord, Delivery, GroupTopics } from './contract.js';
 import { BrokerError } from './errors.js';
+import { topicInUse } from './member-marks.js';
 import { topicsOption } from './subscribe-options.js';
 
 /** A message that a group has given up. */
@@ -37,7 +38,20 @@ export interface DeadLetterFilter {
   readonly limit?: number | undefined;
 }
 
-/** The operations on a group. A broker that lacks one rejects with `BROKER_UNSUPPORTED`. */
+/** Options of {@link GroupAdmin.remove}. */
+export interface RemoveGroupOptions {
+  /**
+   * Does not heed the members of other processes, such as one that has crashed within its lease. One that does run reports
+   * `GROUP_REMOVED`, and declares the group again. RabbitMQ knows its consumers, and refuses all the same.
+   * @defaultValue false
+   */
+  readonly force?: boolean | undefined;
+}
+
+/**
+ * The operations on a group. They reject with `GROUP_NOT_FOUND` if the broker does not have the group or one of the topics
+ * for it, and with `BROKER_UNSUPPORTED` if it lacks the operation.
+ */
 export interface GroupAdmin<T extends object = Topics> {
   /**
    * Counts the messages of the topics that the group has not acknowledged. RabbitMQ tells only how many of all its topics
@@ -52,10 +66,10 @@ export interface GroupAdmin<T extends object = Topics> {
    */
   readonly redrive: (filter?: DeadLetterFilter) => Promise<number>;
   /**
-   * Ends the group's interest in the topics, and drops their messages that wait for it. Close its subscriptions to them in
-   * all processes first. Its dead letters stay: they are the group and the topic `<name>.dead`.
+   * Ends the group's interest in the topics, and drops their messages that wait for it. Rejects with `GROUP_IN_USE` while
+   * a member has one of them. Its dead letters stay: they are the group and the topic `<name>.dead`.
    */
-  readonly remove: (topics: readonly (keyof T & string)[]) => Promise<void>;
+  readonly remove: (topics: readonly (keyof T & string)[], options?: RemoveGroupOptions) => Promise<void>;
 }
 
 /** The parts of a broker that the operations need. */
@@ -63,6 +77,8 @@ interface Owner {
   readonly checkOpen: () => void;
   /** The topics of the broker's own subscriptions of the group. */
   readonly subscribed: () => readonly string[];
+  /** Whether the broker lists the group. */
+  readonly isListed: () => Promise<boolean>;
   readonly removed: (topics: readonly string[]) => void;
 }
 
@@ -114,6 +130,26 @@ export function groupAdmin<T extends object>(
   const unsupported = (what: string, advice = 'use the tools of its server'): BrokerError =>
     new BrokerError('BROKER_UNSUPPORTED', `the adapter for ${driver.name} cannot ${what}; ${advice}`);
 
+  async function checkDeclared(topics: readonly string[]): Promise<void> {
+    const missing = (await driver.missing?.(topics, group)) ?? [];
+    if (missing.length > 0)
+      throw new BrokerError(
+        'GROUP_NOT_FOUND',
+        `${driver.name} has no group ${JSON.stringify(group)} for ${JSON.stringify(missing)}; check the names of the group ` +
+          'and its topics',
+      );
+  }
+
+  /** A group that was declared, and has never had a member, has no place for dead letters yet. */
+  async function checkPlace(place: string): Promise<void> {
+    if (((await driver.missing?.([place], place)) ?? []).length === 0 || (await owner.isListed())) return;
+    throw new BrokerError(
+      'GROUP_NOT_FOUND',
+      `${driver.name} keeps no dead letters in ${JSON.stringify(place)}; check the name of group ${JSON.stringify(group)} ` +
+        'and its deadLetter, and that it has had a member',
+    );
+  }
+
   /** Calls `visit` for the letters that match, until it has returned true `limit` times, and returns how often it did. */
   async function eachLetter(
     filter: DeadLetterFilter,
@@ -127,6 +163,7 @@ export function groupAdmin<T extends object>(
       filter.limit === undefined ? defaultLimit : integerOption('limit', filter.limit, { min: 1 });
     if (driver.waiting === undefined || driver.lag === undefined)
       throw unsupported('look at dead letters', `subscribe to the topic ${JSON.stringify(place)}`);
+    await checkPlace(place);
     // A redriven message may fail again at once, and must not be met a second time.
     let left = driver.waitingEnds === true ? Infinity : await driver.lag([place], place);
     let count = 0;
@@ -156,7 +193,9 @@ export function groupAdmin<T extends object>(
     async lag(topics) {
       owner.checkOpen();
       if (driver.lag === undefined) throw unsupported('count the messages of a group');
-      return driver.lag(topicsOption(topics), group);
+      const names = topicsOption(topics);
+      await checkDeclared(names);
+      return driver.lag(names, group);
     },
     async listDead(filter = {}) {
       const letters: DeadLetter[] = [];
@@ -180,15 +219,24 @@ export function groupAdmin<T extends object>(
         await remove();
         return true;
       }),
-    async remove(topics) {
+    async remove(topics, options = {}) {
       owner.checkOpen();
       const names = topicsOption(topics);
+      const force = booleanOption('force', optionNames('options', options, { force: true }).force ?? false);
       if (driver.remove === undefined) throw unsupported('remove a group');
       const used = owner.subscribed().find((topic) => names.includes(topic));
       if (used !== undefined)
         throw new BrokerError(
           'GROUP_IN_USE',
           `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(used)}; close it first`,
+        );
+      await checkDeclared(names);
+      const live = force || driver.leases === undefined ? undefined : await topicInUse(driver.leases, group, names);
+      if (live !== undefined)
+        throw new BrokerError(
+          'GROUP_IN_USE',
+          `group ${JSON.stringify(group)} has a member for ${JSON.stringify(live)} in another process; stop it first. If it ` +
+            'has crashed, wait for its leaseMs, or remove with force',
         );
       await driver.remove(names, group);
       owner.removed(names);

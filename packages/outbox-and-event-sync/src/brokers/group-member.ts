@@ -1,4 +1,4 @@
-import { describeError, type Health, linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
+import { describeError, errorCode, type Health, linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
 import {
   type HeldLease,
   holdLease,
@@ -32,6 +32,11 @@ export interface MemberPort {
   readonly release: () => Promise<void>;
   /** Creates again what the broker may have forgotten, such as the group. */
   readonly declare: () => Promise<void>;
+  /**
+   * The topics that the broker no longer has for the group. Asked when receiving has failed or ended, so a port whose
+   * broker is silent about a removal ends `receive` when it finds one.
+   */
+  readonly missing?: () => Promise<readonly string[]>;
   /** Ends the messages of failures, where only the user's client can reconnect: the setting that makes it do so. */
   readonly advice?: string;
 }
@@ -55,7 +60,8 @@ export class GroupMember implements DriverConsumer {
   readonly #token: string;
   readonly #loop: Loop;
   #tenure: Tenure | undefined;
-  #hasFailed = false;
+  /** Whether the broker may have forgotten the group. */
+  #isInDoubt = false;
 
   constructor(
     readonly port: MemberPort,
@@ -71,16 +77,17 @@ export class GroupMember implements DriverConsumer {
       backoff: { minMs: 100, maxMs: 1_000 },
       turn: (turn) => this.#serve(turn),
       report: (error, what) => {
-        this.#hasFailed = true;
-        this.#report(error, what);
+        this.#isInDoubt = true;
+        if (errorCode(error) === 'GROUP_REMOVED') request.failed(error);
+        else this.#report(error, what);
       },
     });
   }
 
   /** Receives for as long as this member has the lease. */
   async #serve({ stopping, progress }: Turn): Promise<number> {
-    if (this.#hasFailed) await this.port.declare().catch(() => undefined);
-    this.#hasFailed = false;
+    if (this.#isInDoubt) await this.#restore();
+    this.#isInDoubt = false;
     const sentAtMs = this.runtime.monotonic();
     if (this.request.ordered && !(await this.port.lease(this.#token, this.leaseMs))) {
       this.#tenure?.lease.lose();
@@ -95,7 +102,26 @@ export class GroupMember implements DriverConsumer {
       if (!held.aborted) throw error;
     }
     if (held.aborted) throw held.reason;
+    this.#isInDoubt = true;
     return 0;
+  }
+
+  /** Declares the group again, and fails once if it was gone. Receiving tells of a broker that cannot be asked. */
+  async #restore(): Promise<void> {
+    const { port, request } = this;
+    let gone: readonly string[];
+    try {
+      gone = (await port.missing?.()) ?? [];
+      await port.declare();
+    } catch {
+      return;
+    }
+    if (gone.length > 0)
+      throw new BrokerError(
+        'GROUP_REMOVED',
+        `group ${JSON.stringify(request.group)} was removed from ${JSON.stringify(gone)}, or the server has lost it, and this ` +
+          'member has declared it again; publish again what it has missed, or stop its members to retire it',
+      );
   }
 
   #begin(sentAtMs: number): Tenure {

@@ -98,6 +98,7 @@ export function kafkaBroker<T extends object = Topics>(
     });
 
   const underWay = new Set<Promise<unknown>>();
+  const declared = new Set<string>();
   const driver: BrokerDriver = {
     name: 'Kafka',
     capabilities: {
@@ -124,7 +125,8 @@ export function kafkaBroker<T extends object = Topics>(
       return outcomes;
     },
     // Kafka keeps messages whether a group waits for them or not.
-    declare(topics) {
+    declare(topics, group) {
+      declared.add(group);
       const refusal = topics.map(topicRefusal).find((error) => error !== undefined);
       return refusal === undefined ? Promise.resolve() : Promise.reject(refusal);
     },
@@ -140,7 +142,14 @@ export function kafkaBroker<T extends object = Topics>(
             throw unavailable('Kafka did not tell the offsets', cause);
           },
         );
-      return lagOf((await Promise.all(topics.map(read))).flat());
+      const positions = (await Promise.all(topics.map(read))).flat();
+      const lag = lagOf(positions);
+      if (declared.has(group) || positions.some(({ committed }) => committed >= 0n)) return lag;
+      throw new BrokerError(
+        'GROUP_NOT_FOUND',
+        `Kafka has no offset of group ${JSON.stringify(group)} for ${JSON.stringify(topics)}; check the names, or declare ` +
+          'the group if it has not received anything yet',
+      );
     },
     async close() {
       // A client that closes fails its calls, also those whose records are stored.

@@ -68,6 +68,9 @@ class MemoryDriver implements BrokerDriver {
     return Promise.resolve(member);
   };
 
+  readonly missing = (topics: readonly string[], name: string): Promise<string[]> =>
+    Promise.resolve(topics.filter((topic) => this.#groups.get(name)?.topics.has(topic) !== true));
+
   readonly lag = (topics: readonly string[], name: string): Promise<number> =>
     Promise.resolve(this.#entries(topics, name).length);
 

@@ -19,6 +19,7 @@ interface NatsGroup {
   readonly setAckWait: (topic: string, ms: number) => Promise<void>;
   readonly ping: () => Promise<unknown>;
   readonly declare: () => Promise<void>;
+  readonly missing: () => Promise<readonly string[]>;
 }
 
 /** Small, because a fetch that comes before the redeliveries brings new messages, which then wait in memory. */
@@ -163,6 +164,7 @@ export function natsMember(request: ConsumeRequest, group: NatsGroup): MemberPor
     advice: ADVICE,
     lease: leases.lease,
     declare: group.declare,
+    missing: group.missing,
     async receive(open, signal, answered) {
       // Deliveries under a lease that was lost are void, even if nobody else took the lease meanwhile.
       if (readers[0]?.signal !== signal)

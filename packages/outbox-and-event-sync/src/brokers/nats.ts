@@ -21,6 +21,7 @@ import {
   type BrokerRecord,
   createBroker,
   GroupMember,
+  type LeaseRecord,
   noSubscriber,
   publishByKey,
   type Topics,
@@ -132,6 +133,16 @@ export function natsBroker<T extends object = Topics>(
   };
   const countsOf = async (topic: string, group: string): ReturnType<typeof consumerCounts> =>
     consumerCounts(await manager.get(), stream, consumerName(group, topic));
+  const missing = async (topics: readonly string[], group: string): Promise<string[]> => {
+    // A client that cannot describe consumers must still declare them again.
+    if ((await manager.get()).consumers.info === undefined) return [];
+    const counts = await Promise.all(topics.map((topic) => countsOf(topic, group)));
+    return topics.filter((_, at) => counts[at] === undefined);
+  };
+  const leaseRecord = (name: string, failed: (error: unknown) => void = () => undefined): LeaseRecord => {
+    const subjectIn = (inStream: string): string => subjectOf(inStream, name);
+    return natsLease({ client, admin: withLeases.get, stream: leases, subjectIn, runtime, failed });
+  };
   const store = async (record: BrokerRecord): Promise<void> => {
     // Without an id for JetStream to drop copies by: it would also drop what is published anew on purpose.
     await client
@@ -177,14 +188,14 @@ export function natsBroker<T extends object = Topics>(
     declare,
     consume(request) {
       const { topics, group, ordered, failed } = request;
-      const subjectIn = (name: string): string => subjectOf(name, group);
       const port = natsMember(request, {
         runtime,
         leaseMs,
-        record: natsLease({ client, admin: withLeases.get, stream: leases, subjectIn, runtime, failed }),
+        record: leaseRecord(group, failed),
         consumer: (topic) => client.consumers.get(stream, consumerName(group, topic)),
         setAckWait: (topic, ms) => declareTopic(topic, group, ms),
         ping: async () => (await manager.get()).streams.info(stream),
+        missing: () => missing(topics, group),
         declare() {
           // The streams may be gone too.
           withStream.forget();
@@ -202,6 +213,8 @@ export function natsBroker<T extends object = Topics>(
         return openMailbox({ client, admin, stream: name, runtime, leaseMs, timeout }, team, member, receive);
       },
     },
+    missing,
+    leases: { leaseMs, open: leaseRecord },
     async groups() {
       const found: [group: string, topic: string][] = [];
       for await (const { config } of (await withStream.get()).consumers.list(stream)) {

@@ -24,6 +24,7 @@ import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
 import { headersOf } from './headers.js';
+import { markName } from './member-marks.js';
 import { timeoutOption } from './timeout.js';
 
 /** The tables of the queue: `migrate(db, queueSchema)`. PostgreSQL. */
@@ -66,6 +67,8 @@ const HELD_ROWS = `group_name = $1 and seq = any (array(
 
 /** The rows that one statement lists or deletes. */
 const PAGE_ROWS = 500;
+/** A group that is gone looks like one without messages, so a member asks for it, at most this often. */
+const GROUP_CHECK_MS = 1_000;
 
 interface Row {
   readonly seq: string;
@@ -116,6 +119,14 @@ export function postgresBroker<T extends object = Topics>(
     );
   };
 
+  const missing = async (topics: readonly string[], group: string): Promise<string[]> => {
+    const { rows } = await db.query<{ topic: string }>(
+      'select topic from queue_group where name = $1 and topic = any ($2::text[])',
+      [group, topics],
+    );
+    return topics.filter((topic) => !rows.some((row) => row.topic === topic));
+  };
+
   const driver: BrokerDriver = {
     name: 'PostgreSQL',
     // Half of the longest text, because JSON may grow when it is sent.
@@ -144,6 +155,8 @@ export function postgresBroker<T extends object = Topics>(
         await (listening ??= listener.listen(channelOf(db, 'quorate_queue'), wake, { missed: wake }));
       return new GroupMember(memberPort(request), request, leaseMs, runtime);
     },
+    missing,
+    leases: { leaseMs, open: leaseRecord },
     async groups() {
       const { rows } = await db.query<{ name: string; topic: string }>('select name, topic from queue_group');
       return rows.map(({ name, topic }) => [name, topic]);
@@ -176,9 +189,15 @@ export function postgresBroker<T extends object = Topics>(
       }
     },
     async remove(topics, group) {
+      const most = 20 * PAGE_ROWS;
+      const drop = async (): Promise<number> => (await db.query(sql['queue-drop'], [group, topics, most])).rowCount;
+      // The backlog goes while the group is still there, so that a removal that breaks off can be repeated.
+      while ((await drop()) === most);
       await db.query('delete from queue_group where name = $1 and topic = any ($2::text[])', [group, topics]);
-      while ((await db.query(sql['queue-drop'], [group, topics, 20 * PAGE_ROWS])).rowCount > 0);
-      await db.query('delete from queue_lease where name = $1 and until < clock_timestamp()', [group]);
+      while ((await drop()) > 0);
+      await db.query('delete from queue_lease where name = any ($1::text[]) and until < clock_timestamp()', [
+        [group, ...topics.map((topic) => markName(group, topic))],
+      ]);
     },
     async close() {
       await (
@@ -188,32 +207,31 @@ export function postgresBroker<T extends object = Topics>(
   };
   return createBroker<T>(driver, common);
 
-  function leasesOf(request: ConsumeRequest): TopicLeases {
-    const { group } = request;
-    const record: LeaseRecord = {
+  function leaseRecord(name: string): LeaseRecord {
+    return {
       async read(signal) {
         const { rows } = await db.query<{ holder: string }>(
           'select holder from queue_lease where name = $1 and until > clock_timestamp()',
-          [group],
+          [name],
           { signal },
         );
         return rows[0]?.holder ?? '';
       },
       async swap(expected, next, forMs, signal) {
-        const { rows } = await db.query(sql['queue-lease'], [group, expected, next, forMs], { signal });
+        const { rows } = await db.query(sql['queue-lease'], [name, expected, next, forMs], { signal });
         return rows.length > 0;
       },
     };
-    return new TopicLeases(record, request, runtime);
   }
 
   function memberPort(request: ConsumeRequest): MemberPort {
     const { topics, group, ordered, room, deliver, blockedKeys } = request;
-    const leases = leasesOf(request);
+    const leases = new TopicLeases(leaseRecord(group), request, runtime);
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
     let heldUnder: AbortSignal | undefined;
+    let checkedAtMs = runtime.monotonic();
     const alarm = new Alarm(runtime);
     const { share } = leases;
     const ring = (): void => {
@@ -274,6 +292,10 @@ export function postgresBroker<T extends object = Topics>(
         });
         for (let freed = 0; !open.aborted;) {
           const most = await room();
+          if (!open.aborted && runtime.monotonic() - checkedAtMs >= GROUP_CHECK_MS) {
+            checkedAtMs = runtime.monotonic();
+            if ((await missing(topics, group)).length > 0) return;
+          }
           open.throwIfAborted();
           const own = ordered ? leases.held : topics;
           // Those of former members, and those whose answer was lost on its way to this one.
@@ -296,6 +318,7 @@ export function postgresBroker<T extends object = Topics>(
       },
       release: () => free(topics, [], holder),
       declare: () => declare(topics, group, ordered),
+      missing: () => missing(topics, group),
     };
   }
 }

@@ -1,8 +1,9 @@
-import { abortable, deferred, type Health, linkSignals, type Runtime, sleep } from '@quorate/runtime';
+import { abortable, deferred, type Health, linkSignals, onAbort, type Runtime, sleep } from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { ConsumeRequest, DriverConsumer } from '@quorate/outbox-and-event-sync';
 import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';
 import { toRecord } from './rabbitmq-records.js';
+import { ReturnsSorter } from './rabbitmq-returns.js';
 
 /** Receives from the queue of a group, on one line after the other. */
 export class RabbitmqConsumer implements DriverConsumer {
@@ -17,6 +18,8 @@ export class RabbitmqConsumer implements DriverConsumer {
     readonly request: ConsumeRequest,
     readonly runtime: Runtime,
     readonly timeoutMs: number,
+    /** Given where returned messages have to be sorted: asks for a wider window, and returns whether there is one. */
+    readonly widen?: () => boolean,
   ) {
     this.#loop = startLoop({
       runtime,
@@ -46,15 +49,18 @@ export class RabbitmqConsumer implements DriverConsumer {
     const line = (this.#line = await this.open());
     const { channel, lost, answer } = line;
     const { maxInFlight, group, deliver } = this.request;
+    const pass = (message: AmqpMessage): void => {
+      const acknowledge = (): void => {
+        channel.ack(message);
+      };
+      if (!stopping.aborted) deliver({ record: toRecord(message), signal: lost, acknowledge });
+    };
+    const sorter = this.#sorter(line, pass);
     const receive = (message: AmqpMessage | null): void => {
       // The server has cancelled the consumer, as when somebody deletes the queue.
       if (message === null) void line.close();
-      else if (!stopping.aborted) {
-        const acknowledge = (): void => {
-          channel.ack(message);
-        };
-        deliver({ record: toRecord(message), signal: lost, acknowledge });
-      }
+      else if (sorter === undefined) pass(message);
+      else if (!stopping.aborted) sorter.add(message);
     };
     await answer(channel.prefetch(maxInFlight));
     const consuming = channel.consume(group, receive).catch((cause: unknown) => {
@@ -70,6 +76,24 @@ export class RabbitmqConsumer implements DriverConsumer {
       // A ping: the client's own heartbeats notice silence only after two minutes by default.
       await abortable(answer(channel.prefetch(maxInFlight)), open.signal);
     }
+  }
+
+  #sorter(line: Line, deliver: (message: AmqpMessage) => void): ReturnsSorter | undefined {
+    const { runtime, widen, request, timeoutMs } = this;
+    if (widen === undefined || line.channel.nack === undefined) return undefined;
+    const requeue = (message: AmqpMessage): void => {
+      try {
+        line.channel.nack?.(message);
+      } catch {
+        // The channel is closing, which gives everything back.
+      }
+    };
+    const window = request.maxInFlight;
+    const sorter = new ReturnsSorter({ runtime, window, patienceMs: 2 * timeoutMs, requeue, deliver, widen });
+    onAbort(line.lost, () => {
+      sorter.end();
+    });
+    return sorter;
   }
 
   readonly health = (): Health => this.#loop.health();

@@ -6,7 +6,7 @@ import { unavailable } from './unavailable.js';
 /** A message of `amqplib`. */
 export interface AmqpMessage {
   readonly content: Buffer;
-  readonly fields: { readonly routingKey: string };
+  readonly fields: { readonly routingKey: string; readonly redelivered?: boolean };
   readonly properties: {
     readonly messageId?: unknown;
     readonly timestamp?: unknown;
@@ -30,6 +30,7 @@ export interface AmqpBrokerChannel {
   ): Promise<{ readonly consumerTag: string }>;
   cancel(consumerTag: string): Promise<unknown>;
   ack(message: AmqpMessage): void;
+  nack?(message: AmqpMessage): void;
   close(): Promise<void>;
   on(event: string, listener: (message: AmqpMessage) => void): unknown;
 }

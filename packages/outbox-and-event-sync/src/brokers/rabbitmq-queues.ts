@@ -30,13 +30,18 @@ export class Queues {
     return (await this.#onLine(async (line) => (await countsOf(line, queue)).messageCount)) ?? 0;
   }
 
+  /** Whether there is such a queue. */
+  async exists(queue: string): Promise<boolean> {
+    return (await this.#onLine((line) => countsOf(line, queue))) !== undefined;
+  }
+
   /** Removes bindings of a queue that has no consumer. */
   async unbind(
     queue: string,
     bindings: readonly (readonly [exchange: string, key: string, matching: object])[],
   ): Promise<void> {
     await this.#onLine(async (line) => {
-      await this.#whenUnused(line, queue);
+      await this.#whenUnused(line, queue, POLLS / 3);
       if (line.channel.unbindQueue === undefined) throw unsupported('unbindQueue');
       for (const binding of bindings) await line.answer(line.channel.unbindQueue(queue, ...binding));
     });
@@ -72,8 +77,8 @@ export class Queues {
   }
 
   /** Waits until a queue has no consumer, and has got back what the last one held. */
-  async #whenUnused(line: Line, queue: string): Promise<Counts> {
-    for (let poll = 0; poll < POLLS; poll++) {
+  async #whenUnused(line: Line, queue: string, polls = POLLS): Promise<Counts> {
+    for (let poll = 0; poll < polls; poll++) {
       const counts = await countsOf(line, queue);
       // The server reads the two numbers one after the other.
       if (counts.consumerCount === 0) return countsOf(line, queue);
@@ -81,7 +86,7 @@ export class Queues {
     }
     throw new BrokerError(
       'GROUP_IN_USE',
-      `RabbitMQ shows the messages of queue ${JSON.stringify(queue)} only to its consumer, and it has one; close that first`,
+      `queue ${JSON.stringify(queue)} has a consumer, and RabbitMQ gives its messages to no other; stop that member first`,
     );
   }
 

@@ -60,3 +60,11 @@ export function toRecord({ content, fields, properties }: AmqpMessage): BrokerRe
     createdAt: typeof createdAt === 'number' ? createdAt : 1_000 * Number(properties.timestamp ?? 0),
   };
 }
+
+/** How often a quorum queue has delivered a message before. From RabbitMQ 4.3 on, `x-delivery-count` has only the failures. */
+export function deliveriesOf({ fields, properties: { headers = {} } }: AmqpMessage): number {
+  // A new message has the headers that its publisher gave it.
+  if (fields.redelivered !== true) return 0;
+  const count = headers['x-acquired-count'] ?? headers['x-delivery-count'];
+  return typeof count === 'number' ? count : 0;
+}

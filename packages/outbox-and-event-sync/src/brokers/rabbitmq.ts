@@ -63,14 +63,14 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    */
   readonly exchangeType?: 'topic' | 'direct' | 'fanout' | 'headers';
   /**
-   * The type of the groups' queues. `quorum` queues are replicated in a cluster, and need the same `maxInFlight` in all members
-   * of an ordered group.
+   * The type of the groups' queues. `quorum` queues are replicated in a cluster.
    * @defaultValue 'quorum'
    */
   readonly queueType?: 'quorum' | 'classic';
   /**
    * More arguments of the groups' queues, those of dead letters included. A full queue refuses new messages, unless you set
    * `x-overflow`. With `x-message-ttl` or `x-delivery-limit`, also set `x-dead-letter-exchange`, or RabbitMQ drops messages.
+   * With `x-delivery-limit`, all members of an ordered group need the same `maxInFlight`, which also limits a failing key.
    */
   readonly queueArguments?: Readonly<Record<string, unknown>>;
   /**
@@ -161,9 +161,8 @@ class RabbitmqDriver implements BrokerDriver {
   ) {
     this.#deadlines = new Deadlines(runtime);
     this.#queues = new Queues(() => openLine(connect, this.#deadlines, layout.timeoutMs), runtime);
-    // A quorum queue puts what a consumer gives back behind what others gave back before. So it keeps the order only while
-    // each member takes all of that at once: all windows must be the same.
-    const mayWiden = layout.queueType === 'classic';
+    // A wider window brings the messages again, and so does sorting them, which would use up a limit of deliveries.
+    const mayWiden = layout.queueType === 'classic' || !('x-delivery-limit' in layout.queueArguments);
     this.capabilities = {
       order: 'group',
       maxBytes: MAX_BYTES,
@@ -314,14 +313,15 @@ class RabbitmqDriver implements BrokerDriver {
       }
       return line;
     };
-    const join = async (one: ConsumeRequest): Promise<RabbitmqConsumer> => {
-      const consumer = new RabbitmqConsumer(open, one, this.runtime, this.layout.timeoutMs);
+    const { queueType, timeoutMs } = this.layout;
+    const join = async (one: ConsumeRequest, widen?: () => boolean): Promise<RabbitmqConsumer> => {
+      const consumer = new RabbitmqConsumer(open, one, this.runtime, timeoutMs, widen);
       await consumer.start();
       return consumer;
     };
     return await (this.capabilities.passesFailingKeys === 'window'
       ? join(request)
-      : widening(join, request, this.runtime));
+      : widening(join, request, this.runtime, { takesAllReturns: queueType === 'quorum' }));
   };
 
   /** A queue that ends with its connection, on the exchange `<exchange>.members`. */
@@ -357,6 +357,11 @@ class RabbitmqDriver implements BrokerDriver {
         });
       });
     return { send: (to, text) => answer(send(to, text)), close };
+  }
+
+  /** AMQP does not tell the bindings of a queue. */
+  async missing(topics: readonly string[], group: string): Promise<readonly string[]> {
+    return (await this.#queues.exists(group)) ? [] : topics;
   }
 
   readonly lag: NonNullable<BrokerDriver['lag']> = (_topics, group) => this.#queues.ready(group);

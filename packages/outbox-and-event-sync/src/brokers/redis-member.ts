@@ -1,6 +1,6 @@
 import { onAbort, randomId, type Runtime, sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
-import { type Redis, type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
+import type { Redis, RedisConnection } from '@quorate/runtime/internal/redis';
 import {
   type ConsumeRequest,
   type LeaseRecord,
@@ -19,11 +19,12 @@ export interface RedisGroup extends ConsumeRequest {
   readonly runtime: Runtime;
   /** Topics by the names of their streams. */
   readonly streams: ReadonlyMap<string, string>;
-  /** The key of the lease of an ordered group. */
-  readonly leaseKey: string;
+  /** The lease of an ordered group. */
+  readonly record: LeaseRecord;
   readonly leaseMs: number;
   /** Creates the group again if Redis has forgotten it. */
   readonly declare: () => Promise<void>;
+  readonly missing: () => Promise<readonly string[]>;
 }
 
 /** One reading, from taking the lease or from a failure to the next. */
@@ -37,11 +38,6 @@ interface Reading {
 const BLOCK_MS = 1_000;
 /** A partitioned member then looks whether it has got more partitions. */
 const SHARE_BLOCK_MS = 250;
-/** Replaces a group's lease if it is still the expected one. The empty text stands for none. */
-const SWAP = redisScript(`
-if (redis.call('get', KEYS[1]) or '') ~= ARGV[1] then return 0 end
-if ARGV[2] == '' then redis.call('del', KEYS[1]) else redis.call('set', KEYS[1], ARGV[2], 'px', ARGV[3]) end
-return 1`);
 /** The consumer that has what members gave back, until another member claims it. */
 const RETURNED = 'returned';
 
@@ -57,6 +53,7 @@ export class RedisMember implements MemberPort {
   readonly #leases: TopicLeases;
   readonly lease: MemberPort['lease'];
   readonly declare: () => Promise<void>;
+  readonly missing: () => Promise<readonly string[]>;
 
   constructor(group: RedisGroup) {
     this.#group = group;
@@ -64,13 +61,8 @@ export class RedisMember implements MemberPort {
     this.#name = group.ordered ? 'active' : randomId(group.runtime);
     this.#held = new Map([...group.streams.keys()].map((stream) => [stream, new Set()]));
     this.declare = group.declare;
-    const { control, leaseKey } = group;
-    const record: LeaseRecord = {
-      read: async (signal) => ((await control.command(['get', leaseKey], { signal })) as string | null) ?? '',
-      swap: async (expected, next, forMs, signal) =>
-        Number(await control.run(SWAP, [leaseKey], [expected, next, forMs], { signal })) === 1,
-    };
-    this.#leases = new TopicLeases(record, group, group.runtime);
+    this.missing = group.missing;
+    this.#leases = new TopicLeases(group.record, group, group.runtime);
     this.lease = this.#leases.lease;
   }
 

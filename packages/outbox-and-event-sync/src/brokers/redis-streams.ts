@@ -1,7 +1,7 @@
 // Operations on a stream and its groups that need no membership.
 import { describeError } from '@quorate/runtime';
 import { type RedisConnection, redisScript } from '@quorate/runtime/internal/redis';
-import type { BrokerRecord } from '@quorate/outbox-and-event-sync';
+import type { BrokerRecord, LeaseRecord } from '@quorate/outbox-and-event-sync';
 import { headersOf } from './headers.js';
 
 /** An entry of a stream. One that was trimmed has no fields. */
@@ -41,6 +41,21 @@ const DESTROY_GROUP = redisScript(`
 if redis.call('exists', KEYS[1]) == 0 or redis.call('xgroup', 'DESTROY', KEYS[1], ARGV[1]) == 0 then return 0 end
 if #redis.call('xinfo', 'GROUPS', KEYS[1]) == 0 then redis.call('del', KEYS[1]) end
 return 0`);
+
+/** Replaces a group's lease if it is still the expected one. The empty text stands for none. */
+const SWAP = redisScript(`
+if (redis.call('get', KEYS[1]) or '') ~= ARGV[1] then return 0 end
+if ARGV[2] == '' then redis.call('del', KEYS[1]) else redis.call('set', KEYS[1], ARGV[2], 'px', ARGV[3]) end
+return 1`);
+
+/** A lease under a key. */
+export function leaseRecord(redis: RedisConnection, key: string): LeaseRecord {
+  return {
+    read: async (signal) => ((await redis.command(['get', key], { signal })) as string | null) ?? '',
+    swap: async (expected, next, forMs, signal) =>
+      Number(await redis.run(SWAP, [key], [expected, next, forMs], { signal })) === 1,
+  };
+}
 
 /** Removes the consumers of a group that hold nothing, and have been idle for `idleMs` or are the one that is `leaving`. */
 export async function forgetConsumers(
@@ -122,7 +137,7 @@ async function groupInfos(redis: RedisConnection, stream: string): Promise<Group
 }
 
 /** The last id that each group has read. */
-async function groupsOf(redis: RedisConnection, stream: string): Promise<Map<string, string>> {
+export async function groupsOf(redis: RedisConnection, stream: string): Promise<Map<string, string>> {
   return new Map((await groupInfos(redis, stream)).map((info) => [info.name, info['last-delivered-id']]));
 }
 

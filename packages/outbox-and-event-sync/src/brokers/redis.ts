@@ -12,12 +12,13 @@ import {
   type BrokerOptions,
   createBroker,
   GroupMember,
+  type LeaseRecords,
   type PublishOutcome,
   type Topics,
   type WaitingRecord,
 } from '@quorate/outbox-and-event-sync';
 import { RedisMember } from './redis-member.js';
-import { destroyGroup, lagOf, toRecord, unacknowledged } from './redis-streams.js';
+import { destroyGroup, groupsOf, lagOf, leaseRecord, toRecord, unacknowledged } from './redis-streams.js';
 import { timeoutOption } from './timeout.js';
 import { unavailable } from './unavailable.js';
 
@@ -92,6 +93,7 @@ class RedisDriver implements BrokerDriver {
     mixedTopics: true,
     passesFailingKeys: 'buffered',
   } as const;
+  readonly leases: LeaseRecords;
   readonly #publisher: RedisConnection;
   readonly #control: RedisConnection;
 
@@ -103,6 +105,7 @@ class RedisDriver implements BrokerDriver {
   ) {
     this.#publisher = redis.connection();
     this.#control = redis.connection();
+    this.leases = { leaseMs, open: (name) => leaseRecord(this.#control, `${prefix}:lease:${name}`) };
   }
 
   readonly publish: BrokerDriver['publish'] = async (records) => {
@@ -154,12 +157,18 @@ class RedisDriver implements BrokerDriver {
       control: this.#control,
       runtime,
       streams: new Map(request.topics.map((topic) => [this.#stream(topic), topic])),
-      leaseKey: `${this.prefix}:lease:${request.group}`,
+      record: this.leases.open(request.group),
       leaseMs,
       declare: () => this.declare(request.topics, request.group, request.ordered),
+      missing: () => this.missing(request.topics, request.group),
     });
     return Promise.resolve(new GroupMember(member, request, leaseMs, runtime));
   };
+
+  async missing(topics: readonly string[], group: string): Promise<string[]> {
+    const groups = await Promise.all(topics.map((topic) => groupsOf(this.#control, this.#stream(topic))));
+    return topics.filter((_, at) => groups[at]?.has(group) !== true);
+  }
 
   async lag(topics: readonly string[], group: string): Promise<number> {
     let count = 0;

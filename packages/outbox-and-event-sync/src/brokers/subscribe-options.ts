@@ -63,7 +63,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   /**
    * The most messages that are held and not acknowledged, those included that wait for their key or for another attempt,
    * besides those that fit `maxBlockedBytes`. With `partitioned` on NATS, RabbitMQ and MQTT it is the limit of the whole group.
-   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group, except on quorum queues
+   * @defaultValue 16 times `concurrency`; 64 times where it is the limit of the group
    */
   readonly maxInFlight?: number;
   /**

@@ -33,6 +33,7 @@ import { DispatchingMember } from './dispatch/member.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 import { forGroup } from './group-admin.js';
 import { HeldMessages } from './held-messages.js';
+import { MemberMarks } from './member-marks.js';
 import { SharedQueueConsumer } from './shared-queue.js';
 import type { SubscribeSettings } from './subscribe-options.js';
 
@@ -75,6 +76,7 @@ export class GroupSubscription implements Subscription {
   /** Aborts when handlers have to end. */
   readonly #ending = new AbortController();
   #consumer: DriverConsumer | undefined;
+  #marks: MemberMarks | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(
@@ -133,7 +135,7 @@ export class GroupSubscription implements Subscription {
       },
     };
     const [driver, runtime, refuse] = [this.#driver, this.#runtime, this.#accept.bind(this)];
-    const { mailboxes, capabilities } = driver;
+    const { mailboxes, leases, capabilities } = driver;
     const consume = (one: ConsumeRequest): Promise<DriverConsumer> =>
       capabilities.mixedTopics === false
         ? new SharedQueueConsumer(driver, one, { runtime, attempts, growth, refuse }).start()
@@ -142,6 +144,9 @@ export class GroupSubscription implements Subscription {
     this.#consumer = await (partitioned && mailboxes !== undefined
       ? new DispatchingMember(request, { ...dispatch, mailboxes }).start()
       : consume(request));
+    if (ordered || leases === undefined || this.#closing.signal.aborted) return;
+    this.#marks = new MemberMarks(leases, request, runtime);
+    await this.#marks.start();
   }
 
   close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
@@ -175,7 +180,7 @@ export class GroupSubscription implements Subscription {
       if (this.#ending.signal.aborted) ended.resolve();
       this.#ending.signal.addEventListener('abort', () => setImmediate(ended.resolve), { once: true });
       await Promise.race([Promise.all(this.#underWay), ended.promise]);
-      await abortable(Promise.resolve(this.#consumer?.close()), limit.signal);
+      await abortable(Promise.all([this.#consumer?.close(), this.#marks?.close()]), limit.signal);
     } catch (error) {
       this.#report(error, `closing a subscription of ${describeValue(this.#settings.group)} failed`);
     } finally {

@@ -1,15 +1,8 @@
 // One record for each ordered group says which member receives which topics. It stands where earlier releases keep the
 // token of their one receiving member: they take it for somebody's token, and a token counts here as holding all topics.
 import type { Runtime } from '@quorate/runtime';
-import type { ConsumeRequest } from './contract.js';
+import type { ConsumeRequest, LeaseRecord } from './contract.js';
 import { PartitionShare } from './partition-share.js';
-
-/** The place of a group's record on the server. A record that is missing or has expired is the empty text. */
-export interface LeaseRecord {
-  readonly read: (signal?: AbortSignal) => Promise<string>;
-  /** Stores `next` for `forMs` milliseconds if the record is still `expected`, and returns whether it was. */
-  readonly swap: (expected: string, next: string, forMs: number, signal?: AbortSignal) => Promise<boolean>;
-}
 
 interface Holder {
   readonly token: string;
@@ -27,6 +20,14 @@ interface Holder {
 const MARK = 'topics-1:';
 /** A swap fails only if another member's succeeded, and each renews three times in a lease. */
 const MAX_SWAPS = 50;
+
+/** Those of the topics that a member in a group's record holds or stands by for. */
+export function leasedTopics(stored: string, topics: readonly string[]): readonly string[] {
+  if (!stored.startsWith(MARK)) return stored === '' ? [] : topics;
+  const holders = JSON.parse(stored.slice(MARK.length)) as Holder[];
+  const used = holders.flatMap((one) => [...one.topics, ...(JSON.parse(one.wants ?? '[]') as string[])]);
+  return topics.filter((topic) => used.includes(topic));
+}
 
 /**
  * The topics that one member of an ordered group may receive: those of its own that no other member holds. It takes all

@@ -1,6 +1,6 @@
 // RabbitMQ and MQTT send a consumer a fixed number of unacknowledged messages: its window. The backlog of a failing key fills
 // it, and stops all other keys. Neither protocol can change the window of a consumer, so the member joins again with a wider one.
-// That needs a server that puts messages back into their positions.
+// That needs a server that puts messages back into their positions, or a window that takes all that was given back.
 import { abortable, deferred, type Health, retry, type Runtime } from '@quorate/runtime';
 import { HealthTracker, type Loop, settleWithin, startLoop, worstHealth } from '@quorate/runtime/internal';
 import type { ConsumeRequest, Delivery, DriverConsumer } from './contract.js';
@@ -35,13 +35,23 @@ class Stay {
   constructor(readonly signal?: AbortSignal) {}
 }
 
+/** Joins with the request's `maxInFlight` as the window. `widen` asks for a wider one, and returns whether there is one. */
+type Join = (request: ConsumeRequest, widen?: () => boolean) => Promise<DriverConsumer>;
+
+/**
+ * Wider windows are powers of two. So one that has to take all that another held is never wider than that one, and members do
+ * not drive each other up.
+ */
+const stepBelow = (count: number): number => Math.min(MAX_WINDOW, 2 ** Math.floor(Math.log2(count)));
+
 /** Consumes with a window of `maxInFlight`, which grows while the backlog of failing keys fits `maxBlockedBytes`. */
 export function widening(
-  consume: (request: ConsumeRequest) => Promise<DriverConsumer>,
+  consume: Join,
   request: ConsumeRequest,
   runtime: Runtime,
+  { takesAllReturns = false } = {},
 ): Promise<DriverConsumer> {
-  return request.ordered ? new WideningConsumer(consume, request, runtime).start() : consume(request);
+  return request.ordered ? new WideningConsumer(consume, request, runtime, takesAllReturns).start() : consume(request);
 }
 
 class WideningConsumer implements DriverConsumer {
@@ -53,11 +63,14 @@ class WideningConsumer implements DriverConsumer {
   /** The widest window whose messages fit the memory, as far as is known. */
   #ceiling = MAX_WINDOW;
   #isLeaving = false;
+  #isTooNarrow = false;
 
   constructor(
-    readonly consume: (request: ConsumeRequest) => Promise<DriverConsumer>,
+    readonly consume: Join,
     readonly request: ConsumeRequest,
     readonly runtime: Runtime,
+    /** Whether the next window must take all that this one holds, which therefore cannot narrow under a backlog. */
+    readonly takesAllReturns: boolean,
   ) {
     this.#window = request.maxInFlight;
     this.#joins = new HealthTracker(runtime);
@@ -82,17 +95,22 @@ class WideningConsumer implements DriverConsumer {
 
   async #join(): Promise<void> {
     try {
-      this.#consumer = await this.consume({
-        ...this.request,
-        maxInFlight: this.#window,
-        deliver: this.#deliver,
-      });
+      this.#consumer = await this.consume(
+        { ...this.request, maxInFlight: this.#window, deliver: this.#deliver },
+        this.takesAllReturns ? this.#widen : undefined,
+      );
       this.#joins.succeeded();
     } catch (error) {
       this.#joins.failed(error);
       throw error;
     }
   }
+
+  readonly #widen = (): boolean => {
+    this.#isTooNarrow = this.#window < MAX_WINDOW;
+    this.#loop?.wake();
+    return this.#isTooNarrow;
+  };
 
   readonly #deliver = (delivery: Delivery): void => {
     if (this.#isLeaving) return;
@@ -102,7 +120,7 @@ class WideningConsumer implements DriverConsumer {
     stay.bytes += memoryOf(delivery.record);
     if (++stay.count === 1) this.#loop?.wake(CHECK_MS);
     if (this.#window === maxInFlight) this.#hand(stay, delivery);
-    else if (stay.count > maxInFlight && stay.bytes > maxBlockedBytes) {
+    else if (!this.takesAllReturns && stay.count > maxInFlight && stay.bytes > maxBlockedBytes) {
       // This message and all after it come again.
       this.#ceiling = Math.max(maxInFlight, Math.floor(0.9 * Math.min(stay.count, this.#window)));
       this.#isLeaving = true;
@@ -137,6 +155,7 @@ class WideningConsumer implements DriverConsumer {
     const { maxInFlight, maxBlockedBytes = 0, blockedKeys } = this.request;
     const stay = this.#stay;
     const window = this.#window;
+    if (this.#isTooNarrow) return stepBelow(2 * window);
     const blocked = blockedKeys?.() ?? [];
     const nowMs = this.runtime.monotonic();
     const backlog = blocked
@@ -146,14 +165,19 @@ class WideningConsumer implements DriverConsumer {
     if (blocked.length > 0) stay.calmSinceMs = undefined;
     else if (stay.moved.size > 0) stay.calmSinceMs ??= nowMs;
     stay.moved.clear();
-    if (nowMs - (stay.calmSinceMs ?? nowMs) >= CALM_MS) {
+    const mayNarrow = !this.takesAllReturns || stay.count <= maxInFlight;
+    if (mayNarrow && nowMs - (stay.calmSinceMs ?? nowMs) >= CALM_MS) {
       this.#ceiling = MAX_WINDOW;
       return maxInFlight;
     }
     const isStalled = stay.count >= window && backlog > window - maxInFlight / 2 - blocked.length;
     // Where most keys fail, more of them would only use up their attempts.
     const mayGrow = stay.bytes < maxBlockedBytes && blocked.length < maxInFlight / 2;
-    return Math.min(this.#ceiling, isStalled && mayGrow ? GROWTH * window : window);
+    if (!isStalled || !mayGrow) return Math.min(this.#ceiling, window);
+    if (!this.takesAllReturns) return Math.min(this.#ceiling, GROWTH * window);
+    // There is no way back, so the messages to come are taken to be as large as those that are here.
+    const fitting = maxInFlight + (maxBlockedBytes * stay.count) / stay.bytes;
+    return Math.max(window, stepBelow(Math.min(fitting, GROWTH * window)));
   }
 
   /** Leaves when the running handlers have ended, so that the messages come again in their order, and joins anew. */
@@ -171,6 +195,7 @@ class WideningConsumer implements DriverConsumer {
     await this.#consumer?.close().catch(failed);
     this.#consumer = undefined;
     [this.#window, this.#stay, this.#isLeaving] = [window, new Stay(), false];
+    this.#isTooNarrow = false;
     await retry(runtime, () => this.#join(), {
       attempts: Infinity,
       maxMs: 5_000,

@@ -38,6 +38,10 @@ it.for(['postgres', 'redis', 'nats', 'rabbitmq'] as const)('runs a group on %s',
   await expect.poll(() => broker.group(name).listDead()).toHaveLength(2);
   await expect.poll(() => member.inFlight).toBe(0);
   await member.close();
+  for (const args of [['lag', '--topics', name], ['dead'], ['retire', '--topics', name, '--force']]) {
+    const { code, text } = await run(...args, '--broker', url, '--group', `${name}x`);
+    expect([code, text]).toEqual([1, expect.stringContaining('GROUP_NOT_FOUND')]);
+  }
 
   expect(await json('dead', '--key', 'a')).toMatchObject({
     letters: [{ id: sent.id, payload: { total: 1 } }],
@@ -49,7 +53,10 @@ it.for(['postgres', 'redis', 'nats', 'rabbitmq'] as const)('runs a group on %s',
   const topics = kind === 'postgres' || kind === 'nats' ? [] : ['--topics', name];
   await expect.poll(() => json('lag', ...topics)).toEqual({ lag: 1 });
   expect(await json('retire', '--topics', name)).toEqual({ removed: name });
-  await expect.poll(() => json('lag', '--topics', name)).toEqual({ lag: 0 });
+  // RabbitMQ keeps the empty queue.
+  await expect
+    .poll(async () => (await run('lag', '--topics', name, '--broker', url, '--group', name)).text)
+    .toMatch(kind === 'rabbitmq' ? 'lag: 0' : 'GROUP_NOT_FOUND');
   expect(await json('dead')).toMatchObject({ letters: [{ key: 'b' }] });
 });
 

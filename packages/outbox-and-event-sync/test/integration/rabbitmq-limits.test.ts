@@ -83,43 +83,74 @@ it('leaves dead letters in their order, however many a list shows', async () => 
   expect((await admin.listDead()).map(({ id }) => id)).toEqual([...ids.toSpliced(15, 1), ids[15]]);
 });
 
+/** Consumers with these windows take what they can, one after the other, and leave. Returns what the last one got. */
+async function takeAndLeave(queue: string, ...windows: number[]): Promise<number[]> {
+  const connection = await connect(url, { noDelay: true });
+  onTestFinished(() => connection.close());
+  let taken: number[] = [];
+  for (const window of windows) {
+    const channel = await connection.createChannel();
+    await channel.prefetch(window);
+    const own: number[] = (taken = []);
+    await channel.consume(queue, (one) => own.push(Number(one?.content.toString())));
+    await expect.poll(() => own, { interval: 5 }).toHaveLength(window);
+    await channel.close();
+  }
+  return taken;
+}
+
 it.for([
-  ['classic', 'buffered', [0, 1, 2, 3, 4, 5]],
-  ['quorum', 'window', [2, 3, 4, 5, 0, 1]],
+  [[6, 2, 6], 6, [2, 3, 4, 5, 0, 1]],
+  [[6, 2, 6], 1, [2, 3, 4, 5, 0, 1]],
+  [[6, 2, 8, 3, 1, 8], 3, [0, 1, 6, 7, 2, 3, 4, 5]],
+  [[6, 2, 8, 3, 1, 8], 256, [0, 1, 6, 7, 2, 3, 4, 5]],
 ] as const)(
-  'widens the window only on queues that keep their order between different windows: %s',
-  async ([queueType, passesFailingKeys, order]) => {
+  'keeps the order that a quorum queue loses over windows of %j, with a maxInFlight of %i',
+  async ([windows, maxInFlight, rotated]) => {
     const group = newName();
-    await using broker = open({ queueType });
-    expect(broker.capabilities).toMatchObject({ passesFailingKeys });
+    await using broker = open();
     await broker.declare(['placed'], group);
-    await broker.publish(placed(6, 'a'), NEVER);
-    const connection = await connect(url);
-    onTestFinished(() => connection.close());
-    const take = async (window: number) => {
-      const channel = await connection.createChannel();
-      await channel.prefetch(window);
-      const taken: number[] = [];
-      await channel.consume(group, (one) => taken.push(Number(one?.content.toString())));
-      await expect.poll(() => taken).toHaveLength(window);
-      await channel.close();
-      return taken;
-    };
-    await take(6);
-    await take(2);
-    expect(await take(6)).toEqual(order);
+    const sent = placed(12, 'a');
+    await broker.publish(sent, NEVER);
+    expect(await takeAndLeave(group, ...windows)).toEqual(rotated);
+    const seen: unknown[] = [];
+    await broker.subscribe(['placed'], group, ({ payload }) => seen.push(payload), { maxInFlight });
+    await expect.poll(() => seen).toEqual(sent.map(({ payload }) => payload));
   },
 );
 
-it('lets other keys pass a long backlog on a classic queue, in order, while members take turns', async () => {
-  const [exchange, group] = [newName(), newName()];
-  await using broker = open({ exchange, queueType: 'classic' });
-  const seen: unknown[] = [];
-  const handle = ({ key, payload }: { key: string; payload: unknown }) =>
-    key === 'bad' && seen.length === 0 ? Promise.reject(new Error('not yet')) : seen.push(payload);
-  const options = { maxInFlight: 4, retry: { attempts: Infinity, maxMs: 200 } };
-  await Promise.all([1, 2].map(() => broker.subscribe(['placed'], group, handle, options)));
-  await broker.publish(placed(40, 'bad'), NEVER);
-  await broker.publish([message('placed', 'good', 'good')], NEVER);
-  await expect.poll(() => seen).toEqual(['good', ...placed(40).map(({ payload }) => payload)]);
+it('leaves what it has sorted in order for a consumer that does not sort', async () => {
+  const group = newName();
+  await using broker = open();
+  await broker.declare(['placed'], group);
+  await broker.publish(placed(100, 'a'), NEVER);
+  await takeAndLeave(group, 100, 40);
+  let attempts = 0;
+  const member = await broker.subscribe(['placed'], group, () => Promise.reject(new Error(`${++attempts}`)), {
+    retry: { attempts: Infinity },
+  });
+  await expect.poll(() => attempts).toBeGreaterThan(0);
+  await member.close();
+  expect(await takeAndLeave(group, 100)).toEqual(placed(100).map(({ payload }) => payload));
 });
+
+it('brings no message again to widen a window where deliveries are limited', async () => {
+  await using broker = open({ queueArguments: { 'x-delivery-limit': 20 } });
+  expect(broker.capabilities.passesFailingKeys).toBe('window');
+});
+
+it.for(['classic', 'quorum'] as const)(
+  'lets other keys pass a long backlog on a %s queue, in order, while members that differ take turns',
+  async (queueType) => {
+    const group = newName();
+    await using broker = open({ queueType });
+    const seen: unknown[] = [];
+    const handle = ({ key, payload }: { key: string; payload: unknown }) =>
+      key === 'bad' && seen.length === 0 ? Promise.reject(new Error('not yet')) : seen.push(payload);
+    const retry = { attempts: Infinity, maxMs: 200 };
+    for (const maxInFlight of [7, 4]) await broker.subscribe(['placed'], group, handle, { maxInFlight, retry });
+    await broker.publish(placed(40, 'bad'), NEVER);
+    await broker.publish([message('placed', 'good', 'good')], NEVER);
+    await expect.poll(() => seen).toEqual(['good', ...placed(40).map(({ payload }) => payload)]);
+  },
+);
