@@ -168,9 +168,14 @@ export function groupPanel(broker: GroupSource, options: GroupPanelOptions = {})
       };
     },
     async measure() {
-      const lags = await Promise.all(
-        (await known()).map(({ name, topics }) => broker.group(name).lag(topics)),
+      // A group that was removed must not hide the lag of the others.
+      const passOver = (error: unknown): undefined => {
+        if (errorCode(error) !== 'GROUP_NOT_FOUND' && errorCode(error) !== 'BROKER_UNSUPPORTED') throw error;
+      };
+      const all = await Promise.all(
+        (await known()).map(({ name, topics }) => broker.group(name).lag(topics).catch(passOver)),
       );
+      const lags = all.filter((lag) => lag !== undefined);
       return lags.length === 0 ? {} : { 'Lag of consumers, messages': lags.reduce((sum, lag) => sum + lag) };
     },
     actions: {

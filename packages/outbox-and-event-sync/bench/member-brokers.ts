@@ -7,8 +7,10 @@ import { postgresBroker } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { pgDatabase } from '@quorate/sql/pg';
+import type { ConsumerConfig, ProducerConfig } from 'kafkajs';
+import { leaderLast } from '../test/integration/kafka-leader.js';
 
-export const LEASE_MS = 2_000;
+export const LEASE_MS = 4_000;
 const options = { leaseMs: LEASE_MS, onError: (): undefined => undefined };
 
 /** The clients end with their process. */
@@ -36,7 +38,12 @@ export const OPEN = {
   },
   async kafka(url: string): Promise<Broker> {
     const { Kafka, logLevel } = (await import('kafkajs')).default;
-    const client = kafkajsClient(new Kafka({ brokers: [url], logLevel: logLevel.NOTHING }));
+    const kafka = new Kafka({ brokers: [url], logLevel: logLevel.NOTHING });
+    const client = kafkajsClient({
+      producer: (config: ProducerConfig) => kafka.producer(config),
+      consumer: (config: ConsumerConfig) =>
+        kafka.consumer({ ...config, partitionAssigners: (config.partitionAssigners ?? []).map(leaderLast) }),
+    });
     return kafkaBroker(client, { sessionTimeoutMs: LEASE_MS, onError: options.onError });
   },
 };

@@ -1,14 +1,16 @@
 // A process of the benchmark of members. It answers each request of its parent with what it has handled.
-import { sleep, systemRuntime } from '@quorate/runtime';
+import { type Deferred, deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { endWithParent } from '@quorate/testing/child';
 import { OPEN } from './member-brokers.js';
 
 /** A request of the parent. */
-export type Request = 'join' | 'tell' | { readonly from: number; readonly count: number };
-/** The number of messages that the process has handled, and their keys since it was last asked. */
+export type Request = 'join' | 'hang' | 'tell' | { readonly from: number; readonly count: number };
+/** The number of messages that the process has handled, and their ids since it was last asked; after `hang`, the id of one in work. */
 export interface Answer {
   readonly handled: number;
-  readonly keys: readonly string[];
+  readonly ids: readonly string[];
+  /** The processor time that it has used, in microseconds. */
+  readonly cpuUs: number;
 }
 
 const KEYS = 2_000;
@@ -16,12 +18,17 @@ const [name = '', url = ''] = process.argv.slice(2);
 endWithParent();
 const broker = await OPEN[name as keyof typeof OPEN](url);
 let handled = 0;
-const keys: string[] = [];
+const ids: string[] = [];
+let hanging: Deferred<string> | undefined;
 
-async function handle({ key }: { readonly key: string }): Promise<void> {
+async function handle({ id }: { readonly id: string }): Promise<void> {
+  if (hanging !== undefined) {
+    hanging.resolve(id);
+    await deferred().promise;
+  }
   await sleep(systemRuntime, 5);
   handled++;
-  keys.push(key);
+  ids.push(id);
 }
 
 async function serve(request: Request): Promise<void> {
@@ -31,6 +38,7 @@ async function serve(request: Request): Promise<void> {
       concurrency: 4,
       maxInFlight: 256,
     });
+  if (request === 'hang') ids.splice(0, Infinity, await (hanging = deferred()).promise);
   if (typeof request === 'object') {
     const fields = {
       topic: 'bench',
@@ -49,7 +57,8 @@ async function serve(request: Request): Promise<void> {
     const outcomes = await broker.publish(messages, new AbortController().signal);
     if (outcomes.some((one) => one !== 'published')) throw new Error('a message was not published');
   }
-  process.send?.({ handled, keys: keys.splice(0) } satisfies Answer);
+  const { user, system } = process.cpuUsage();
+  process.send?.({ handled, ids: ids.splice(0), cpuUs: user + system } satisfies Answer);
 }
 
 process.on('message', (request: Request) => void serve(request));

@@ -1,4 +1,12 @@
-import { type LeaseRecord, memoryBroker, TopicLeases } from '@quorate/outbox-and-event-sync';
+import {
+  type BrokerDriver,
+  createBroker,
+  GroupMember,
+  type LeaseRecord,
+  memoryBroker,
+  TopicLeases,
+} from '@quorate/outbox-and-event-sync';
+import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it } from 'vitest';
 import { HeldMessages } from '../src/brokers/held-messages.js';
@@ -101,3 +109,63 @@ it.for([
 ] as const)('the binding %s and the topic %s: %s', ([binding, topic, matches]) => {
   expect(matchesBinding(binding, topic)).toBe(matches);
 });
+
+it.for([
+  ['together while others wait for a handler', 100, 11],
+  ['each at once when nothing waits', 1, 1],
+] as const)('acknowledges messages %s', async ([, count, most]) => {
+  const runtime = createVirtualRuntime({ seed: 1 });
+  const times: number[] = [];
+  const signal = NEVER;
+  const driver: BrokerDriver = {
+    name: 'counting',
+    capabilities: { order: 'group', maxBytes: 1_000 },
+    publish: () => Promise.resolve([]),
+    declare: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    consume({ deliver }) {
+      for (const { id, topic, key } of placed(count)) {
+        const record = { id, topic, key, payload: '1', headers: {}, createdAt: 0 };
+        deliver({ record, signal, acknowledge: () => void times.push(runtime.monotonic() - begunMs) });
+      }
+      return Promise.resolve({ stop: () => Promise.resolve(), close: () => Promise.resolve() });
+    },
+  };
+  const begunMs = runtime.monotonic();
+  await createBroker(driver, { runtime }).subscribe(['placed'], 'g', () => sleep(runtime, 2), { concurrency: 1 });
+  await runtime.runUntil(() => times.length === count, 1_000);
+  expect(new Set(times).size).toBeLessThanOrEqual(most);
+  expect(times.at(-1)).toBe(2 * count);
+  expect(times.filter((atMs, n) => atMs > 2 * (n + 1) + 50)).toEqual([]);
+});
+
+it.for([0, 700, 1_400, 2_100, 2_800])(
+  'takes over all partitions within leaseMs of a crash at %i ms',
+  async (crashAtMs) => {
+    const { runtime, member } = group();
+    const leaseMs = 10_000;
+    const join = (crashed: () => boolean) => {
+      const { leases, partitions } = member('', ['t'], true);
+      const hang = () => new Promise<never>(() => undefined);
+      const idle = () => Promise.resolve();
+      const request = { topics: ['t'], group: 'g', ordered: true, partitioned: true, maxInFlight: 1 };
+      void new GroupMember(
+        { lease: (...args) => (crashed() ? hang() : leases.lease(...args)), receive: hang, keep: idle, release: idle, declare: idle },
+        { ...request, room: hang, deliver: () => undefined, failed: () => undefined },
+        leaseMs,
+        runtime,
+      );
+      return partitions;
+    };
+    let hasCrashed = false;
+    join(() => hasCrashed);
+    await runtime.advance(130);
+    const partitions = join(() => false);
+    await runtime.advance(2_000 + crashAtMs);
+    hasCrashed = true;
+    await runtime.advance(leaseMs / 2);
+    expect(await partitions()).toHaveLength(32);
+    await runtime.advance(leaseMs / 2 - 1_000);
+    expect(await partitions()).toHaveLength(64);
+  },
+);

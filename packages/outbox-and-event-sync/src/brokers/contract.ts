@@ -64,6 +64,8 @@ export interface ConsumeRequest {
   readonly ordered: boolean;
   /** Whether the members of an ordered group divide its keys instead. Only if the capabilities offer it. */
   readonly partitioned?: boolean;
+  /** Whether this member passes the keys on to others, all of whom wait for its lease when it crashes. */
+  readonly dispatches?: boolean;
   /** The most deliveries that are not acknowledged at a time. */
   readonly maxInFlight: number;
   /** The memory for deliveries beyond that number, which wait behind a failing one of their key, in bytes. */

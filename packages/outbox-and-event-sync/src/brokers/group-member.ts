@@ -10,6 +10,7 @@ import {
 } from '@quorate/runtime/internal';
 import type { ConsumeRequest, DriverConsumer } from './contract.js';
 import { BrokerError } from './errors.js';
+import { PARTITION_LEASE_SHARE } from './partition-share.js';
 
 /** The part of a group's member that differs between brokers. Each call needs a deadline of its own. */
 export interface MemberPort {
@@ -43,6 +44,9 @@ export interface MemberPort {
 
 /** Standbys poll for the lease this often. */
 const POLL_MS = 500;
+/** Members that divide the keys poll more often under a short lease: two polls must fit the time that it leaves them. */
+const POLLS_IN_LEASE = 20;
+const MIN_POLL_MS = 100;
 /** Receiving may wait for room or for messages for any time. */
 const NO_DEADLINE_MS = 2 ** 40;
 
@@ -59,6 +63,9 @@ interface Tenure {
 export class GroupMember implements DriverConsumer {
   readonly #token: string;
   readonly #loop: Loop;
+  /** The length of the leases that this member takes. */
+  readonly #termMs: number;
+  readonly #pollMs: number;
   #tenure: Tenure | undefined;
   /** Whether the broker may have forgotten the group. */
   #isInDoubt = false;
@@ -69,6 +76,9 @@ export class GroupMember implements DriverConsumer {
     readonly leaseMs: number,
     readonly runtime: Runtime,
   ) {
+    const divides = request.partitioned === true || request.dispatches === true;
+    this.#termMs = divides ? PARTITION_LEASE_SHARE * leaseMs : leaseMs;
+    this.#pollMs = divides ? Math.min(POLL_MS, Math.max(MIN_POLL_MS, leaseMs / POLLS_IN_LEASE)) : POLL_MS;
     this.#token = randomId(runtime);
     this.#loop = startLoop({
       runtime,
@@ -89,9 +99,9 @@ export class GroupMember implements DriverConsumer {
     if (this.#isInDoubt) await this.#restore();
     this.#isInDoubt = false;
     const sentAtMs = this.runtime.monotonic();
-    if (this.request.ordered && !(await this.port.lease(this.#token, this.leaseMs))) {
+    if (this.request.ordered && !(await this.port.lease(this.#token, this.#termMs))) {
       this.#tenure?.lease.lose();
-      return POLL_MS;
+      return this.#pollMs;
     }
     if (this.#tenure?.lease.isHeld() !== true) this.#tenure = this.#begin(sentAtMs);
     const { signal: held } = this.#tenure.held;
@@ -125,7 +135,8 @@ export class GroupMember implements DriverConsumer {
   }
 
   #begin(sentAtMs: number): Tenure {
-    const { runtime, leaseMs, port, request } = this;
+    const { runtime, port, request } = this;
+    const leaseMs = this.#termMs;
     const lease = holdLease({
       runtime,
       what: `the lease of group ${JSON.stringify(request.group)}`,
@@ -156,13 +167,13 @@ export class GroupMember implements DriverConsumer {
     const loop = startLoop({
       runtime: this.runtime,
       what: 'dividing the partitions',
-      firstDelayMs: POLL_MS,
-      turnTimeoutMs: renewalSchedule(this.leaseMs).turnTimeoutMs,
+      firstDelayMs: this.#pollMs,
+      turnTimeoutMs: renewalSchedule(this.#termMs).turnTimeoutMs,
       keepAlive: false,
       report: this.#report,
       turn: async ({ signal }) => {
-        if (!(await this.port.lease(this.#token, this.leaseMs, signal))) lease.lose();
-        return POLL_MS;
+        if (!(await this.port.lease(this.#token, this.#termMs, signal))) lease.lose();
+        return this.#pollMs;
       },
     });
     onAbort(held, () => void loop.stop(Infinity));

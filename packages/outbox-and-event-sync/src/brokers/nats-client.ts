@@ -25,6 +25,7 @@ export interface JetStream {
     ): Promise<{
       info(): Promise<{
         readonly num_ack_pending: number;
+        readonly num_waiting?: number;
         readonly delivered: { readonly consumer_seq: number; readonly stream_seq?: number };
       }>;
       fetch(options: { max_messages: number; expires: number }): Promise<AsyncIterable<JetStreamMessage>>;

@@ -17,8 +17,11 @@ interface Place {
 
 /** The settings of the stream. */
 export const MAILBOX_STREAM: object = { retention: 'interest', max_age: 60_000 * NANOSECONDS };
-/** A fetch passes on each text as it comes. */
-const FETCH = { max_messages: 10_000, expires: 5_000 };
+/**
+ * A fetch passes on each text as it comes. At two announcements a second it ends by their number, and not by its time: NATS 2.9
+ * drops a request without a word if a message comes just as it expires.
+ */
+const FETCH = { max_messages: 50, expires: 30_000, idle_heartbeat: 2_500 };
 
 /** Opens the mailbox of a member. After a fetch has failed, sending fails too. */
 export async function openMailbox(

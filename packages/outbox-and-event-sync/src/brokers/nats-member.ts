@@ -30,6 +30,8 @@ const RECLAIM_MS = 150;
 const REMEMBERED = 4_096;
 /** A stop waits this long for the fetch in flight, whose messages can then be given back. */
 const LAST_FETCH_MS = 300;
+/** A fetch that has not ended by then is looked for on the server. */
+const OVERDUE_MS = FETCH_MS + 100;
 
 /** The messages of one topic under one lease. */
 class TopicReader {
@@ -68,14 +70,19 @@ class TopicReader {
           stopFetch(messages);
         });
       });
-      for await (const message of messages) {
-        const { deliverySequence } = message.info;
-        if (ordered && deliverySequence !== last + 1) throw new Error('deliveries were lost on their way');
-        last = deliverySequence;
-        this.held.set(message.seq, message);
-        this.#hand(message, open);
+      const overdue = this.group.runtime.setTimer(OVERDUE_MS, () => void endIfDropped(consumer, messages));
+      try {
+        for await (const message of messages) {
+          const { deliverySequence } = message.info;
+          if (ordered && deliverySequence !== last + 1) throw new Error('deliveries were lost on their way');
+          last = deliverySequence;
+          this.held.set(message.seq, message);
+          this.#hand(message, open);
+        }
+      } finally {
+        overdue.cancel();
+        ignore();
       }
-      ignore();
       // Fails if somebody has deleted the consumer, which a fetch does not tell.
       if (last === before) await consumer.info();
       answered?.();
@@ -152,6 +159,13 @@ class TopicReader {
     for (const message of this.#inOrder()) message.nak();
     this.held.clear();
   }
+}
+
+/** NATS 2.9 drops a request without a word if a message comes just as it expires. The client would wait a second, and fail. */
+async function endIfDropped(consumer: JetStreamConsumer, messages: AsyncIterable<JetStreamMessage>): Promise<void> {
+  // The fetch itself tells of a server that does not answer.
+  const info = await consumer.info().catch(() => undefined);
+  if (info?.num_waiting === 0) stopFetch(messages);
 }
 
 /** The commands of one member of a group. */

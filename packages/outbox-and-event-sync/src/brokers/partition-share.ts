@@ -3,6 +3,8 @@ import type { ConsumeRequest } from './contract.js';
 
 /** The keys of a group are divided into this many partitions. The statements and scripts that hash keys have it too. */
 const PARTITIONS = 64;
+/** A silent member loses its keys after this share of `leaseMs`. The rest is the time for the others to notice, and to begin. */
+export const PARTITION_LEASE_SHARE = 2 / 3;
 /** A partition that is to move takes no new messages for so long. After that it goes on, and moves when it is idle. */
 const DRAIN_MS = 30_000;
 

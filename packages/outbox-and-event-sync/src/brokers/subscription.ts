@@ -31,9 +31,11 @@ import { AttemptCounts } from './attempt-counts.js';
 import { deadLetterPublisher } from './dead-letter.js';
 import { DispatchingMember } from './dispatch/member.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
+import { FinishedMessages } from './finished-messages.js';
 import { forGroup } from './group-admin.js';
 import { HeldMessages } from './held-messages.js';
 import { MemberMarks } from './member-marks.js';
+import { PARTITION_LEASE_SHARE } from './partition-share.js';
 import { SharedQueueConsumer } from './shared-queue.js';
 import type { SubscribeSettings } from './subscribe-options.js';
 
@@ -70,6 +72,7 @@ export class GroupSubscription implements Subscription {
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
   readonly #held: HeldMessages;
+  readonly #finished: FinishedMessages;
   readonly #underWay = new Set<Promise<void>>();
   /** Aborts when no new attempt may begin. */
   readonly #closing = new AbortController();
@@ -96,6 +99,11 @@ export class GroupSubscription implements Subscription {
       onError === undefined && logger === undefined ? report : errorReporter(runtime, settings.reporting);
     this.#onClose = onClose;
     this.#held = new HeldMessages(settings.maxInFlight, settings.maxBlockedBytes);
+    this.#finished = new FinishedMessages(runtime, () => {
+      let count = 0;
+      for (const { length } of this.#waiting.values()) count += length;
+      return count;
+    });
     this.#life = new HealthTracker(runtime);
     this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
       this.#admit();
@@ -142,7 +150,10 @@ export class GroupSubscription implements Subscription {
         : driver.consume(one);
     const dispatch = { runtime, consume, maxBytes: capabilities.maxBytes, drained: this.#ending.signal };
     this.#consumer = await (partitioned && mailboxes !== undefined
-      ? new DispatchingMember(request, { ...dispatch, mailboxes }).start()
+      ? new DispatchingMember(request, {
+          ...dispatch,
+          mailboxes: { ...mailboxes, leaseMs: PARTITION_LEASE_SHARE * mailboxes.leaseMs },
+        }).start()
       : consume(request));
     if (ordered || leases === undefined || this.#closing.signal.aborted) return;
     this.#marks = new MemberMarks(leases, request, runtime);
@@ -165,6 +176,7 @@ export class GroupSubscription implements Subscription {
     // They see that it is too late to begin, and give their messages back.
     for (const go of [...this.#waiting.values()].flat()) go();
     this.#waiting.clear();
+    this.#finished.release();
     this.#life.stopped();
     const impatience = this.#runtime.setTimer(drainMs, () => {
       this.#ending.abort(
@@ -215,6 +227,7 @@ export class GroupSubscription implements Subscription {
       const own = forGroup(delivery, this.#settings.group);
       if (own !== undefined) await this.#handle(own, refusal);
       this.#failed.forget(delivery.record);
+      await this.#finished.add();
       await this.#acknowledge(delivery);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.

@@ -10,26 +10,13 @@ import {
   platformaticClient,
 } from '@quorate/outbox-and-event-sync/kafka';
 import { systemRuntime } from '@quorate/runtime';
-import { type ConsumerConfig, type ISocketFactory, Kafka, logLevel, type PartitionAssigner } from 'kafkajs';
+import { type ConsumerConfig, type ISocketFactory, Kafka, logLevel } from 'kafkajs';
+import { leaderLast } from './kafka-leader.js';
 
 /** By default KafkaJS gives a connection one second. */
 export const CONFIG = { logLevel: logLevel.NOTHING, connectionTimeout: 30_000 };
 
 const load = createRequire(`${process.env['KAFKA_CLIENT_FOLDER'] ?? ''}/`);
-
-/** The mock cluster refuses a member that asks for its partitions after the leader has sent them. Kafka does not. */
-const leaderLast =
-  (create: PartitionAssigner): PartitionAssigner =>
-  (config) => {
-    const assigner = create(config);
-    return {
-      ...assigner,
-      async assign(group) {
-        for (let trip = 0; trip < 20; trip++) await config.cluster.refreshMetadata();
-        return assigner.assign(group);
-      },
-    };
-  };
 
 /** Makes a client of `@platformatic/kafka` get along with the mock cluster of librdkafka 2.0.2. It has no options for that. */
 function fitToMockCluster(client: object): void {

@@ -1,6 +1,6 @@
 import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
-import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
+import { type JetStream, natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { deferred } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
@@ -311,4 +311,32 @@ it('lists the groups of the server, without those of dead letters', async () => 
   await broker.subscribe(['placed', 'paid'], 'who receives mail', () => undefined);
   await using other = natsBroker(client, { ...PATIENT, stream });
   expect(await other.groups()).toEqual([{ name: 'who receives mail', topics: ['paid', 'placed'] }]);
+});
+
+// NATS 2.9 does so if a message comes just as the request expires, which no test can arrange.
+it('fetches again when the server has dropped a request without a word', async () => {
+  let fetches = 0;
+  const dropped = deferred<IteratorResult<never>>();
+  const silent = {
+    [Symbol.asyncIterator]: () => ({ next: () => dropped.promise }),
+    stop: () => dropped.resolve({ done: true, value: undefined }),
+  };
+  const dropping: JetStream = {
+    publish: (...args) => client.publish(...args),
+    jetstreamManager: () => client.jetstreamManager(),
+    consumers: {
+      async get(stream, name) {
+        const consumer = await client.consumers.get(stream, name);
+        return {
+          info: () => consumer.info(),
+          fetch: (options) => (fetches++ === 0 ? Promise.resolve(silent) : consumer.fetch(options)),
+        };
+      },
+    },
+  };
+  await using broker = natsBroker(dropping, { ...PATIENT, stream: newName() });
+  const seen: unknown[] = [];
+  await broker.subscribe(['placed'], 'mailer', ({ payload }) => seen.push(payload));
+  await broker.publish(placed(2, 'a'), NEVER);
+  await expect.poll(() => seen).toEqual([0, 1]);
 });

@@ -44,6 +44,17 @@ it('divides the keys, and repeats nothing while members close and the group chan
     expect(state.runs.filter(({ member }) => member === name).length).toBeGreaterThan(100);
 });
 
+it('gives a slow member fewer keys, so that the others do not wait for it', async () => {
+  const { state, join, publish, drain, disordered } = simulatedGroup(1);
+  const options = { ...PARTITIONED, maxInFlight: 128 };
+  await Promise.all([join('slow', { ...options, concurrency: 1 }), join('fast', options)]);
+  for (const n of range(1_500)) publish(`k${n % 500}`);
+  await drain();
+  expect([disordered(), state.overlaps]).toEqual([[], 0]);
+  // It has a fifth of the handlers.
+  expect(state.runs.filter(({ member }) => member === 'slow').length).toBeLessThan(400);
+});
+
 it('passes on large messages a megabyte at a time', async () => {
   const { state, join, publish, drain, disordered } = simulatedGroup(1, 2 ** 20);
   await Promise.all(['a', 'b'].map((name) => join(name, PARTITIONED)));
@@ -67,8 +78,7 @@ it.for([
   const crashedAtMs = runtime.monotonic();
   await drain();
   const next = state.runs.find((run) => run.key === key && run.atMs > crashedAtMs);
-  // The rest is the time of handlers.
-  expect((next?.atMs ?? Infinity) - crashedAtMs).toBeLessThan(LEASE_MS + 300);
+  expect((next?.atMs ?? Infinity) - crashedAtMs).toBeLessThan(LEASE_MS);
   expect([disordered(), state.overlaps]).toEqual([[], 0]);
 });
 

@@ -20,6 +20,8 @@ interface Lane {
   waiting: Item[];
   sent: number;
   worker?: Seat;
+  /** The workers among which it was placed. */
+  among?: readonly Seat[];
 }
 
 /** A worker as the dispatcher sees it. */
@@ -28,6 +30,8 @@ interface Seat {
   readonly leaseMs: number;
   /** The messages that it has, by their numbers, in their order. */
   readonly items: Map<number, Item>;
+  /** The number of keys that these have. */
+  keys: number;
   unsent: Item[];
   unconfirmedBytes: number;
   state: 'offered' | 'working' | 'leaving';
@@ -36,6 +40,8 @@ interface Seat {
 
 /** The most bytes on their way to a worker. The renewals of its lease have to wait behind them. */
 const TRANSIT_BYTES = 2 ** 20;
+/** A worker has at most so many keys more than the average. Otherwise the slowest would gather the whole window. */
+const SURPLUS_KEYS = 8;
 
 /** Passes on the messages of one connection or lease, and acknowledges those that the workers have done. */
 export class Dispatcher {
@@ -80,7 +86,7 @@ export class Dispatcher {
       from,
       team,
     );
-    const seat: Seat = { link, leaseMs, items: new Map(), unsent: [], unconfirmedBytes: 0, state: 'offered' };
+    const seat: Seat = { link, leaseMs, items: new Map(), keys: 0, unsent: [], unconfirmedBytes: 0, state: 'offered' };
     this.#seats.set(from, seat);
     // The broker itself has taken the messages from a former dispatcher.
     if (this.#state === 'listening' && (state === 'worker' || from === team.id)) this.#awaited.add(seat);
@@ -116,8 +122,10 @@ export class Dispatcher {
 
   /** Sends the waiting messages of a key to its worker, unless another still has earlier ones. */
   #advance(lane: Lane): void {
-    const due = this.#working[lane.hash % this.#working.length];
-    if (due === undefined || lane.waiting.length === 0 || (lane.sent > 0 && lane.worker !== due)) return;
+    const due = lane.waiting.length === 0 ? undefined : this.#workerFor(lane);
+    if (due === undefined || (lane.sent > 0 && lane.worker !== due)) return;
+    if (lane.sent === 0) due.keys++;
+    lane.among = this.#working;
     if (due.unsent.length === 0) void this.#flush(due);
     lane.worker = due;
     lane.sent += lane.waiting.length;
@@ -125,6 +133,16 @@ export class Dispatcher {
       due.items.set(item.number, item);
       due.unsent.push(item);
     }
+  }
+
+  /** The worker of the key's hash, or the one with the fewest keys. A key in work stays, until the workers change. */
+  #workerFor({ hash, sent, worker, among }: Lane): Seat | undefined {
+    const working = this.#working;
+    const hashed = working[hash % working.length];
+    if (sent > 0) return among === working ? worker : hashed;
+    const average = working.reduce((sum, { keys }) => sum + keys, 0) / working.length;
+    if (hashed === undefined || hashed.keys < average + SURPLUS_KEYS) return hashed;
+    return working.reduce((idlest, one) => (one.keys < idlest.keys ? one : idlest));
   }
 
   /** The messages of one turn of the event loop share a frame. */
@@ -180,6 +198,7 @@ export class Dispatcher {
     const { key } = item.delivery.record;
     const lane = this.#lanes.get(key);
     if (lane === undefined || --lane.sent > 0) return;
+    seat.keys--;
     if (lane.waiting.length === 0) this.#lanes.delete(key);
     else this.#advance(lane);
   }

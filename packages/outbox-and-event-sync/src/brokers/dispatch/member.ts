@@ -70,6 +70,7 @@ export class DispatchingMember implements DriverConsumer {
       this.#source = await this.options.consume({
         ...this.request,
         partitioned: false,
+        dispatches: true,
         room: () => this.#held.whenRoom(this.#stopping.signal),
         blockedKeys: () => this.#held.blockedKeys(),
         deliver: this.#dispatch,
