@@ -57,7 +57,9 @@ export function groupPanel(broker: GroupSource, options: GroupPanelOptions = {})
     ]);
     const errors = [lag, dead].flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []));
     const describe = (isLack: boolean): string | undefined =>
-      errors.filter((error) => (errorCode(error) === 'BROKER_UNSUPPORTED') === isLack).map(describeError)[0];
+      errors
+        .filter((error) => (errorCode(error) === 'BROKER_UNSUPPORTED') === isLack)
+        .map((error) => describeError(error))[0];
     return {
       ...group,
       lag: lag.status === 'fulfilled' ? lag.value : undefined,

@@ -97,7 +97,10 @@ class Group {
   }
 }
 
-async function measure(publisher: ChildProcess, all: readonly ChildProcess[]): Promise<Record<string, string>> {
+async function measure(
+  publisher: ChildProcess,
+  all: readonly ChildProcess[],
+): Promise<Record<string, string>> {
   // The first is the one that passes on the keys, where one does.
   await Promise.all(all.slice(0, 1).map((member) => ask(member, 'join')));
   await Promise.all(all.slice(1).map((member) => ask(member, 'join')));

@@ -132,7 +132,9 @@ it.for([
     },
   };
   const begunMs = runtime.monotonic();
-  await createBroker(driver, { runtime }).subscribe(['placed'], 'g', () => sleep(runtime, 2), { concurrency: 1 });
+  await createBroker(driver, { runtime }).subscribe(['placed'], 'g', () => sleep(runtime, 2), {
+    concurrency: 1,
+  });
   await runtime.runUntil(() => times.length === count, 1_000);
   expect(new Set(times).size).toBeLessThanOrEqual(most);
   expect(times.at(-1)).toBe(2 * count);
@@ -150,7 +152,13 @@ it.for([0, 700, 1_400, 2_100, 2_800])(
       const idle = () => Promise.resolve();
       const request = { topics: ['t'], group: 'g', ordered: true, partitioned: true, maxInFlight: 1 };
       void new GroupMember(
-        { lease: (...args) => (crashed() ? hang() : leases.lease(...args)), receive: hang, keep: idle, release: idle, declare: idle },
+        {
+          lease: (...args) => (crashed() ? hang() : leases.lease(...args)),
+          receive: hang,
+          keep: idle,
+          release: idle,
+          declare: idle,
+        },
         { ...request, room: hang, deliver: () => undefined, failed: () => undefined },
         leaseMs,
         runtime,

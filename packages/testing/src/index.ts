@@ -17,6 +17,7 @@ export type { Instance, InstanceOptions } from './instance.js';
 export { type OwnPostgres, type PostgresOptions, startPostgres } from './own-postgres.js';
 export { claimPorts, freePorts } from './ports.js';
 export { type InstalledPrisma, installPrisma } from './prisma.js';
+export { startRabbitmqCluster } from './rabbitmq-cluster.js';
 export {
   type RedisCluster,
   type RedisSentinel,

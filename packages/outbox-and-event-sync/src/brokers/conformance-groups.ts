@@ -259,42 +259,40 @@ export const groupChecks: readonly Check[] = [
         await assert.rejects(call, { code: /^(GROUP_NOT_FOUND|BROKER_UNSUPPORTED)$/ });
     },
   },
-  ...(['key', 'none'] as const).map(
-    (orderBy): Check => ({
-      name: `keeps a group with orderBy '${orderBy}' while another process has a member, which tells of a removal by force`,
-      async run(context) {
-        const { topic, group } = context;
-        const operator = await context.open();
-        const admin = operator.group(group);
-        await operator.declare([topic], `${group}-spare`);
-        if (!(await isSupported(operator.group(`${group}-spare`).remove([topic])))) return;
-        await operator.declare([topic], `${group}-neighbour`);
-        const inbox = new Inbox();
-        const codes: unknown[] = [];
-        const onError = ({ cause }: Error): void => void codes.push(errorCode(cause));
-        const member = await (await context.open()).subscribe([topic], group, inbox.add, { orderBy, onError });
-        /** Publishes until the member has one of these messages. */
-        const reach = (payload: string): Promise<void> =>
-          eventually(context, async () => {
-            await context.publish(operator, context.message('a', payload));
-            assert.ok(inbox.payloads().includes(payload), `the member gets nothing ${payload} the removal`);
-          });
-        await reach('before');
-        await assert.rejects(admin.remove([topic]), { code: 'GROUP_IN_USE' });
-        const refusal = await admin.remove([topic], { force: true }).catch(errorCode);
-        await reach('after');
-        if (refusal === undefined) {
-          await eventually(context, async () => {
-            await reach('long after');
-            assert.ok(codes.includes('GROUP_REMOVED'), `onError got ${JSON.stringify(codes)}`);
-          });
-          assert.ok(member.health().lastError, 'health does not tell of the removal');
-        } else assert.equal(refusal, 'GROUP_IN_USE');
-        await member.close();
-        await admin.remove([topic]);
-      },
-    }),
-  ),
+  ...(['key', 'none'] as const).map((orderBy): Check => ({
+    name: `keeps a group with orderBy '${orderBy}' while another process has a member, which tells of a removal by force`,
+    async run(context) {
+      const { topic, group } = context;
+      const operator = await context.open();
+      const admin = operator.group(group);
+      await operator.declare([topic], `${group}-spare`);
+      if (!(await isSupported(operator.group(`${group}-spare`).remove([topic])))) return;
+      await operator.declare([topic], `${group}-neighbour`);
+      const inbox = new Inbox();
+      const codes: unknown[] = [];
+      const onError = ({ cause }: Error): void => void codes.push(errorCode(cause));
+      const member = await (await context.open()).subscribe([topic], group, inbox.add, { orderBy, onError });
+      /** Publishes until the member has one of these messages. */
+      const reach = (payload: string): Promise<void> =>
+        eventually(context, async () => {
+          await context.publish(operator, context.message('a', payload));
+          assert.ok(inbox.payloads().includes(payload), `the member gets nothing ${payload} the removal`);
+        });
+      await reach('before');
+      await assert.rejects(admin.remove([topic]), { code: 'GROUP_IN_USE' });
+      const refusal = await admin.remove([topic], { force: true }).catch(errorCode);
+      await reach('after');
+      if (refusal === undefined) {
+        await eventually(context, async () => {
+          await reach('long after');
+          assert.ok(codes.includes('GROUP_REMOVED'), `onError got ${JSON.stringify(codes)}`);
+        });
+        assert.ok(member.health().lastError, 'health does not tell of the removal');
+      } else assert.equal(refusal, 'GROUP_IN_USE');
+      await member.close();
+      await admin.remove([topic]);
+    },
+  })),
   {
     name: 'lists dead letters, and redrives them to their group alone, or says that it cannot',
     async run(context) {

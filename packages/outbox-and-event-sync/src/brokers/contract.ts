@@ -116,7 +116,7 @@ export interface Mailbox {
 
 /** The way between the members of a group, on a broker that delivers to one of them at a time. */
 export interface Mailboxes {
-  /** How long a silent member keeps its keys, in milliseconds. */
+  /** The time within which the keys of a silent member go on, in milliseconds. */
   readonly leaseMs: number;
   /**
    * Multiplies the default of `maxInFlight`, which limits the whole group there.

@@ -231,7 +231,8 @@ export function groupAdmin<T extends object>(
           `group ${JSON.stringify(group)} has a subscription to ${JSON.stringify(used)}; close it first`,
         );
       await checkDeclared(names);
-      const live = force || driver.leases === undefined ? undefined : await topicInUse(driver.leases, group, names);
+      const live =
+        force || driver.leases === undefined ? undefined : await topicInUse(driver.leases, group, names);
       if (live !== undefined)
         throw new BrokerError(
           'GROUP_IN_USE',

@@ -1,4 +1,12 @@
-import { describeError, errorCode, type Health, linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
+import {
+  describeError,
+  errorCode,
+  type Health,
+  linkSignals,
+  onAbort,
+  randomId,
+  type Runtime,
+} from '@quorate/runtime';
 import {
   type HeldLease,
   holdLease,

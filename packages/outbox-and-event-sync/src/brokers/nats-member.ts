@@ -162,7 +162,10 @@ class TopicReader {
 }
 
 /** NATS 2.9 drops a request without a word if a message comes just as it expires. The client would wait a second, and fail. */
-async function endIfDropped(consumer: JetStreamConsumer, messages: AsyncIterable<JetStreamMessage>): Promise<void> {
+async function endIfDropped(
+  consumer: JetStreamConsumer,
+  messages: AsyncIterable<JetStreamMessage>,
+): Promise<void> {
   // The fetch itself tells of a server that does not answer.
   const info = await consumer.info().catch(() => undefined);
   if (info?.num_waiting === 0) stopFetch(messages);

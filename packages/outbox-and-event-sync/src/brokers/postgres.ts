@@ -190,7 +190,8 @@ export function postgresBroker<T extends object = Topics>(
     },
     async remove(topics, group) {
       const most = 20 * PAGE_ROWS;
-      const drop = async (): Promise<number> => (await db.query(sql['queue-drop'], [group, topics, most])).rowCount;
+      const drop = async (): Promise<number> =>
+        (await db.query(sql['queue-drop'], [group, topics, most])).rowCount;
       // The backlog goes while the group is still there, so that a removal that breaks off can be repeated.
       while ((await drop()) === most);
       await db.query('delete from queue_group where name = $1 and topic = any ($2::text[])', [group, topics]);

@@ -1,4 +1,12 @@
-import { abortable, deferred, type Health, linkSignals, onAbort, type Runtime, sleep } from '@quorate/runtime';
+import {
+  abortable,
+  deferred,
+  type Health,
+  linkSignals,
+  onAbort,
+  type Runtime,
+  sleep,
+} from '@quorate/runtime';
 import { type Loop, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { ConsumeRequest, DriverConsumer } from '@quorate/outbox-and-event-sync';
 import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';

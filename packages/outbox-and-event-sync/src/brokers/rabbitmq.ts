@@ -79,7 +79,7 @@ export interface RabbitmqBrokerOptions extends BrokerOptions {
    */
   readonly withoutSubscriber?: 'fail' | 'drop';
   /**
-   * How long a member of a `partitioned` group that is silent keeps its keys, in milliseconds.
+   * The time within which the keys of a silent member of a `partitioned` group go on, in milliseconds.
    * @defaultValue 10_000
    */
   readonly leaseMs?: number;

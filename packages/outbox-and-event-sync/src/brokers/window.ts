@@ -51,7 +51,9 @@ export function widening(
   runtime: Runtime,
   { takesAllReturns = false } = {},
 ): Promise<DriverConsumer> {
-  return request.ordered ? new WideningConsumer(consume, request, runtime, takesAllReturns).start() : consume(request);
+  return request.ordered
+    ? new WideningConsumer(consume, request, runtime, takesAllReturns).start()
+    : consume(request);
 }
 
 class WideningConsumer implements DriverConsumer {

@@ -148,7 +148,8 @@ it.for(['classic', 'quorum'] as const)(
     const handle = ({ key, payload }: { key: string; payload: unknown }) =>
       key === 'bad' && seen.length === 0 ? Promise.reject(new Error('not yet')) : seen.push(payload);
     const retry = { attempts: Infinity, maxMs: 200 };
-    for (const maxInFlight of [7, 4]) await broker.subscribe(['placed'], group, handle, { maxInFlight, retry });
+    for (const maxInFlight of [7, 4])
+      await broker.subscribe(['placed'], group, handle, { maxInFlight, retry });
     await broker.publish(placed(40, 'bad'), NEVER);
     await broker.publish([message('placed', 'good', 'good')], NEVER);
     await expect.poll(() => seen).toEqual(['good', ...placed(40).map(({ payload }) => payload)]);

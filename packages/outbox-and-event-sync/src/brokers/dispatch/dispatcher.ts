@@ -86,7 +86,15 @@ export class Dispatcher {
       from,
       team,
     );
-    const seat: Seat = { link, leaseMs, items: new Map(), keys: 0, unsent: [], unconfirmedBytes: 0, state: 'offered' };
+    const seat: Seat = {
+      link,
+      leaseMs,
+      items: new Map(),
+      keys: 0,
+      unsent: [],
+      unconfirmedBytes: 0,
+      state: 'offered',
+    };
     this.#seats.set(from, seat);
     // The broker itself has taken the messages from a former dispatcher.
     if (this.#state === 'listening' && (state === 'worker' || from === team.id)) this.#awaited.add(seat);
