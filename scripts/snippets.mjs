@@ -52,7 +52,7 @@ export function toCommonJs(code) {
       return '';
     },
   );
-  const main = `(async () => {\n${body}\n})().catch((error) => { console.error(error); process.exitCode = 1; });`;
+  const main = `(async () => {\n${body}\n})().catch((error) => { console.error(error); process.exit(1); });`;
   return `'use strict';\n${requires.join('\n')}\n${main}\n`;
 }
 
