@@ -151,7 +151,7 @@ it.for([0, 700, 1_400, 2_100, 2_800])(
       const hang = () => new Promise<never>(() => undefined);
       const idle = () => Promise.resolve();
       const request = { topics: ['t'], group: 'g', ordered: true, partitioned: true, maxInFlight: 1 };
-      void new GroupMember(
+      new GroupMember(
         {
           lease: (...args) => (crashed() ? hang() : leases.lease(...args)),
           receive: hang,

@@ -63,7 +63,7 @@ it.each([
   ['follows a leader that a majority vouches for', undefined, true],
   [
     'waits while it and the silent members could have elected another',
-    ((_, votes) => votes('d') && votes('e')) as CanElect,
+    (_: unknown, votes: (voter: string) => boolean) => votes('d') && votes('e'),
     false,
   ],
 ])('an emptied member %s', (_, canElect, follows) => {

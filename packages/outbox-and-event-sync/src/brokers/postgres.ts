@@ -293,7 +293,8 @@ export function postgresBroker<T extends object = Topics>(
         });
         for (let freed = 0; !open.aborted;) {
           const most = await room();
-          if (!open.aborted && runtime.monotonic() - checkedAtMs >= GROUP_CHECK_MS) {
+          open.throwIfAborted();
+          if (runtime.monotonic() - checkedAtMs >= GROUP_CHECK_MS) {
             checkedAtMs = runtime.monotonic();
             if ((await missing(topics, group)).length > 0) return;
           }
