@@ -108,7 +108,9 @@ async function copy(
   let { after, previous } = begun ?? { after: 0, previous: '' };
   let copied = begun?.end;
   const target = start.last?.seq ?? 0;
-  const deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
+  let deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
+  /** Whether the store has forgotten deletions from before the call, ahead of what was read. */
+  let deletions: 'read' | 'missed' | 'compared' = 'read';
   let ahead: Promise<readonly Entry[]> | undefined;
   for (;;) {
     signal?.throwIfAborted();
@@ -123,6 +125,9 @@ async function copy(
     const head = await store.load();
     if (!isContinuation(before, head)) return undefined;
     checkWhole((before = head));
+    const notes = notesOf(head);
+    if (deletions === 'read' && after > 0 && after < target && notes.reaped > Math.max(reaped, after))
+      deletions = 'missed';
     if (end !== undefined) {
       const bytes = encodeChunk({ previous, after, entries });
       await storage.put(`${series}/${String(after)}.chunk`, bytes);
@@ -131,10 +136,16 @@ async function copy(
       onProgress?.({ seq: after, last: Math.max(target, after), bytes: bytes.length });
     }
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
-    const notes = notesOf(head);
     if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
     // A page of the store may end inside a transaction.
     if (continues(copied) && after < (head.last?.seq ?? 0)) continue;
+    if (deletions === 'missed') {
+      const files = (await listSeries(storage)).find(({ id }) => id === series);
+      deleted = await goneFrom(store, storage, files?.chunks ?? [], after);
+      deletions = 'compared';
+      // Some of these keys may have been replaced meanwhile.
+      continue;
+    }
     const epoch = copied?.epoch ?? 0;
     const atMs = runtime.now();
     const point = {
@@ -177,8 +188,18 @@ async function deletedSince(
   const last = files.points.at(-1);
   const point = last === undefined ? undefined : await readPoint(storage, last);
   if (point?.consensus !== true && reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
+  return goneFrom(store, storage, files.chunks, end);
+}
+
+/** The keys whose last entries in the chunks, which reach to `end`, are not in the store. Reads all of both. */
+async function goneFrom(
+  store: ReplicaStore,
+  storage: BackupStorage,
+  chunks: readonly string[],
+  end: number,
+): Promise<Map<string, number>> {
   const copied = new Map<string, number>();
-  for (const file of files.chunks) {
+  for (const file of chunks) {
     for (const { key, seq, value } of (await readChunk(storage, file)).chunk.entries) {
       if (value === undefined) copied.delete(key);
       else copied.set(key, seq);

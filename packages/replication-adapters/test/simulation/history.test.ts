@@ -15,6 +15,11 @@ describe('a group whose store is emptied, set back or swapped', () => {
       await checkSeeds(scenario, { from: 201_408, count: 1 });
   });
 
+  it('revives no key whose deletion the store forgets while it is backed up', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'history-backup'))
+      await checkSeeds(scenario, { from: 301_599, count: 1 });
+  });
+
   it('met every fault at both moments, and both refusals', () => {
     const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
     expect(Object.keys(counts).sort()).toEqual(
