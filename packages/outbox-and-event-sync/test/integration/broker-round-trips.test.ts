@@ -23,7 +23,11 @@ type Method = (...args: unknown[]) => unknown;
 
 /** Counts round trips in a row: requests that wait for their answers side by side count as one. */
 class Trips {
-  inRow = 0;
+  /**
+   * A request counts for the work during which it was sent. An MQTT server sends the messages of a session before it answers
+   * the subscription, so that answer can arrive during the next work.
+   */
+  #current = { inRow: 0 };
 
   /** Counts the calls of methods, which answer by a promise or by their last argument. */
   watch<T extends object>(target: T, ...names: string[]): T {
@@ -31,8 +35,9 @@ class Trips {
     for (const name of names) {
       const original = methods[name]?.bind(target) ?? expect.fail(name);
       methods[name] = (...args) => {
-        const own = this.inRow + 1;
-        const answered = () => void (this.inRow = Math.max(this.inRow, own));
+        const count = this.#current;
+        const own = count.inRow + 1;
+        const answered = () => void (count.inRow = Math.max(count.inRow, own));
         const last = args.at(-1);
         if (typeof last === 'function')
           return original(
@@ -48,9 +53,9 @@ class Trips {
   }
 
   async of(work: () => Promise<unknown>): Promise<number> {
-    const before = this.inRow;
+    const count = (this.#current = { inRow: 0 });
     await work();
-    return this.inRow - before;
+    return count.inRow;
   }
 }
 
