@@ -1,6 +1,7 @@
 import { chmodSync } from 'node:fs';
 import type { TestProject } from 'vitest/node';
 import { startBroker } from './broker.js';
+import { memoryFolder } from './memory-folder.js';
 import { provisionFor } from './provision.js';
 import { Supervisor } from './supervised.js';
 
@@ -10,16 +11,16 @@ export default async function setup({ vitest }: TestProject): Promise<() => Prom
   const broker = await startBroker();
   // Everything that the tests leave behind goes with the run, however it ends. Servers run as other users and need
   // access.
-  const folder = await Supervisor.shared().folder('quorate-tests-');
-  chmodSync(folder, 0o755);
   const { TMPDIR } = process.env;
+  const folder = await Supervisor.shared().folder('quorate-tests-', undefined, TMPDIR ?? memoryFolder());
+  chmodSync(folder, 0o755);
   process.env['TMPDIR'] = folder;
   return async () => {
     if (TMPDIR === undefined) delete process.env['TMPDIR'];
     else process.env['TMPDIR'] = TMPDIR;
-    await Supervisor.shared().remove(folder);
     for (const { name, version, origin, startedInMs } of await broker.close()) {
       console.log(`[services] ${name} ${version} (${origin}), ready after ${String(startedInMs)} ms`);
     }
+    await Supervisor.shared().remove(folder);
   };
 }

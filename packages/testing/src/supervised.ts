@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { QuorateError } from '@quorate/runtime';
@@ -93,9 +94,9 @@ export class Supervisor {
     child.once('exit', lost);
   }
 
-  /** A new folder in the system's temporary folder. */
-  async folder(prefix: string, owner?: Account): Promise<string> {
-    return String((await this.#request('folder', { prefix, ...owner }))['path']);
+  /** A new folder, by default in the system's temporary folder. */
+  async folder(prefix: string, owner?: Account, parent = tmpdir()): Promise<string> {
+    return String((await this.#request('folder', { prefix: join(parent, prefix), ...owner }))['path']);
   }
 
   /** Removes a folder that {@link Supervisor.folder} made. */

@@ -5,8 +5,6 @@
 // ends. It leads a session of its own, so that a Ctrl-C in the terminal reaches the parent and not it.
 import { spawn } from 'node:child_process';
 import { chownSync, mkdtempSync, openSync, closeSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 /* eslint-disable no-restricted-imports -- a process of its own, and plain JavaScript so that it starts at once: no Runtime
    is handed to it */
@@ -31,7 +29,7 @@ let closing = false;
 
 const requests = {
   folder({ prefix, uid, gid }) {
-    const path = mkdtempSync(join(tmpdir(), prefix));
+    const path = mkdtempSync(prefix);
     folders.add(path);
     if (uid !== undefined) chownSync(path, uid, gid);
     return { path };
