@@ -6,6 +6,9 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { memory, type OpenStore, stores } from './open-stores.js';
 import { uniqueId } from './support.js';
 
+/** No lease is renewed, and no statement given up, however busy the server is. */
+const PATIENT = { leaseMs: 900_000, timeoutMs: 120_000 };
+
 describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
   let store: OpenStore;
   const open: Coordinator[] = [];
@@ -27,6 +30,7 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
       db: store.db,
       definitions: [definition],
       runtime,
+      ...PATIENT,
       pollMs: 20,
       onError: () => undefined,
     });
@@ -104,13 +108,14 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
     });
     const first = coordinate(order, createVirtualRuntime());
     const { id } = await first.begin(order, { input: null });
+    await expect.poll(() => calls).toBe(1);
     // Its clock stands still: a process that is stopped for a while renews nothing, and does not notice.
     const db = store.db;
     if ('query' in db) {
       const [column, now] = db.dialect === 'postgres' ? ['next_run_at', 'now()'] : ['next_run_ms', '0'];
       const mark = db.dialect === 'postgres' ? '$1' : '?';
       await db.query(`update saga_instance set ${column} = ${now} where id = ${mark}`, [id]);
-    } else memory.aheadMs += 60_000;
+    } else memory.aheadMs += 2 * PATIENT.leaseMs;
     const second = coordinate(order);
     expect((await second.wait<typeof order>(id)).outputs).toEqual({ a: 2 });
     wake();
@@ -157,6 +162,7 @@ describe.each(Object.entries(stores))('sagas in %s', (name, connect) => {
       db,
       definitions: [order],
       hooksPerCommit: 8,
+      ...PATIENT,
       pollMs: 20,
       onError: () => undefined,
     });
