@@ -12,6 +12,8 @@ export class RedlockNode {
   readonly #redis: Redis;
   readonly #reachability: Reachability;
   readonly #prefix: string;
+  /** The votes that are being given back, by their owners. */
+  readonly #undoing = new Map<string, AbortController>();
 
   constructor(redis: Redis, prefix: string) {
     this.address = redis.address;
@@ -21,6 +23,8 @@ export class RedlockNode {
   }
 
   async claim({ key, owner, mode, leaseMs }: ClaimRequest, timeoutMs: number): Promise<NodeAnswer> {
+    // If the server lacks the script of a release, its text would follow this claim, and take the vote.
+    this.#undoing.get(owner)?.abort();
     const args = [owner, NO_WAIT, String(leaseMs), MODE_LETTERS[mode]];
     return Number(await this.#run(scripts.claim, key, args, timeoutMs)) > 0 ? 'yes' : 'no';
   }
@@ -38,6 +42,14 @@ export class RedlockNode {
     return 'no';
   }
 
+  /** Gives back the vote of a claim that has failed. Never rejects: a vote that stays ends with its lease. */
+  async undo({ key, owner }: ClaimId, timeoutMs: number): Promise<void> {
+    const outdated = new AbortController();
+    this.#undoing.set(owner, outdated);
+    await this.#run(scripts.release, key, [owner], timeoutMs, outdated.signal).catch(() => undefined);
+    if (this.#undoing.get(owner) === outdated) this.#undoing.delete(owner);
+  }
+
   async holders(key: string, timeoutMs: number): Promise<{ owner: string; mode: LockMode }[]> {
     const [, ...fields] = (await this.#run(scripts.inspect, key, [], timeoutMs)) as unknown[];
     const holders: { owner: string; mode: LockMode }[] = [];
@@ -47,12 +59,18 @@ export class RedlockNode {
   }
 
   /** Rejects when the server does not answer in time, and when nothing can be sent to it. */
-  async #run(script: RedisScript, key: string, args: readonly string[], timeoutMs: number): Promise<unknown> {
+  async #run(
+    script: RedisScript,
+    key: string,
+    args: readonly string[],
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<unknown> {
     assertOpen(this.#redis, key);
     // The client would queue the command, and send it long after the timeout.
     const { status } = this.#redis;
     if (status === 'reconnecting' || status === 'close') throw new Error('not connected');
     warnOfEviction(this.#redis);
-    return this.#redis.run(script, [lockName(this.#prefix, key)], args, { timeoutMs });
+    return this.#redis.run(script, [lockName(this.#prefix, key)], args, { timeoutMs, signal });
   }
 }

@@ -1,4 +1,5 @@
 import {
+  type BackendCall,
   type ClaimId,
   type ClaimRequest,
   type ClaimResult,
@@ -121,7 +122,7 @@ class RedlockBackend implements LockBackend {
     this.#quorum = (count + 1) / 2;
   }
 
-  async claim(request: ClaimRequest): Promise<ClaimResult> {
+  async claim(request: ClaimRequest, call?: BackendCall): Promise<ClaimResult> {
     const { leaseMs } = request;
     const startedAtMs = this.#runtime.monotonic();
     const { yes, no, failures } = await this.#ask(
@@ -133,7 +134,8 @@ class RedlockBackend implements LockBackend {
     );
     const inTime = this.#runtime.monotonic() - startedAtMs < leaseMs;
     if (yes.length >= this.#quorum && inTime) return { state: 'granted', fence: undefined, validMs: leaseMs };
-    await this.#undo(request, yes);
+    // The votes of an attempt that was given up may be those of the next one by now. That one, or the core, gives them back.
+    if (call?.signal.aborted !== true) await this.#undo(request, yes);
     // A majority that could not be asked is a failure; one that was not free, and a tied vote, are not.
     if (inTime && no > 0 && yes.length + no >= this.#quorum) return { state: 'busy' };
     throw this.#failure(inTime ? 'no majority answered' : 'the answers took longer than the lease', failures);
@@ -230,8 +232,7 @@ class RedlockBackend implements LockBackend {
   async #undo(claim: ClaimRequest, granted: readonly RedlockNode[]): Promise<void> {
     const timeoutMs = this.#timeoutMs(claim.leaseMs);
     const releases = this.#nodes.map(async (node) => {
-      // A lock that cannot be released now ends with its lease.
-      const done = node.release(claim, timeoutMs).catch(() => undefined);
+      const done = node.undo(claim, timeoutMs);
       if (granted.includes(node)) await done;
     });
     await Promise.all(releases);

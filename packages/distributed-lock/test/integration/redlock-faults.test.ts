@@ -115,6 +115,41 @@ it('a lock whose lease is over when the answers are in is undone, never returned
   await backend.close();
 });
 
+it('an attempt that was given up takes no votes from the one that took its place', async () => {
+  let aheadMs = 0;
+  const runtime: Runtime = { ...systemRuntime, monotonic: () => systemRuntime.monotonic() + aheadMs };
+  const backend = redlockBackend(connect(), { nodeTimeoutMs: 60_000, runtime });
+  const claim = request('again', 'me');
+  const limit = new AbortController();
+  const first = backend.claim(claim, { signal: limit.signal }, none);
+  aheadMs = 600_001;
+  limit.abort();
+  const second = backend.claim(claim, call, none);
+  await expect(first).rejects.toThrow(/longer than the lease/);
+  expect(await second).toMatchObject({ state: 'granted' });
+  expect(await backend.renew(claim, claim.leaseMs, call)).toMatchObject({ state: 'held' });
+  await backend.close();
+});
+
+it('a vote that is given back late, since the server lacks the script, is not that of the next attempt', async () => {
+  const clients = connect();
+  const [first, second, third] = clients.map((client) => redisBackend(client));
+  const slow = servers[2] ?? expect.fail('there are three servers');
+  await clients[2]?.script('FLUSH');
+  await third?.claim(request('knows the claim', 'other'), call, none);
+  for (const node of [first, second]) await node?.claim(request('late', 'other'), call, none);
+  const backend = redlockBackend(clients, { nodeTimeoutMs: 60_000 });
+  const claim = request('late', 'me');
+  await slow.pause();
+  expect(await backend.claim(claim, call, none)).toEqual({ state: 'busy' });
+  await first?.release(request('late', 'other'), call);
+  const again = backend.claim(claim, call, none);
+  await slow.resume();
+  expect(await again).toMatchObject({ state: 'granted' });
+  expect(await backend.renew(claim, claim.leaseMs, call)).toMatchObject({ state: 'held' });
+  for (const one of [backend, first, second, third]) await one?.close();
+});
+
 it('a lock that is taken is busy, not an error, while a server is down and another is slow to say so', async () => {
   const [first, , third] = servers as [Instance, Instance, Instance];
   const locks = locksOf({ leaseMs: 30_000, nodeTimeoutMs: 60_000 });
