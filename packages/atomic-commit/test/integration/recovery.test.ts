@@ -14,7 +14,7 @@ import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
 import { createPool } from 'mysql2/promise';
 import { Pool } from 'pg';
-import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { type Bank, newBank, transfer, uniqueName } from './bank.fixture.js';
 
 const plain = { isolation: undefined, signal: new AbortController().signal };
@@ -32,6 +32,9 @@ beforeEach(async () => {
   name = uniqueName();
   for (const db of [bank.postgres, bank.mysql]) await db.query('update account set balance = 500');
 });
+
+/** MariaDB ends a session that is silent during its vote two seconds after `abandonedAfterMs`. */
+const VOTING = { abandonedAfterMs: 60_000 };
 
 function managerOf(participants: readonly Participant[], options: Partial<TransactionManagerOptions> = {}) {
   const told: unknown[] = [];
@@ -64,7 +67,7 @@ function unreliableStock() {
 /** Commits a transfer at PostgreSQL, and leaves it prepared at MariaDB. */
 async function halfCommitted() {
   const stock = unreliableStock();
-  const coordinator = managerOf([bank.orders, stock]);
+  const coordinator = managerOf([bank.orders, stock], VOTING);
   await coordinator.atomic([bank.orders, stock], (both) => transfer(both, 10));
   expect(await bank.balances()).toEqual([490, 500]);
   return { stock, coordinator };
@@ -112,7 +115,7 @@ it('keeps a decision that names a participant which this process does not know',
 });
 
 it('writes one epoch for the transactions of a second, and completes it at its close', async () => {
-  const manager = managerOf([bank.orders, bank.stock], { runtime: createVirtualRuntime() });
+  const manager = managerOf([bank.orders, bank.stock], { ...VOTING, runtime: createVirtualRuntime() });
   const move = () =>
     manager.atomic([bank.orders, bank.stock], (both, { id }) => transfer(both, 1).then(() => id));
   const ids = [await move(), await move(), await move()];
@@ -140,13 +143,17 @@ async function leftPrepared(): Promise<string> {
 it('recovers at healthy participants, keeps its time limits and closes while another one hangs', async () => {
   const never = () => new Promise<never>(() => undefined);
   const hanging: Participant = { name: 'hanging', begin: never, inDoubt: never, finish: never };
-  const manager = managerOf([hanging, bank.orders], { storeTimeoutMs: 3_600_000 });
+  // Recovery must not end the branch before the server has answered its vote.
+  const orders = sqlParticipant('orders', bank.postgres);
+  const listing = vi.spyOn(orders, 'inDoubt').mockResolvedValue([]);
+  const manager = managerOf([hanging, orders], { storeTimeoutMs: 3_600_000 });
   await leftPrepared();
+  listing.mockRestore();
   await expect.poll(() => bank.inDoubt(name)).toEqual([]);
-  await expect(manager.atomic([bank.orders, hanging], never, { timeoutMs: 100 })).rejects.toMatchObject({
+  await expect(manager.atomic([orders, hanging], never, { timeoutMs: 100 })).rejects.toMatchObject({
     code: 'DEADLINE_EXCEEDED',
   });
-  const running = manager.atomic([bank.orders], never, { timeoutMs: 3_600_000 }).catch(errorCode);
+  const running = manager.atomic([orders], never, { timeoutMs: 3_600_000 }).catch(errorCode);
   await manager.close({ drainMs: 10 });
   expect(await running).toBe('MANAGER_CLOSED');
   expect(manager.health().status).toBe('stalled');
@@ -189,9 +196,13 @@ it('frees the rows of a coordinator that froze with the decision in its last res
   const [frozen, thaw] = [deferred(), deferred()];
   last.decide = (...given) => decide(...given).finally(() => (frozen.resolve(), thaw.promise));
   // None of its timers fires, and its connections stay open.
-  const coordinator = managerOf([bank.orders, bank.stock], { decisions, runtime: createVirtualRuntime() });
+  const coordinator = managerOf([bank.orders, bank.stock], {
+    ...VOTING,
+    decisions,
+    runtime: createVirtualRuntime(),
+  });
   const end = coordinator
-    .atomic([bank.orders, bank.stock], (both) => transfer(both, 10), { timeoutMs: 1000 })
+    .atomic([bank.orders, bank.stock], (both) => transfer(both, 10), { timeoutMs: 2000 })
     .catch(errorCode);
   await frozen.promise;
   managerOf([bank.orders, bank.stock]);

@@ -120,6 +120,12 @@ function failing(how: Plan['how'], at: number) {
   return { state, wrap };
 }
 
+/** Transactions that have written: those of sessions, and then the prepared ones, which they may become. */
+const OPEN_IN_POSTGRES = [
+  'select pid from pg_stat_activity where datname = current_database() and backend_xid is not null',
+  'select gid from pg_prepared_xacts where database = current_database()',
+];
+
 let nextAccount = 100;
 
 /** Runs one transaction, checks what is left, and returns the number of its statements. */
@@ -195,6 +201,9 @@ async function run({ branches, lastResource, how }: Plan, at: number): Promise<n
       recoverEveryMs: 50,
     });
     for (const [index, { kind }] of branches.entries()) await balanceOnceFree(kind, accounts[index]);
+    // A branch that undid its changes holds no row, and its vote may still be on its way.
+    for (const open of OPEN_IN_POSTGRES)
+      await expect.poll(async () => (await bank.postgres.query(open)).rows).toEqual([]);
     await other.recover();
   } else {
     const isHarmless = branches.every(({ deed }) => HARMLESS.includes(deed));

@@ -2,6 +2,7 @@ import { createLocks, LockBackendError, type Locks } from '@quorate/distributed-
 import { leaseRowBackend, sessionLockBackend } from '@quorate/distributed-lock/postgres';
 import { redisBackend } from '@quorate/distributed-lock/redis';
 import { errorCode, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
@@ -63,7 +64,7 @@ describe('a Redis that is down', () => {
     await (await locks.acquire('key')).release();
     await server.kill();
     expectRefused(await within(5_000, () => failure(locks)));
-    await within(8_000, () => locks.close());
+    await within(8_000, () => locks.close({ drainMs: 500 }));
     client.destroy();
     await server.stop();
   });
@@ -75,13 +76,17 @@ describe('a PostgreSQL that is down', () => {
     const client = pgClient(server.url);
     await migrateLocks(client.db);
     const failures: string[] = [];
-    const options = { onError: ({ message }: Error) => failures.push(message) };
+    const runtime = createVirtualRuntime();
+    const options = { runtime, onError: ({ message }: Error) => failures.push(message) };
     const all = [leaseRowBackend(client.db), sessionLockBackend(client.db)].map((backend) =>
       createLocks(backend, options),
     );
     await Promise.all(all.map((locks, index) => locks.acquire(`held-${String(index)}`)));
     await server.pause();
-    await within(8_000, () => Promise.all(all.map((locks) => locks.close())));
+    let closed = 0;
+    for (const locks of all) void locks.close().then(() => closed++);
+    await runtime.advance(8_000);
+    expect(closed).toBe(2);
     await server.resume();
     await server.stop();
     client.cut();

@@ -82,7 +82,7 @@ describe.concurrent.each([
     await db.query('insert into seat values (1, null, 1)');
     const [entered, woken] = [deferred(), deferred<{ guest: string }>()];
     const change = () => (entered.resolve(), woken.promise);
-    const stalled = updateWithVersion(db, 'seat', 1, change, { pessimisticAfter: 0, idleTimeoutMs: 1_000 });
+    const stalled = updateWithVersion(db, 'seat', 1, change, { pessimisticAfter: 0, idleTimeoutMs: 4_000 });
     const outcome = stalled.catch(() => 'rejected');
     await entered.promise;
     await db.query(`update seat set guest = 'ann'`);

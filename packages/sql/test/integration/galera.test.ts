@@ -35,6 +35,11 @@ test('two nodes of a Galera cluster that migrate at once take turns', async () =
   await using first = await isolated('mysql', { settings: one.settings });
   await using second = await isolated('mysql', { settings: (await node(one.port)).settings });
   const pools = [first, second].map(({ url }) => createPool({ uri: url, connectionLimit: 2 }));
+  // A node takes connections before it has caught up, and refuses tables until then.
+  for (const pool of pools)
+    await expect
+      .poll(async () => (await pool.query(`show status like 'wsrep_local_state_comment'`))[0])
+      .toMatchObject([{ Value: 'Synced' }]);
   await pools[0]?.query('create database app');
   const migrations = [1, 2, 3].map((id) => ({
     id,

@@ -46,7 +46,8 @@ describe.concurrent.each(['postgres', 'mysql'] as const)('migrate in %s', (diale
   });
 
   test('gives up on a connection that falls silent during a statement', async (context) => {
-    const { relay, db, direct } = await setUp(context, 2);
+    // A connection that is being made at the cut keeps its place in the pool, and the watch needs another.
+    const { relay, db, direct } = await setUp(context, 3);
     const migrating = migrate(db, { ...slow(5), timeoutMs: 5_000 }).catch((error: unknown) => error);
     const running =
       dialect === 'postgres'

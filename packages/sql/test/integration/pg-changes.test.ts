@@ -200,22 +200,28 @@ test('waits for a slot as long as the server works on it, and says when it runs'
   const blocker = await pool.connect();
   await blocker.query('begin; select txid_current()');
   let probes = -1;
-  const connect = () => (probes++, connectTo(server.url)());
-  // Only the wait for the slot is hurried.
+  let isWaiting = false;
+  /** Each ends one wait for the slot before its time. */
+  const waits: (() => void)[] = [];
   const runtime: Runtime = {
     ...systemRuntime,
-    setTimer: (ms, run, options) =>
-      systemRuntime.setTimer(ms === 30_000 && isWaiting && probes === 0 ? 1 : ms, run, options),
+    setTimer(ms, run, options) {
+      if (ms === 30_000 && isWaiting) waits.push(run);
+      return systemRuntime.setTimer(ms, run, options);
+    },
   };
-  let isWaiting = false;
   const watched = () => {
-    const client = connect();
+    probes++;
+    isWaiting = false;
+    const client = connectTo(server.url)();
     const query = client.query.bind(client) as (config: { text?: string }) => unknown;
+    const end = client.end.bind(client);
     return Object.assign(client, {
       query: (config: { text?: string }) => (
         (isWaiting = config.text?.startsWith('CREATE') === true),
         query(config)
       ),
+      end: () => ((isWaiting = true), end()),
     }) as never;
   };
   const errors: Error[] = [];
@@ -228,13 +234,11 @@ test('waits for a slot as long as the server works on it, and says when it runs'
   });
   expect(changes.health().status).toBe('stalled');
   const first = next(changes);
-  await expect.poll(() => probes).toBe(1);
-  await expect
-    .poll(
-      async () =>
-        (await pool.query(`select from pg_stat_activity where backend_type = 'walsender'`)).rowCount,
-    )
-    .toBe(1);
+  const blocked = `select from pg_stat_activity where backend_type = 'walsender' and wait_event = 'transactionid'`;
+  await expect.poll(async () => (await pool.query(blocked)).rowCount).toBe(1);
+  waits[0]?.();
+  // It asks the server on a second connection, closes that, and waits again.
+  await expect.poll(() => [probes, waits.length]).toEqual([1, 2]);
   await blocker.query('commit');
   blocker.release();
   expect([(await first).snapshot, changes.health().status, errors]).toEqual([true, 'working', []]);

@@ -58,7 +58,8 @@ function nextState(state: ListenerEvent['state']): Promise<ListenerEvent> {
 
 describe('a listener', () => {
   test('hears its channels and no others, until it stops, and gives its connection back', async () => {
-    await using listener = pgListener(pool);
+    // On a clock that stands still, stopping waits for the server however slow that is.
+    await using listener = pgListener(pool, { runtime: createVirtualRuntime() });
     const odd = 'My "odd" channel';
     const [a, b] = [inbox(), inbox()];
     const stopA = await listener.listen(odd, (payload) => {

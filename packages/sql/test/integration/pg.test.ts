@@ -7,7 +7,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stackSuite } from './stack-suite.js';
 
 const database = await freshDatabase('postgres');
-const pool = new pg.Pool({ connectionString: database.url, max: 4 });
+// Tests count its connections, so it drops none for being idle.
+const pool = new pg.Pool({ connectionString: database.url, max: 4, idleTimeoutMillis: 0 });
 const db = pgDatabase(pool);
 
 beforeAll(async () => {

@@ -61,7 +61,7 @@ describe.concurrent.each(['pg', 'postgres', 'mysql2'] as const)('a silent server
   it('calls a COMMIT without an answer unknown, and does not wait for a ROLLBACK for ever', async (context) => {
     const { relay, db } = await setUp(context);
     const cut = () => Promise.resolve().then(() => relay.cut());
-    await context.expect(db.transaction(cut, { statementTimeoutMs: 3_000 })).rejects.toMatchObject({
+    await context.expect(db.transaction(cut, { statementTimeoutMs: 4_000 })).rejects.toMatchObject({
       code: 'UNKNOWN_OUTCOME',
       cause: DEADLINE,
     });
@@ -83,7 +83,7 @@ describe.concurrent.each(['pg', 'postgres', 'mysql2'] as const)('a silent server
         await relay.vanish().then(gone.resolve);
         await new Promise(() => {});
       },
-      { idleTimeoutMs: 3_000, signal: stop.signal },
+      { idleTimeoutMs: 4_000, signal: stop.signal },
     );
     await Promise.race([gone.promise, doomed]);
     await direct.query('update account set balance = balance + 1');

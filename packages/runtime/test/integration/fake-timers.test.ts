@@ -1,3 +1,5 @@
+// These need a process of their own: they move the clock of `systemRuntime` by months, and would run every timer that
+// another file has left behind for as long.
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { createContext, runInContext } from 'node:vm';
@@ -29,7 +31,7 @@ it('has objects for `using` in a new context of V8, such as that of Jest 29', ()
   const contents = `import { deadline, systemRuntime } from '@quorate/runtime';
     { using limit = deadline(systemRuntime, 60_000); globalThis.aborted = limit.signal.aborted; }`;
   const { outputFiles } = buildSync({
-    stdin: { contents, resolveDir: join(import.meta.dirname, '..') },
+    stdin: { contents, resolveDir: join(import.meta.dirname, '../..') },
     conditions: ['@quorate/source'],
     bundle: true,
     write: false,
