@@ -194,15 +194,11 @@ class OutboxRelay<T extends object> implements TableRelay {
   drain(): Promise<void> {
     return this.#inTurn(async () => {
       this.#refuseWhenClosed();
-      if (this.#hasJoined) return this.#publishDue();
-      try {
-        await this.#join(this.#abandon.signal, true);
-        await this.#publishDue();
-        let mayPrune = this.#settings.keepPublishedMs > 0;
-        while (mayPrune) mayPrune = await prunePublished(this.#settings);
-      } finally {
-        if (this.#closed === undefined) await this.#leave();
-      }
+      await (this.#hasJoined ? this.#publishDue() : this.#visit()).catch((error: unknown) => {
+        // A close cuts off the statement under way.
+        this.#refuseWhenClosed();
+        throw error;
+      });
     });
   }
 
@@ -286,6 +282,18 @@ class OutboxRelay<T extends object> implements TableRelay {
     if (this.#closed !== undefined) return;
     this.#hasJoined = true;
     await this.#leases.start(signal, takesAll);
+  }
+
+  /** The drain of a relay that was not started. */
+  async #visit(): Promise<void> {
+    try {
+      await this.#join(this.#abandon.signal, true);
+      await this.#publishDue();
+      let mayPrune = this.#settings.keepPublishedMs > 0;
+      while (mayPrune) mayPrune = await prunePublished(this.#settings);
+    } finally {
+      if (this.#closed === undefined) await this.#leave();
+    }
   }
 
   /** Ends a drain. Never rejects: if the database cannot be told, the partitions become free when the leases end. */

@@ -1,6 +1,6 @@
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it } from 'vitest';
-import { useRelaysOn } from './relay-fixture.js';
+import { useRelays, useRelaysOn } from './relay-fixture.js';
 import { gate } from './support.js';
 
 describe.each(['postgres', 'mysql', 'sqlite'] as const)('drain, on %s', (dialect) => {
@@ -62,5 +62,22 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('drain, on %s', (dialect
     const unwritable = relay({ keepPublishedMs: 1, onError: () => {}, publish: { t: () => {} } });
     await expect(unwritable.drain()).rejects.toThrow('outbox_published');
     expect(await outbox.status(db)).toMatchObject({ pending: 1, leasedPartitions: 0 });
+  });
+});
+
+describe('a drain that waits for the database', () => {
+  const fixture = useRelays();
+
+  it('says that the relay has closed, and not that its statement was cut off', async () => {
+    const { db } = fixture.database;
+    const closing = fixture.relay({ onError: () => {}, publish: { t: () => {} } });
+    await db.transaction(async (tx) => {
+      await tx.query('lock table outbox_partition');
+      const cut = closing.drain().catch((error: unknown) => error);
+      const waiting = `select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`;
+      await expect.poll(() => db.query(waiting)).toMatchObject({ rowCount: 1 });
+      await closing.close({ drainMs: 0 });
+      expect(await cut).toMatchObject({ code: 'RELAY_STATE' });
+    });
   });
 });
