@@ -16,7 +16,8 @@ async function run(...args: string[]) {
 it.for(['postgres', 'redis', 'nats', 'rabbitmq'] as const)('runs a group on %s', async (kind) => {
   await using database = kind === 'postgres' ? await freshDatabase(kind) : undefined;
   const url = database?.url ?? (await service(kind));
-  const { broker: opened, end } = await brokers[kind](url, 60_000);
+  // On NATS, the messages of a fetch that fails come again after a lease, which a poll must outlast.
+  const { broker: opened, end } = await brokers[kind](url, 30_000);
   await using client = {
     opened,
     async [Symbol.asyncDispose]() {

@@ -1,10 +1,18 @@
 // The mock cluster keeps 5 MB of a partition.
 import { kafkaBroker } from '@quorate/outbox-and-event-sync/kafka';
-import { deferred, describeError } from '@quorate/runtime';
+import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { isolated } from '@quorate/testing';
 import { it } from 'vitest';
 import { message, NEVER } from './broker-messages.js';
 import { clientOf, name } from './kafka-clients.js';
+
+const SESSION_MS = 6_000;
+/** The look at the oldest offsets has half a session and is not repeated, and the mock makes members wait for a longer one. */
+const runtime: Runtime = {
+  ...systemRuntime,
+  setTimer: (delayMs, run, options) =>
+    systemRuntime.setTimer(delayMs === SESSION_MS / 2 ? 60_000 : delayMs, run, options),
+};
 
 // The other clients fetch so far ahead that a slow group loses nothing here.
 it.concurrent.for(name === 'kafkajs' ? ['away', 'slow'] : ['away'])(
@@ -14,7 +22,8 @@ it.concurrent.for(name === 'kafkajs' ? ['away', 'slow'] : ['away'])(
     await using server = await isolated('kafka');
     const losses: string[] = [];
     await using broker = kafkaBroker(clientOf([server.url]), {
-      sessionTimeoutMs: 6_000,
+      sessionTimeoutMs: SESSION_MS,
+      runtime,
       onError: (error) => losses.push(...(/offsets \d+ to \d+/.exec(describeError(error)) ?? [])),
     });
     const publish = (key: string, payload: string) =>

@@ -43,9 +43,11 @@ it.concurrent.for(['nats', 'rabbitmq', 'redisCluster'] as const)(
       const program = await compiled(join(import.meta.dirname, 'stuck-member.fixture.ts'));
       const child = fork(program, [kind, url, String(LEASE_MS), name], { execArgv: [] });
       onTestFinished(() => void child.kill('SIGKILL'));
-      let isHolding = false;
-      child.on('message', () => (isHolding = true));
-      await publishUntil(() => isHolding);
+      const said = new Set<unknown>();
+      child.on('message', (word) => said.add(word));
+      // The keys of a slow start would tie nearly all partitions to the members that are stuck, and leave none for the last.
+      await expect.poll(() => said, { timeout: 120_000 }).toContain('subscribed');
+      await publishUntil(() => said.has('holding'));
       return child;
     };
 
@@ -60,9 +62,9 @@ it.concurrent.for(['nats', 'rabbitmq', 'redisCluster'] as const)(
         partitioned: true,
       },
     );
-    await publishUntil(() => seen.size > 0);
     const finished = () => complete.map((key) => [...(seen.get(`k${key}`) ?? [])]);
-    expect(finished()).toContainEqual([]);
+    // After a stall this member may get all keys, until the others are back.
+    await publishUntil(() => seen.size > 0 && finished().some((payloads) => payloads.length === 0));
     for (const child of stuck) child.kill('SIGKILL');
     await expect.poll(finished).toEqual(complete.map(() => [0, 1, 2]));
   },

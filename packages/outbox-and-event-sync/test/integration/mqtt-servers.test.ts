@@ -2,6 +2,7 @@
 import type { Broker } from '@quorate/outbox-and-event-sync';
 import { mqttBroker, type MqttBrokerOptions } from '@quorate/outbox-and-event-sync/mqtt';
 import { describeError } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { isolated, service } from '@quorate/testing';
 import { connect, connectAsync, type IClientOptions, type MqttClient } from 'mqtt-newest';
 import { expect, it, onTestFinished } from 'vitest';
@@ -18,7 +19,8 @@ function open(
   const errors: string[] = [];
   const broker: Broker = mqttBroker(
     (given) => {
-      const client = connect(at, given);
+      // With the keep-alive of a short lease, a pause of half a second would end the connection.
+      const client = connect(at, { ...given, keepalive: 900 });
       watch?.(client, given);
       return client;
     },
@@ -56,7 +58,11 @@ it('leaves a session to its holder while somebody watches all topics', async () 
   await expect.poll(() => seen).toEqual([0]);
   await watchAll(prefix);
   const sessions: unknown[] = [];
-  const { broker } = open({ prefix }, (_, { clean, clientId }) => clean === false && sessions.push(clientId));
+  // Its clock stands still, so the holder's answer cannot be late.
+  const { broker } = open(
+    { prefix, runtime: createVirtualRuntime() },
+    (_, { clean, clientId }) => clean === false && sessions.push(clientId),
+  );
   await broker.declare(['placed'], 'mailer');
   expect(sessions).toEqual([]);
 });

@@ -2,7 +2,7 @@ import { jetstream } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import { type JetStream, natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { deferred } from '@quorate/runtime';
-import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import { service } from '@quorate/testing';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { message, NEVER, newName, placed, REFUSED, UNKNOWN, UNWANTED } from './broker-messages.js';
@@ -19,6 +19,10 @@ async function mailerOf(stream: string) {
   const all = await consumers.list(stream).next();
   return all.find(({ name }) => name.startsWith('mailer-placed')) ?? expect.fail('there is no consumer');
 }
+
+/** A fetch fails when the server pauses for a second, and a member whose clock stands still would never try again. */
+const pollWhileTimePasses = <T>(runtime: VirtualRuntime, read: () => T) =>
+  expect.poll(() => runtime.advance(100).then(read));
 
 // JetStream redelivers in the order in which the times ran out: findings/jetstream-redelivery-order.sh.
 it('keeps the order of a key when the messages of a dead member come back in another order', async () => {
@@ -157,7 +161,7 @@ async function busyMember() {
   });
   const subscription = await broker.subscribe(['placed'], 'mailer', () => finish.promise);
   await broker.publish(placed(3, 'a'), NEVER);
-  await expect.poll(() => subscription.inFlight).toBe(3);
+  await pollWhileTimePasses(runtime, () => subscription.inFlight).toBe(3);
   return { stream, runtime, answers, subscription, finish: finish.resolve };
 }
 
@@ -181,7 +185,8 @@ it('answers nothing for a message after another member has taken over', async ()
 
 it('delivers a message however often it came back', async () => {
   const stream = newName();
-  await using broker = natsBroker(client, { ...PATIENT, stream });
+  // Without an order, the message of a fetch that fails comes again only after a lease.
+  await using broker = natsBroker(client, { ...PATIENT, stream, leaseMs: 30_000 });
   await broker.declare(['placed'], 'mailer');
   await broker.publish(placed(1), NEVER);
   const former = await client.consumers.get(stream, (await mailerOf(stream)).name);
@@ -192,12 +197,12 @@ it('delivers a message however often it came back', async () => {
 });
 
 it('serves other keys while over a thousand messages wait for another attempt', async () => {
-  const runtime = createVirtualRuntime({ seed: 1 });
-  await using broker = natsBroker(client, { ...PATIENT, stream: newName(), runtime });
+  await using broker = natsBroker(client, { ...PATIENT, stream: newName() });
   const seen: string[] = [];
   const handle = ({ key }: { key: string }) =>
     key === 'good' ? seen.push(key) : Promise.reject(new Error('not yet'));
-  await broker.subscribe(['placed'], 'mailer', handle, { maxInFlight: 2_000 });
+  const retry = { minMs: 3_600_000, maxMs: 3_600_000, jitter: 'none' } as const;
+  await broker.subscribe(['placed'], 'mailer', handle, { maxInFlight: 2_000, retry });
   // The default of max_ack_pending is 1,000.
   await broker.publish(placed(1_001), NEVER);
   await broker.publish([message('placed', 'good', 0)], NEVER);
@@ -299,7 +304,7 @@ it('keeps a member of an earlier release with another leaseMs on standby, or giv
     return new Promise((resolve) => signal.addEventListener('abort', resolve));
   });
   await broker.publish(placed(1), NEVER);
-  await expect.poll(() => signals).toHaveLength(1);
+  await pollWhileTimePasses(runtime, () => signals).toHaveLength(1);
   await (await leasesOf(700_000)).take();
   await runtime.advance(PATIENT.leaseMs / 3);
   await expect.poll(() => signals[0]?.aborted).toBe(true);

@@ -48,7 +48,7 @@ it.each([false, true])(
   'keeps the order of a key whose backlog was moved out of the way, over two topics (partitioned: %s)',
   async (partitioned) => {
     const { db } = await openQueue();
-    await using broker = postgresBroker(db, { pollMs: 5, onError() {} });
+    await using broker = postgresBroker(db, { pollMs: 5, leaseMs: 900_000, onError() {} });
     const topics = ['placed', 'paid'];
     await broker.declare(topics, 'mailer');
     const numbers = Array.from({ length: 60 }, (_, n) => n);

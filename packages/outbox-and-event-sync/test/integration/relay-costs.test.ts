@@ -50,6 +50,9 @@ describe.each(['postgres', 'mysql'] as const)('rows read at ten times the size, 
   async function rowsFor(lists: OutgoingMessage[][], options: Omit<RelayOptions, 'db'>): Promise<number[]> {
     const { db, rowsRead, end } = counted(dialect, fixture.database.url);
     fixture.cleanup(end);
+    // New statistics in the middle of a drain would change its plans.
+    const noStatistics = dialect === 'mysql' ? 'stats_auto_recalc = 0' : 'set (autovacuum_enabled = false)';
+    await db.query(`alter table outbox_message ${noStatistics}`);
     await using relay = createRelay({ db, runtime: createVirtualRuntime(), batchSize: 100, ...options });
     const counts: number[] = [];
     for (const list of lists) {
@@ -156,7 +159,11 @@ describe('one busy key', () => {
   it('5,000 events go through a handler in at most 100 round trips', async () => {
     await fixture.publish(...times(5_000, (payload) => ({ topic: 't', key: 'hot', payload })));
     const seen: unknown[] = [];
-    const relay = fixture.relay({
+    // On one connection the statements have one order. Else each slow acknowledgement is overtaken by looks that find nothing.
+    const { db, end } = counted('postgres', fixture.database.url);
+    fixture.cleanup(end);
+    await using relay = createRelay({
+      db,
       runtime: createVirtualRuntime(),
       publish: { t: ({ payload }) => void seen.push(payload) },
     });

@@ -165,7 +165,10 @@ describe('life cycle', () => {
   it('close gives up on a publisher that does not end, and leaves its messages to the next relay', async () => {
     const handed = gate<AbortSignal>();
     await publish({ topic: 't', payload: 1 });
+    // On the real clock, a close also gives up on a database that takes more than a second.
+    const runtime = createVirtualRuntime();
     const one = relay({
+      runtime,
       publish: (_, signal) => {
         handed.open(signal);
         return new Promise(() => {});
@@ -173,7 +176,7 @@ describe('life cycle', () => {
     });
     await one.start();
     const signal = await handed.opened;
-    await one.close({ drainMs: 10 });
+    await Promise.all([one.close({ drainMs: 10 }), runtime.advance(10)]);
     expect(signal.reason).toMatchObject({ code: 'RELAY_CLOSED' });
     expect(await outbox.status(fixture.database.db)).toMatchObject({
       pending: 1,

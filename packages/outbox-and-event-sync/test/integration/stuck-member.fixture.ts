@@ -1,4 +1,4 @@
-// A member of a partitioned group that finishes nothing, and tells its parent when it has a message.
+// A member of a partitioned group that finishes nothing, and tells its parent when it has subscribed and when it has a message.
 import { abortable } from '@quorate/runtime';
 import { endWithParent } from '@quorate/testing/child';
 import { brokers } from './broker-clients.js';
@@ -15,3 +15,4 @@ await broker.subscribe(
   },
   { partitioned: true },
 );
+process.send?.('subscribed');

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import { systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { freePorts } from '@quorate/testing';
 import { TransportError } from '@quorate/transport';
 import { TcpListenError, type TcpLinkOptions } from '@quorate/transport/tcp';
@@ -9,6 +10,8 @@ import { Proxy } from './tcp-proxy.js';
 const nodes = new Nodes();
 const node = (self: string, options: Partial<TcpLinkOptions> = {}): Promise<Node> =>
   nodes.start(self, options);
+/** An address at which nobody listens. */
+const VACANT = `127.0.0.1:${String((await freePorts(1))[0])}`;
 const proxies: Proxy[] = [];
 const proxyTo = async (target: Node): Promise<Proxy> => {
   const proxy = await Proxy.to(target.address);
@@ -139,14 +142,19 @@ describe('sessions', () => {
   });
 
   test('heartbeats keep an idle session', async () => {
-    const a = await node('a', { heartbeatMs: 5, heartbeatMisses: 4 });
+    const runtime = createVirtualRuntime();
+    const a = await node('a', { heartbeatMs: 5, heartbeatMisses: 4, runtime });
     const proxy = await proxyTo(a);
     const b = await node('b', { heartbeatMs: 600_000, peers: { a: proxy.address } });
     await b.up('a');
+    await a.up('b');
     const heard = (): number => proxy.recorded.flat().reduce((sum, chunk) => sum + chunk.length, 0);
-    const before = heard();
-    // Twenty answers to pings of five bytes: twenty periods of which each one could have been the last.
-    while (heard() < before + 100) await new Promise(setImmediate);
+    // One of two periods has a ping, whose answer takes several turns of the event loop.
+    for (let answers = 0; answers < 20; answers++) {
+      const before = heard();
+      await runtime.advance(10);
+      await expect.poll(heard, { interval: 1 }).toBeGreaterThan(before);
+    }
     expect(a.log).toEqual(['up b 1']);
     expect(b.log).toEqual(['up a 1']);
   });
@@ -228,16 +236,16 @@ describe('peers', () => {
 
   test('a changed address is dialled without waiting for the next attempt', async () => {
     const a = await node('a');
-    const b = await node('b', { peers: { a: '127.0.0.1:1' }, reconnect: { minMs: 600_000, maxMs: 600_000 } });
+    const b = await node('b', { peers: { a: VACANT }, reconnect: { minMs: 600_000, maxMs: 600_000 } });
     await b.unreachable('a');
     b.link.setPeers({ a: a.address });
     await b.up('a');
   });
 
   test('a peer that cannot be reached is reported with its address and the reason', async () => {
-    const b = await node('b', { peers: { a: '127.0.0.1:1' } });
+    const b = await node('b', { peers: { a: VACANT } });
     expect(await b.unreachable('a')).toMatchObject({
-      address: '127.0.0.1:1',
+      address: VACANT,
       error: { code: 'ECONNREFUSED' },
     });
   });
@@ -403,7 +411,7 @@ describe('start and close', () => {
     proxy.stall();
     const withProxy = handles().length;
     const others = await Promise.all(
-      ['b', 'c', 'd'].map((id) => node(id, { peers: { a: proxy.address, x: '127.0.0.1:1', y: a.address } })),
+      ['b', 'c', 'd'].map((id) => node(id, { peers: { a: proxy.address, x: VACANT, y: a.address } })),
     );
     await others[0]?.refused('wrong-node');
     await Promise.all([a, ...others].map((one) => one.link.close(0)));
