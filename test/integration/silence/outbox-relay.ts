@@ -1,5 +1,6 @@
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { migrate } from '@quorate/sql';
+import { firstStart } from '../../silence/first-start.js';
 import type { Row } from '../../silence/row.js';
 
 export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
@@ -8,17 +9,21 @@ export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
   server,
   // On MySQL a heartbeat is a transaction, which has locked all partitions by this statement.
   takeover: server === 'mysql' ? { after: /update outbox_partition set lease_until/ } : {},
-  async start({ db, directDb, copy, leaseMs, timeoutMs, tell }) {
+  async start(site) {
+    const { db, directDb, copy, leaseMs, timeoutMs, tell } = site;
     await migrate(directDb(), outboxSchema);
     const seen = new Set<unknown>();
-    const relay = createRelay({
-      db: db(),
-      leaseMs,
-      timeoutMs,
-      onError: tell,
-      publish: { job: ({ payload }) => void seen.add(payload) },
+    const relay = await firstStart(site, async () => {
+      const made = createRelay({
+        db: db(),
+        leaseMs,
+        timeoutMs,
+        onError: tell,
+        publish: { job: ({ payload }) => void seen.add(payload) },
+      });
+      await made.start();
+      return made;
     });
-    await relay.start();
     let count = 0;
     return {
       health: () => relay.health(),

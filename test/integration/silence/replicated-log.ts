@@ -5,6 +5,7 @@ import { createKvClient, KvMachine } from '@quorate/replicated-log/kv';
 import { errorCode, retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
+import { firstStart } from '../../silence/first-start.js';
 import type { Row } from '../../silence/row.js';
 
 export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
@@ -12,7 +13,8 @@ export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
   backend: server,
   server,
   takeover: { after: /the new value/ },
-  async start({ db, directDb, name, timeoutMs, tell, defer }) {
+  async start(site) {
+    const { db, directDb, name, timeoutMs, tell, defer } = site;
     await migrate(directDb(), sqlLogSchema);
     const transport = createTransport(createMemoryNetwork().link('a'));
     await transport.start();
@@ -29,7 +31,7 @@ export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
       });
     // A supervisor starts the successor again until the server has ended the session of the one that vanished.
     const retryable = (error: unknown) => errorCode(error) === 'STORAGE_LOCKED';
-    const node = await retry(systemRuntime, open, {
+    const node = await retry(systemRuntime, () => firstStart(site, open), {
       attempts: 20,
       minMs: 500,
       maxMs: 500,

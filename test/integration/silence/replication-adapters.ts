@@ -4,6 +4,7 @@ import { sqlStore } from '@quorate/replication-adapters/sql';
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { Redis } from 'ioredis';
+import { firstStart } from '../../silence/first-start.js';
 import type { Row, Site } from '../../silence/row.js';
 
 const PARTS = {
@@ -35,17 +36,18 @@ export const rows: Row[] = (Object.keys(PARTS) as (keyof typeof PARTS)[]).flatMa
     async start(site) {
       const network = createMemoryNetwork();
       const members = ['a', 'b', 'c'];
-      const start = (id: string, store: ReplicaStore) =>
+      const start = (id: string, store: ReplicaStore, transport = createTransport(network.link(id))) =>
         replicate<number>({
           ...({ mode } as { mode: 'causal' }),
           ...(mode.endsWith('-primary') || mode === 'quorum' ? { antiEntropyMs: 500 } : {}),
           members,
           store,
           storeTimeoutMs: site.timeoutMs,
-          transport: createTransport(network.link(id)),
+          transport,
           onError: id === 'a' ? site.tell : () => undefined,
         });
-      const node = await start('a', await storeOf(server, site));
+      const transport = createTransport(network.link('a'));
+      const node = await firstStart(site, async () => start('a', await storeOf(server, site), transport));
       const others = [await start('b', memoryStore()), await start('c', memoryStore())];
       let [count, isClosed] = [0, false];
       return {

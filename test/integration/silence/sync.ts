@@ -14,6 +14,7 @@ import { pgChanges } from '@quorate/sql/pg-changes';
 import { isolated } from '@quorate/testing';
 import { Redis } from 'ioredis';
 import pg from 'pg';
+import { firstStart } from '../../silence/first-start.js';
 import type { Row, Running, Site } from '../../silence/row.js';
 
 /** Slots belong to a whole server, and making one waits for the open transactions of all its databases. */
@@ -95,16 +96,20 @@ export const rows: Row[] = [
       await createOutboxSlot(db, slot);
       const seen = new Set<unknown>();
       const publish = { job: ({ payload }: { payload: unknown }) => void seen.add(payload) };
-      const relay = createLogRelay({
-        db: open(site.url, site),
-        connect,
-        slot,
-        timeoutMs,
-        onError,
-        publish,
-        deadLetter() {},
+      const near = open(site.url, site);
+      const relay = await firstStart(site, async () => {
+        const made = createLogRelay({
+          db: near,
+          connect,
+          slot,
+          timeoutMs,
+          onError,
+          publish,
+          deadLetter() {},
+        });
+        await made.start();
+        return made;
       });
-      await relay.start();
       let count = 0;
       return {
         health: () => relay.health(),
