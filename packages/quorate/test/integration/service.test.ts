@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { freshDatabase, service } from '@quorate/testing';
+import { freshDatabase, isolated, service } from '@quorate/testing';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { quorate, saga } from 'quorate';
@@ -25,11 +25,17 @@ async function cli(...args: string[]) {
 }
 const json = async (...args: string[]): Promise<unknown> => JSON.parse((await cli(...args, '--json')).text);
 
-async function database(kind: 'postgres' | 'mysql') {
-  const fresh = await freshDatabase(kind);
+/** The doctor fails a PostgreSQL on which anybody has left a prepared transaction, as other tests do on the shared one. */
+async function ownPostgres() {
+  const server = await isolated('postgres');
+  return { url: server.url, drop: () => server.stop() };
+}
+
+async function database(kind: 'postgres' | 'mysql', { isHealthy = false } = {}) {
+  const fresh = await (isHealthy && kind === 'postgres' ? ownPostgres() : freshDatabase(kind));
   const pool =
     kind === 'postgres'
-      ? new pg.Pool({ connectionString: fresh.url })
+      ? new pg.Pool({ connectionString: fresh.url }).on('error', () => undefined)
       : createPool({ uri: fresh.url, multipleStatements: true });
   onTestFinished(async () => {
     await pool.end();
@@ -43,7 +49,7 @@ afterEach(() => vi.unstubAllEnvs());
 
 describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
   it('runs in its schema on printed migrations, and the commands see it', async () => {
-    const { pool, run } = await database(kind);
+    const { pool, run } = await database(kind, { isHealthy: true });
     vi.stubEnv('QUORATE_SCHEMA', 'billing');
     const before = await cli('doctor');
     expect(before.code).toBe(1);
@@ -117,25 +123,20 @@ describe.each(['postgres', 'mysql'] as const)('a service on %s', (kind) => {
 });
 
 it('finds the grants that a role lacks, and names the command that prints them', async () => {
-  const { url, name, run } = await database('postgres');
+  const { url, run } = await database('postgres', { isHealthy: true });
+  const name = 'service';
   await cli('migrate', '--schema', 'billing');
   await run(`create role ${name} login password 'test'`);
   const asService = Object.assign(new URL(url), { username: name, password: 'test' }).href;
   const doctor = () => cli('doctor', '--database', asService, '--schema', 'billing');
-  try {
-    expect((await doctor()).text).toMatch(
-      /fail +tables.*\n.*--print-grants.*\nfail +grants.*\n.*--print-grants/,
-    );
-    await run(
-      `grant usage on schema billing to ${name}; grant select on billing.quorate_migration to ${name}`,
-    );
-    const [, command = ''] =
-      /fail +grants.*outbox_message.*\n.*: quorate (.*)/.exec((await doctor()).text) ?? [];
-    await run((await cli(...command.split(' '))).text);
-    expect((await doctor()).code).toBe(0);
-  } finally {
-    await run(`drop owned by ${name}; drop role ${name}`);
-  }
+  expect((await doctor()).text).toMatch(
+    /fail +tables.*\n.*--print-grants.*\nfail +grants.*\n.*--print-grants/,
+  );
+  await run(`grant usage on schema billing to ${name}; grant select on billing.quorate_migration to ${name}`);
+  const [, command = ''] =
+    /fail +grants.*outbox_message.*\n.*: quorate (.*)/.exec((await doctor()).text) ?? [];
+  await run((await cli(...command.split(' '))).text);
+  expect((await doctor()).code).toBe(0);
   expect(await json('doctor', '--redis', await service('redis'))).toMatchObject({
     eviction: { status: 'ok' },
   });
