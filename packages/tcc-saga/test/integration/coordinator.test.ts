@@ -67,6 +67,9 @@ function started(...parameters: Parameters<typeof coordinate>): Coordinator {
   return coordinator;
 }
 
+/** A clock that stands still, so that a close does not give up on a slow database. Ids come from the seed. */
+const patient = (seed: number): Partial<CoordinatorOptions> => ({ runtime: createVirtualRuntime({ seed }) });
+
 async function notesOf(saga: string): Promise<string[]> {
   const { rows } = await database.db.query<{ text: string }>(
     'select text from note where saga = $1 order by text',
@@ -560,7 +563,7 @@ describe('several coordinators', () => {
               inTry.resolve();
             }),
     });
-    const closing = started([definition]);
+    const closing = started([definition], patient(3));
     const { id } = await closing.begin(definition, { input: null });
     await inTry.promise;
     const waiting = closing.wait(id);
@@ -575,7 +578,7 @@ describe('several coordinators', () => {
 
   it('give back sagas that began while they closed', async () => {
     const { definition, calls } = noting();
-    const closing = started([definition]);
+    const closing = started([definition], patient(4));
     const begun = closing.begin(definition, { input: null });
     await closing.close({ drainMs: 0 });
     const { id } = await begun;

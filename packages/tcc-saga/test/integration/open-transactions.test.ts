@@ -72,14 +72,6 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
     expect((await coordinator.status(id))?.status).toBe('completed');
   });
 
-  it('work that is slow keeps its transaction beyond the limit for a silent process', async () => {
-    const slow = participant(server.db, {
-      timeoutMs: 2_000,
-      run: () => sleep(systemRuntime, 2_600).then(() => 'done'),
-    });
-    expect(await slow({ gid: 'slow', branch: 'b', op: 'run', input: null, outputs: {} })).toBe('done');
-  });
-
   it('a start without tables says which migration to run, and succeeds after it', async () => {
     const empty = await freshDatabase(kind);
     {
@@ -102,3 +94,17 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
     await empty.drop();
   });
 });
+
+// The limit is on the server's clock. It is long enough that a stall of this process does not pass for silence.
+it.concurrent.for(['postgres', 'mysql'] as const)(
+  'work that is slow keeps its transaction beyond the limit for a silent process, on %s',
+  async (kind, { expect, onTestFinished }) => {
+    const server = await sagaServer(kind);
+    onTestFinished(() => server.drop());
+    const slow = participant(server.db, {
+      timeoutMs: 7_000,
+      run: () => sleep(systemRuntime, 7_600).then(() => 'done'),
+    });
+    expect(await slow({ gid: 'slow', branch: 'b', op: 'run', input: null, outputs: {} })).toBe('done');
+  },
+);
