@@ -300,6 +300,8 @@ describe('the night of an incident', () => {
       .poll(texts('.tabs a'))
       .toEqual(['unfinished 2', 'stuck 2', 'failing 0', 'completed 1', 'compensated 0', 'all ']);
     await link('completed').click();
+    // The menu adds to the address that the page has drawn, which follows the click a moment later.
+    await link('completed').and(page.locator('[aria-current]')).waitFor();
     await page.getByLabel('time').selectOption('last hour');
     await page.reload();
     await expect.poll(texts('td[data-column=id]')).toEqual(['checkout-10410']);
