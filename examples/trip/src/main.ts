@@ -39,7 +39,8 @@ function startWorker(): ChildProcess {
     }
     const answer = line.startsWith('reminded') ? onReminder?.() : undefined;
     if (answer !== undefined) onReminder = undefined;
-    void Promise.resolve(answer).then(() => child.send('go on'));
+    // A worker that stalled repeats its step, so a line can come from one that was just killed.
+    void Promise.resolve(answer).then(() => child.send('go on', () => undefined));
   });
   return child;
 }

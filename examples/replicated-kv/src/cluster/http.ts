@@ -1,5 +1,7 @@
 import { deadline, systemRuntime } from '@quorate/runtime';
 
+const TIMEOUT_MS = 7_000;
+
 /** The status that a node reports. */
 export interface NodeStatus {
   readonly id: string;
@@ -38,7 +40,11 @@ export interface Answer<T> {
  */
 export async function call<T>(
   url: string,
-  { method = 'GET', body, timeoutMs = 7_000 }: { method?: string; body?: unknown; timeoutMs?: number } = {},
+  {
+    method = 'GET',
+    body,
+    timeoutMs = TIMEOUT_MS,
+  }: { method?: string; body?: unknown; timeoutMs?: number } = {},
 ): Promise<Answer<T>> {
   using limit = deadline(systemRuntime, timeoutMs, { what: url });
   let response: Response;
@@ -64,10 +70,10 @@ export async function call<T>(
   throw new CallError(message, code, definite);
 }
 
-/** The status of a node; undefined if it does not answer. */
-export async function statusOf(url: string): Promise<NodeStatus | undefined> {
+/** The status of a node; undefined if it does not answer in time. */
+export async function statusOf(url: string, timeoutMs = TIMEOUT_MS): Promise<NodeStatus | undefined> {
   try {
-    return (await call<NodeStatus>(`${url}/status`, { timeoutMs: 1_000 })).body;
+    return (await call<NodeStatus>(`${url}/status`, { timeoutMs })).body;
   } catch {
     return undefined;
   }
@@ -75,7 +81,7 @@ export async function statusOf(url: string): Promise<NodeStatus | undefined> {
 
 /** The node that leads according to the nodes, in the latest term that any of them knows. */
 export async function leaderOf(urls: ReadonlyMap<string, string>): Promise<string | undefined> {
-  const all = await Promise.all([...urls.values()].map(statusOf));
+  const all = await Promise.all([...urls.values()].map((url) => statusOf(url)));
   const leaders = all.filter((one) => one !== undefined && one.leader === one.id);
   return leaders.sort((one, other) => (other?.term ?? 0) - (one?.term ?? 0))[0]?.id;
 }

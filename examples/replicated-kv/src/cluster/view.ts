@@ -1,6 +1,9 @@
 import { sleep, systemRuntime } from '@quorate/runtime';
 import { type NodeStatus, statusOf } from './http.js';
 
+/** A frozen node must not hold up the live view. */
+const LIVE_ANSWER_MS = 1_000;
+
 /** A terminal, or any other output. */
 export interface Output {
   readonly isTTY?: boolean;
@@ -52,7 +55,9 @@ export async function watchLeader(
   let height = 0;
   const said = new Map<string, string>();
   while (!signal.aborted) {
-    const entries = await Promise.all([...urls].map(async ([id, url]) => [id, await statusOf(url)] as const));
+    const entries = await Promise.all(
+      [...urls].map(async ([id, url]) => [id, await statusOf(url, LIVE_ANSWER_MS)] as const),
+    );
     const statuses = new Map(entries);
     if (output.isTTY === true) {
       const lines = [...describe(statuses), ...(hint === '' ? [] : ['', hint])];

@@ -125,7 +125,7 @@ async function agree(cluster: Cluster): Promise<boolean> {
   const urls = [...cluster.urls.values()];
   const deadline = systemRuntime.monotonic() + SETTLE_MS;
   for (;;) {
-    const all = await Promise.all(urls.map(statusOf));
+    const all = await Promise.all(urls.map((url) => statusOf(url)));
     const [first] = all;
     const same = (one: NodeStatus | undefined): boolean =>
       one !== undefined && one.applied === first?.applied && one.applied === one.commit;
