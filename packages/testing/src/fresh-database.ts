@@ -23,8 +23,8 @@ export async function freshDatabase(kind: 'postgres' | 'mysql'): Promise<FreshDa
   return { url: url.href, name, drop, [Symbol.asyncDispose]: drop };
 }
 
-/** How long clients that were just ended may take to be gone. */
-const LEAVE_MS = 500;
+/** How long clients that were just ended may take to be gone. In polls, which a stall of the machine does not use up. */
+const LEAVE_POLLS = 40;
 const LEAVE_INTERVAL_MS = 10;
 
 const onPostgres = {
@@ -36,9 +36,8 @@ const onPostgres = {
    */
   drop: (url: string, name: string) =>
     withPostgres(url, async (client) => {
-      const due = systemRuntime.monotonic() + LEAVE_MS;
       const inUse = 'select 1 from pg_stat_activity where datname = $1 limit 1';
-      while (systemRuntime.monotonic() < due && (await client.query(inUse, [name])).rowCount !== 0) {
+      for (let poll = 0; poll < LEAVE_POLLS && (await client.query(inUse, [name])).rowCount !== 0; poll++) {
         await sleep(systemRuntime, LEAVE_INTERVAL_MS);
       }
       await client.query(`drop database if exists ${name} with (force)`);
