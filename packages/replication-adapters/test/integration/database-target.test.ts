@@ -56,7 +56,8 @@ function checkpointFirst(target: PostgresTarget): PostgresTarget {
 async function followThroughCrash(plant: (target: PostgresTarget) => PostgresTarget): Promise<unknown[]> {
   await using source = await isolated('postgres');
   await using copy = await isolated('mysql');
-  const pool = new pg.Pool({ connectionString: source.url, max: 2 });
+  // `end` does not wait for the server, whose shutdown can still reach a connection.
+  const pool = new pg.Pool({ connectionString: source.url, max: 2 }).on('error', () => undefined);
   const replica = createPool({ uri: copy.url, connectionLimit: 2 });
   await pool.query(`create table product (id int primary key, name text);
     insert into product select i, 'old' from generate_series(1, 50) i;

@@ -120,9 +120,11 @@ it("copies anew when Redis reloads an older file, and leaves a stranger's copy a
   const rows = { 'price:1': { id: '1', cents: '99' }, 'price:3': { id: '3', cents: '30' } };
   await expectRows('older', rows);
 
+  // The last step of the copy, or an empty batch, may find the stranger before the deletion is answered.
+  const ending = following.catch((error: unknown) => error);
   await redis.set('app:older:postgres:checkpoint', 'pg1 99/5 1 shape 1000 999@0');
   await pool.query('delete from price');
-  await expect(following).rejects.toMatchObject({ code: 'SOURCE_CHANGED' });
+  expect(await ending).toMatchObject({ code: 'SOURCE_CHANGED' });
   await expectRows('older', rows);
   expect(following.health().status).toBe('stalled');
 });
