@@ -6,6 +6,7 @@ import { DEFAULT_TIMEOUT_MS } from './call.js';
 import { checkAck, ConsensusData, type NextStep } from './consensus-data.js';
 import type {
   CallOptions,
+  CloseOptions,
   Codec,
   ConsensusOptions,
   ReadLevel,
@@ -17,6 +18,7 @@ import type {
 import { foreignVersion, splitToken, withOrigin } from './core/group-token.js';
 import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
 import { isDue } from './core/transactions.js';
+import { type CallSettings, CLOSE, READ, WRITE } from './data/call-settings.js';
 import { DataCalls } from './data/calls.js';
 import { checkLevelName, expiryOfWrite, refuseContext } from './data/input.js';
 import { versionConflict } from './data/source.js';
@@ -43,8 +45,9 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   constructor(
     private readonly log: ConsensusOptions<T>['log'],
     private readonly settings: Settings<T>,
+    calls: CallSettings,
   ) {
-    super(settings.runtime, () => this.#data);
+    super(settings.runtime, () => this.#data, calls);
     this.#kv = createKvClient(log);
     this.#data = new ConsensusData(log, {
       ...settings,
@@ -64,12 +67,12 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
     const { codec, runtime } = this.settings;
     const ttlMs = this.#data.ttlOf(expiryOfWrite(options, false, runtime));
-    return this.#put(key, encodeLogValue(codec.encode(value)), ttlMs, options);
+    return this.#put(key, encodeLogValue(codec.encode(value)), ttlMs, this.calls.of('write', options, WRITE));
   }
 
   async delete(key: string, options: WriteOptions = {}): Promise<WriteResult> {
     expiryOfWrite(options, true, this.settings.runtime);
-    return this.#put(key, DELETED, TOMBSTONE_MS, options);
+    return this.#put(key, DELETED, TOMBSTONE_MS, this.calls.of('delete', options, WRITE));
   }
 
   async read(
@@ -77,7 +80,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     options: CallOptions & { readonly level?: ReadLevel } = {},
   ): Promise<ReadResult<T>> {
     checkLevelName(options.level);
-    return this.#data.read(identifierOption('key', key), options);
+    return this.#data.read(identifierOption('key', key), this.calls.of('read', options, READ));
   }
 
   status(): MemberStatus {
@@ -100,7 +103,8 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   }
 
   /** Ends the calls through this object. The log stays open: close it yourself. */
-  close(): Promise<void> {
+  close(options?: CloseOptions): Promise<void> {
+    this.calls.reportUnknown('close', options, CLOSE);
     this.#closed = true;
     return Promise.resolve();
   }

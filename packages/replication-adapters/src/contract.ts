@@ -101,6 +101,11 @@ export interface GroupOptions<T> extends ErrorReportOptions {
    */
   readonly maxValueBytes?: number;
   /**
+   * The `timeoutMs` of each call that names none, except `changeMembers`.
+   * @defaultValue 5_000
+   */
+  readonly timeoutMs?: number;
+  /**
    * The deadline of each call to the store, in milliseconds.
    * @defaultValue 10_000
    */
@@ -332,7 +337,7 @@ export interface CausalOptions<T> extends GroupOptions<T> {
 }
 
 /** Options of a group over a replicated log: all writes have one order, which a majority agrees on. */
-export interface ConsensusOptions<T> {
+export interface ConsensusOptions<T> extends ErrorReportOptions {
   readonly mode: 'consensus';
   /** This node of the log, whose state machine is a `KvMachine` of `@quorate/replicated-log/kv`. It has its own storage. */
   readonly log: ReplicatedLog<KvResult, KvQuery, KvAnswer>;
@@ -351,6 +356,11 @@ export interface ConsensusOptions<T> {
    * @defaultValue false
    */
   readonly transactions?: boolean;
+  /**
+   * The `timeoutMs` of each call that names none, except `changeMembers`.
+   * @defaultValue 5_000
+   */
+  readonly timeoutMs?: number;
   /** The source of time and randomness. @defaultValue the system's */
   readonly runtime?: Runtime;
 }

@@ -14,7 +14,7 @@ export type ReadLevel =
 export interface CallOptions {
   /**
    * The call settles within this many milliseconds.
-   * @defaultValue 5_000
+   * @defaultValue the group's `timeoutMs`, which is 5_000
    */
   readonly timeoutMs?: number;
   /** Cancels the wait. A write that is under way may still take effect. */

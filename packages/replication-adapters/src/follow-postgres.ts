@@ -23,6 +23,7 @@ import {
   type PgChangesOptions,
   type PgChangeStream,
 } from '@quorate/sql/pg-changes';
+import { UnknownOptions } from './unknown-options.js';
 
 /** A copy that is fed from PostgreSQL: a cache, a search index, another database. */
 export interface PostgresTarget {
@@ -109,7 +110,10 @@ export function followPostgres({ target, signal, ...options }: FollowPostgresOpt
     }));
   const ignore = onAbort(signal, () => void close());
   return Object.assign(ended.promise.finally(ignore), {
-    close,
+    close(given?: Parameters<Following['close']>[0]) {
+      if (given !== undefined) new UnknownOptions(runtime, options).report('close', given, { drainMs: true });
+      return close(given);
+    },
     health: () => worstHealth(loop.health(), follower?.stream?.health()),
   });
 }

@@ -1,9 +1,10 @@
-import { QuorateError } from '@quorate/runtime';
+import { QuorateError, systemRuntime } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
 import type { Redis } from 'ioredis';
 import { lua } from './lua.gen.js';
 import { exactParsers, type RowChange, rowChange, tableName } from './redis-rows.js';
+import { UnknownOptions } from './unknown-options.js';
 
 /** Options of {@link redisTarget}. */
 export interface RedisTargetOptions {
@@ -46,10 +47,9 @@ const EVICTION = {
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
  * nobody notices. A warning says so.
  */
-export function redisTarget(
-  client: Redis,
-  { prefix = '', timeoutMs }: RedisTargetOptions = {},
-): PostgresTarget {
+export function redisTarget(client: Redis, options: RedisTargetOptions = {}): PostgresTarget {
+  new UnknownOptions(systemRuntime).report('redisTarget', options, { prefix: true, timeoutMs: true });
+  const { prefix = '', timeoutMs } = options;
   const redis = openRedis(client, { timeoutMs });
   const keyOf = (name: string): string => `${prefix}postgres:${name}`;
   const keys = ['position', 'copying', 'checkpoint', 'tables'].map(keyOf);

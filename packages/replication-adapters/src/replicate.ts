@@ -26,6 +26,7 @@ import type {
   Replicated,
 } from './contract.js';
 import { compareBallots } from './core/roster.js';
+import { CallSettings } from './data/call-settings.js';
 import { failureReporter } from './failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
@@ -40,7 +41,12 @@ import { QuorumNode } from './quorum/node.js';
 import type { ReplicaStore } from './store.js';
 
 const json: Codec<unknown> = {
-  encode: (value) => Buffer.from(JSON.stringify(value)),
+  encode(value) {
+    const text = JSON.stringify(value) as string | undefined;
+    if (text === undefined)
+      throw new InvalidOptionError('value', value, 'a value of JSON; or delete the key');
+    return Buffer.from(text);
+  },
   decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()) as unknown,
 };
 
@@ -53,6 +59,7 @@ const GROUP = {
   name: true,
   codec: true,
   maxValueBytes: true,
+  timeoutMs: true,
   storeTimeoutMs: true,
   onError: true,
   logger: true,
@@ -91,14 +98,19 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
       codec: true,
       originInTokens: true,
       transactions: true,
+      timeoutMs: true,
       runtime: true,
+      onError: true,
+      logger: true,
     });
-    return new ConsensusReplica(options.log, {
+    const { runtime = systemRuntime } = options;
+    const settings = {
       codec: options.codec ?? (json as Codec<T>),
       originInTokens: originInTokensOption(options),
       transactions: booleanOption('transactions', options.transactions ?? false),
-      runtime: options.runtime ?? systemRuntime,
-    });
+      runtime,
+    };
+    return new ConsensusReplica(options.log, settings, new CallSettings(runtime, options));
   }
   checkNames(options);
   const { transport, codec = json as Codec<T> } = options;
@@ -112,6 +124,7 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
     codec,
     maxValueBytes: integerOption('maxValueBytes', options.maxValueBytes ?? most, { min: 1, max: most }),
     report: failureReporter(options, name, transport),
+    calls: new CallSettings(transport.runtime, options),
     transport,
     store: options.store,
     storeTimeoutMs: numberOption('storeTimeoutMs', options.storeTimeoutMs ?? STORE_TIMEOUT_MS, { min: 1 }),
@@ -156,6 +169,7 @@ function checkNames<T>(options: StoreOptions<T>): void {
 interface Common<T> extends Omit<SupervisorParts<unknown>, 'layout' | 'start' | 'rules'> {
   readonly codec: Codec<T>;
   readonly maxValueBytes: number;
+  readonly calls: CallSettings;
 }
 
 async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Promise<PrimaryReplicated<T>> {
@@ -191,14 +205,18 @@ async function withPrimary<T>(options: PrimaryOptions<T>, common: Common<T>): Pr
       maxValueBytes,
     });
   };
-  return new PrimaryMember<T>(await Supervisor.start({ ...common, layout: 'primary', rules, start }));
+  return new PrimaryMember<T>(
+    await Supervisor.start({ ...common, layout: 'primary', rules, start }),
+    common.calls,
+  );
 }
 
 async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promise<Replicated<T>> {
   const parts = { ...common, runtime: common.transport.runtime, keepEntries: keepEntriesOption(options) };
   const start = (life: Life): Promise<CausalNode<T>> => CausalNode.open<T>({ ...parts, ...life });
   const rules = quorumRules(ALONE, common.members);
-  return new Replica<T, CausalNode<T>>(await Supervisor.start({ ...common, layout: 'causal', rules, start }));
+  const supervisor = await Supervisor.start({ ...common, layout: 'causal', rules, start });
+  return new Replica<T, CausalNode<T>>(supervisor, common.calls);
 }
 
 function originInTokensOption({ originInTokens = false }: { readonly originInTokens?: boolean }): boolean {
@@ -258,8 +276,8 @@ async function withoutPrimary<T>(
       },
     });
   return options.mode === 'quorum'
-    ? new QuorumMember<T, QuorumNode<T>>(await supervise(QuorumNode<T>))
-    : new MultiPrimaryMember<T>(await supervise(MultiPrimaryNode<T>));
+    ? new QuorumMember<T, QuorumNode<T>>(await supervise(QuorumNode<T>), common.calls)
+    : new MultiPrimaryMember<T>(await supervise(MultiPrimaryNode<T>), common.calls);
 }
 
 /** The members until they change at run time. A node that joins is none of them. */

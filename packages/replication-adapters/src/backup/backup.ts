@@ -4,6 +4,7 @@ import { boundedStore } from '../bounded-store.js';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { continues, formatToken } from '../core/position.js';
 import { notesOf } from '../notes.js';
+import { UnknownOptions } from '../unknown-options.js';
 import { isLog, type NodeData, snapshotOf } from './consensus.js';
 import { listSeries, readChunk, readPoint, type Series } from './series.js';
 import { checkGroup, checkWhole, hasAllOf, incomplete, isContinuation } from './source.js';
@@ -266,9 +267,10 @@ export async function listBackups(storage: BackupStorage): Promise<readonly Back
  */
 export async function pruneBackups(
   storage: BackupStorage,
-  { keep }: { readonly keep: number },
+  options: { readonly keep: number },
 ): Promise<void> {
-  integerOption('keep', keep, { min: 1 });
+  new UnknownOptions(systemRuntime).report('pruneBackups', options, { keep: true });
+  const keep = integerOption('keep', options.keep, { min: 1 });
   const bounded = boundedStorage(storage, systemRuntime);
   const all = await listSeries(bounded);
   const oldest = all.filter(({ points }) => points.length > 0).at(-keep);

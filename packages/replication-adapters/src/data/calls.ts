@@ -18,15 +18,14 @@ import type {
   WatchOptions,
 } from '../data-contract.js';
 import { ReplicationError } from '../errors.js';
+import { CALL, type CallSettings, READ } from './call-settings.js';
 import { boundOption, checkLevel, checkList, MAX_KEYS, stepsOption } from './input.js';
 import type { DataSource } from './source.js';
 import { Updates } from './updates.js';
 import { watch } from './watch.js';
 
-const CALL = { timeoutMs: true, signal: true } as const;
 const SCAN = {
-  ...CALL,
-  level: true,
+  ...READ,
   prefix: true,
   from: true,
   before: true,
@@ -42,7 +41,11 @@ export class DataCalls<T> implements ReplicatedData<T> {
   readonly #updates: Updates<T>;
 
   /** `source` throws while no node runs. */
-  constructor(runtime: Runtime, source: () => DataSource<T>) {
+  constructor(
+    runtime: Runtime,
+    source: () => DataSource<T>,
+    protected readonly calls: CallSettings,
+  ) {
     this.#runtime = runtime;
     this.#source = source;
     this.#updates = new Updates(runtime, source);
@@ -56,7 +59,7 @@ export class DataCalls<T> implements ReplicatedData<T> {
       limit = DEFAULT_LIMIT,
       page,
       ...read
-    } = optionNames('options', options, SCAN);
+    } = this.calls.timed(optionNames('options', options, SCAN));
     checkLevel(read.level);
     integerOption('limit', limit, { min: 1, max: MAX_KEYS });
     const range = rangeOf(
@@ -102,7 +105,7 @@ export class DataCalls<T> implements ReplicatedData<T> {
     identifierOption('key', key);
     functionOption('change', change);
     optionNames('options', options, { ...CALL, ack: true, ttlMs: true, expiresAt: true });
-    return this.#updates.run(key, change, options);
+    return this.#updates.run(key, change, this.calls.timed(options));
   }
 
   async transact(
@@ -112,17 +115,17 @@ export class DataCalls<T> implements ReplicatedData<T> {
     const source = this.#source();
     if (source.transact === undefined) throw needsOneOrder('transact');
     optionNames('options', options, { ...CALL, ack: true });
-    return source.transact(stepsOption(steps, this.#runtime), options);
+    return source.transact(stepsOption(steps, this.#runtime), this.calls.timed(options));
   }
 
   async readMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly ReadResult<T>[]> {
     const source = this.#source();
     if (source.readMany === undefined) throw needsOneOrder('readMany');
-    checkLevel(optionNames('options', options, { ...CALL, level: true }).level);
+    checkLevel(optionNames('options', options, READ).level);
     checkList('keys', keys);
     return source.readMany(
       keys.map((key, at) => identifierOption(`keys[${String(at)}]`, key)),
-      options,
+      this.calls.timed(options),
     );
   }
 }

@@ -19,6 +19,7 @@ import type {
   WriteResult,
 } from '../contract.js';
 import type { ReplicatedData } from '../data-contract.js';
+import { CALL, type CallSettings, CLOSE, READ, WRITE } from '../data/call-settings.js';
 import { DataCalls } from '../data/calls.js';
 import { checkLevelName } from '../data/input.js';
 import type { DataSource } from '../data/source.js';
@@ -40,16 +41,19 @@ type OwnStatus<R> = R extends { status(): infer S extends PrimaryStatus | Quorum
 
 /** The calls of every mode. */
 export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
-  constructor(protected readonly supervisor: Supervisor<N>) {
-    super(supervisor.runtime, () => supervisor.node.data);
+  constructor(
+    protected readonly supervisor: Supervisor<N>,
+    calls: CallSettings,
+  ) {
+    super(supervisor.runtime, () => supervisor.node.data, calls);
   }
 
   async write(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
-    return this.supervisor.node.write(key, value, options);
+    return this.supervisor.node.write(key, value, this.calls.of('write', options, WRITE));
   }
 
   async delete(key: string, options?: WriteOptions): Promise<WriteResult> {
-    return this.supervisor.node.delete(key, options);
+    return this.supervisor.node.delete(key, this.calls.of('delete', options, WRITE));
   }
 
   async read(
@@ -57,7 +61,8 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
     options?: CallOptions & { readonly level?: ReadLevel },
   ): Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>> {
     checkLevelName(options?.level);
-    return this.supervisor.node.read(key, options) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
+    const checked = this.calls.of('read', options, READ);
+    return this.supervisor.node.read(key, checked) as Promise<ReadResult<T> & Awaited<ReturnType<N['read']>>>;
   }
 
   status(): MemberStatus {
@@ -73,6 +78,7 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
   }
 
   close(options?: CloseOptions): Promise<void> {
+    this.calls.reportUnknown('close', options, CLOSE);
     return this.supervisor.close(options);
   }
 
@@ -88,7 +94,7 @@ export class PrimaryMember<T> extends Replica<T, NodeOf<PrimaryReplicated<T>>> {
   }
 
   async stepDown(options?: CallOptions): Promise<void> {
-    return this.supervisor.node.stepDown(options);
+    return this.supervisor.node.stepDown(this.calls.of('stepDown', options, CALL));
   }
 }
 
@@ -108,26 +114,26 @@ export class MultiPrimaryMember<T> extends QuorumMember<T, NodeOf<MultiPrimaryRe
   counter(key: string): MergingCounter {
     const counter = (): MergingCounter => this.supervisor.node.counter(key);
     return {
-      add: async (amount, options) => counter().add(amount, options),
-      value: async (options) => counter().value(options),
+      add: async (amount, options) => counter().add(amount, this.calls.of('counter.add', options, CALL)),
+      value: async (options) => counter().value(this.calls.of('counter.value', options, CALL)),
     };
   }
 
   set<V>(key: string): MergingSet<V> {
     const set = (): MergingSet<V> => this.supervisor.node.set(key);
     return {
-      add: async (elements, options) => set().add(elements, options),
-      delete: async (elements, options) => set().delete(elements, options),
-      values: async (options) => set().values(options),
+      add: async (elements, options) => set().add(elements, this.calls.of('set.add', options, CALL)),
+      delete: async (elements, options) => set().delete(elements, this.calls.of('set.delete', options, CALL)),
+      values: async (options) => set().values(this.calls.of('set.values', options, CALL)),
     };
   }
 
   map<V>(key: string): MergingMap<V> {
     const map = (): MergingMap<V> => this.supervisor.node.map(key);
     return {
-      set: async (field, value, options) => map().set(field, value, options),
-      delete: async (field, options) => map().delete(field, options),
-      entries: async (options) => map().entries(options),
+      set: async (field, value, options) => map().set(field, value, this.calls.of('map.set', options, CALL)),
+      delete: async (field, options) => map().delete(field, this.calls.of('map.delete', options, CALL)),
+      entries: async (options) => map().entries(this.calls.of('map.entries', options, CALL)),
     };
   }
 }
