@@ -223,11 +223,11 @@ export class ReplicaLog {
 
   /**
    * Promises to accept nothing of an epoch below this one. Returns false if this epoch or a higher one was promised
-   * before.
+   * before, or if it is no longer wanted when the earlier writes are done.
    */
-  promise(epoch: number): Promise<boolean> {
+  promise(epoch: number, isWanted = (): boolean => true): Promise<boolean> {
     return this.#inTurn(async () => {
-      if (epoch <= this.#epoch) return false;
+      if (epoch <= this.#epoch || !isWanted()) return false;
       await this.#append(epoch, [], this.#notes);
       return true;
     });

@@ -78,6 +78,11 @@ export class Progress {
     return this.advance(last);
   }
 
+  /** Notes a sign of life of a member that has nothing to acknowledge. */
+  hear(member: string, nowMs: number): void {
+    this.#of(member).heardAtMs = nowMs;
+  }
+
   /** Notes that the primary itself has stored everything up to `last`. Returns whether `commit` rose. */
   advance(last: number): boolean {
     let safe = last;

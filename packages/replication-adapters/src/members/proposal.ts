@@ -52,6 +52,8 @@ interface Answer {
 
 const CHANNEL = 'change-members';
 const ANSWER_MS = 2_000;
+/** How often a node is asked whose silence would refuse the change. It may only be slow. */
+const ATTEMPTS = 3;
 const encode = (message: Question | Answer): Uint8Array => Buffer.from(JSON.stringify(message));
 const decode = (bytes: Uint8Array): unknown => JSON.parse(Buffer.from(bytes).toString());
 
@@ -105,9 +107,16 @@ export class Proposals {
     return rosters.length > to.length / 2 && !rosters.some((roster) => isLater(roster, base));
   }
 
-  async #ask(id: string, question: Question): Promise<Answer> {
+  async #ask(id: string, question: Question, attempts = 1): Promise<Answer> {
     const { channels } = this.parts;
-    return decode(await channels.request(id, CHANNEL, encode(question), { timeoutMs: ANSWER_MS })) as Answer;
+    try {
+      return decode(
+        await channels.request(id, CHANNEL, encode(question), { timeoutMs: ANSWER_MS }),
+      ) as Answer;
+    } catch (error) {
+      if (attempts === 1 || errorCode(error) !== 'TIMEOUT') throw error;
+      return this.#ask(id, question, attempts - 1);
+    }
   }
 
   /** Asks all nodes, and judges their answers. Returns undefined if one knows a later roster or ballot. */
@@ -127,7 +136,7 @@ export class Proposals {
     await Promise.all(
       others.map(async (id) => {
         try {
-          const answer = await this.#ask(id, question);
+          const answer = await this.#ask(id, question, to.includes(id) ? ATTEMPTS : 1);
           if (answer.store !== 'foreign' || !members.includes(id)) answers.set(id, answer);
         } catch (error) {
           // A group gets its origin once all members have met that know origins.

@@ -21,6 +21,7 @@ export async function campaign(
   group: Group,
   log: ReplicaLog,
   leased: boolean,
+  hasPrimary: () => boolean,
   handOver: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<number | undefined> {
   const { self, members, sets, membership } = group;
@@ -28,14 +29,17 @@ export async function campaign(
   if (!roster.serves) return undefined;
   const needed = (set: Quorums): number =>
     leased && roster.change !== undefined ? changeQuorum(set) : campaignQuorum(set, leased);
+  const epochBefore = log.epoch;
   const present = await survey(group, log, { epoch: 0, leased });
-  const willing = present.filter(({ hasPrimary }) => leased || !hasPrimary);
+  const willing = present.filter((one) => leased || !one.hasPrimary);
   // A campaign that cannot succeed must not ask for promises: each one keeps its node from joining another campaign for a
   // while, and a new group needs all of them at once.
   if (bestLogOfAll(self, willing, sets, needed) === undefined) return undefined;
 
   const epoch = nextEpoch(Math.max(...present.map((one) => one.epoch)), self, members);
-  if (!(await log.promise(epoch))) return undefined;
+  // This promise would depose a primary that was heard or elected while the survey took its time.
+  const isStillNeeded = (): boolean => leased || (log.epoch === epochBefore && !hasPrimary());
+  if (!(await log.promise(epoch, isStillNeeded))) return undefined;
   const promised = (await survey(group, log, { epoch, leased })).filter(({ granted }) => granted);
   const donor = bestLogOfAll(self, promised, sets, needed);
   if (donor === undefined) return undefined;

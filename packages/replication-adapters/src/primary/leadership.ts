@@ -136,6 +136,7 @@ export class Leadership {
     const { self, runtime, transport, heartbeatMs, suspectMs } = this.group;
     let watchingMs = runtime.monotonic();
     let awakeMs = watchingMs;
+    let upkeep: Promise<void> | undefined;
     while (!this.stopped.aborted) {
       transport.broadcast('primary', announcement.encode(this.epoch), this.group.others);
       const nowMs = runtime.monotonic();
@@ -151,9 +152,24 @@ export class Leadership {
       if (!this.group.members.includes(self)) this.stop('it was removed from the group');
       // Fewer members may need fewer copies.
       if (this.#progress.advance(this.log.last.seq)) this.#copied();
-      await maintain();
+      // Heartbeats do not wait for a slow compaction.
+      if (upkeep === undefined) {
+        upkeep = maintain();
+        upkeep.then(
+          () => (upkeep = undefined),
+          () => {
+            this.stop('its store failed');
+          },
+        );
+      }
       await this.#pause.wait(heartbeatMs, this.stopped);
     }
+    await upkeep;
+  }
+
+  /** Notes that a replica is there, although its store keeps it from pulling. */
+  hear(member: string): void {
+    this.#progress.hear(member, this.group.runtime.monotonic());
   }
 
   /** Ends the leadership. Writes that are stored but not acknowledged may or may not survive. */

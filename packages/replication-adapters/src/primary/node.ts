@@ -28,6 +28,7 @@ import type { Entry } from '../store.js';
 import { campaign } from './campaign.js';
 import { catchUp } from './catch-up.js';
 import type { Group } from './group.js';
+import { HoldUp } from './hold-up.js';
 import { Leadership } from './leadership.js';
 import type { ReplicaLog } from '../replica-log.js';
 import { stretchOf } from '../stretch.js';
@@ -55,6 +56,7 @@ export class PrimaryNode<T> {
   readonly #log: ReplicaLog;
   /** Something changed: a primary came or went, or this node has new entries. */
   readonly #news: Condition;
+  readonly #holdUp: HoldUp;
   readonly #closing = new AbortController();
   readonly #following: Loop;
   readonly #standing: Loop;
@@ -74,6 +76,7 @@ export class PrimaryNode<T> {
     this.#group = parts.group;
     this.#log = parts.log;
     this.#news = new Condition(parts.group.runtime);
+    this.#holdUp = new HoldUp(parts.group, parts.log);
     // Every call under way adds a listener, and there may be any number of calls.
     setMaxListeners(0, this.#closing.signal);
     this.#listen();
@@ -211,6 +214,9 @@ export class PrimaryNode<T> {
         this.#leadership?.stop(`${from} has promised epoch ${String(epoch)}`);
       }
     });
+    subscribe('held-up', (from, epoch) => {
+      if (epoch === this.#leadership?.epoch) this.#leadership.hear(from);
+    });
     subscribe('candidate', (_, epoch) => {
       if (epoch === this.#log.epoch) this.#heardMs = this.#group.runtime.monotonic();
     });
@@ -275,7 +281,11 @@ export class PrimaryNode<T> {
       return;
     }
     this.#heardMs = this.#group.runtime.monotonic();
-    if (this.#primary?.epoch === epoch) return;
+    if (this.#primary?.epoch === epoch) {
+      if (!this.stopped.aborted && this.#holdUp.isHeldUp())
+        this.#group.transport.broadcast('held-up', announcement.encode(epoch), [id]);
+      return;
+    }
     this.#leadership?.stop(`${id} leads epoch ${String(epoch)}`);
     this.#primary = { id, epoch };
     this.#following.wake();
@@ -294,6 +304,8 @@ export class PrimaryNode<T> {
     } catch (error) {
       this.#failed(error);
       return Math.max(1, heartbeatMs * runtime.random());
+    } finally {
+      this.#holdUp.storing(false);
     }
   }
 
@@ -311,6 +323,7 @@ export class PrimaryNode<T> {
     let owed: number | undefined;
     while (this.#primary === primary && !signal.aborted && !turn.signal.aborted) {
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
+      this.#holdUp.pulling();
       const answer = pullAnswer.decode(
         await transport.request(primary.id, 'pull', question, { timeoutMs: heartbeatMs + suspectMs, signal }),
       );
@@ -320,6 +333,7 @@ export class PrimaryNode<T> {
       }
       this.#heardMs = runtime.monotonic();
       this.#primaryLast = answer.last;
+      this.#holdUp.storing(true);
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => this.#handOver(entries));
       this.#heardCommit = Math.min(answer.commit, agreed);
       if (agreed >= (owed ??= answer.last)) await log.caughtUp();
@@ -384,21 +398,29 @@ export class PrimaryNode<T> {
   async #silence(stop: AbortSignal): Promise<PrimaryLease> {
     const { runtime, suspectMs, heartbeatMs } = this.#group;
     const patienceMs = suspectMs * (1 + runtime.random());
-    for (let sure = false; ;) {
+    for (let suspectedMs = -Infinity; ;) {
       stop.throwIfAborted();
-      const quietMs = runtime.monotonic() - this.#heardMs;
-      if (quietMs >= patienceMs && sure) return { signal: stop, release: () => Promise.resolve() };
-      // After a suspension, messages of the primary may be waiting to be read, so it checks once more.
-      sure = quietMs >= patienceMs;
+      const nowMs = runtime.monotonic();
+      const leftMs = patienceMs - (nowMs - this.#heardMs);
+      // After a suspension, messages of the primary may be waiting to be read. So it takes two checks without one between them.
+      if (leftMs <= 0 && nowMs - suspectedMs < heartbeatMs + suspectMs / 2)
+        return { signal: stop, release: () => Promise.resolve() };
+      suspectedMs = leftMs <= 0 ? nowMs : -Infinity;
       // The clock may not advance in less than a millisecond.
-      await this.#news.wait(sure ? heartbeatMs : Math.max(1, patienceMs - quietMs), stop);
+      await this.#news.wait(leftMs <= 0 ? heartbeatMs : Math.max(1, leftMs), stop);
     }
   }
 
   async #tryToLead(lease: AbortSignal, turn: Turn): Promise<void> {
     const leased = this.#parts.lease !== undefined;
     const group = this.#group;
-    const epoch = await campaign(group, this.#log, leased, (entries) => this.#handOver(entries));
+    const epoch = await campaign(
+      group,
+      this.#log,
+      leased,
+      () => this.hasPrimary,
+      (entries) => this.#handOver(entries),
+    );
     if (epoch === undefined || lease.aborted) return;
     const leadership = await Leadership.begin(group, this.#log, epoch);
     const end = (): void => {

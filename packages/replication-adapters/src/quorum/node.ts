@@ -271,7 +271,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
    * be reached. The node `storedAt` has them already.
    */
   async #spread(key: string, versions: Versions, limit: Deadline, storedAt?: string): Promise<void> {
-    const stored = atQuorums(this.parts, key, WRITE_QUORUM, async (owner) => {
+    const stored = atQuorums(this.parts, key, WRITE_QUORUM, limit.signal, async (owner) => {
       if (owner !== storedAt) await this.#copies.storeAt(owner, key, versions);
     });
     try {
@@ -320,7 +320,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     limit: Deadline,
   ): Promise<readonly { readonly versions: Versions }[]> {
     const failures: unknown[] = [];
-    const answers = atQuorums(this.parts, key, size, async (owner) => {
+    const answers = atQuorums(this.parts, key, size, limit.signal, async (owner) => {
       try {
         return { versions: await this.#copies.versionsAt(owner, key) };
       } catch (error) {

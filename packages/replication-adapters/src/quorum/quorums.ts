@@ -1,6 +1,6 @@
 /** Runs an operation at the owners of a key until enough of them have answered. */
 import { asError } from '@quorate/runtime';
-import type { QuorumParts } from './group.js';
+import { ANSWER_MS, type QuorumParts } from './group.js';
 import type { Layout, QuorumSet } from './layout.js';
 
 /** How many owners of a set must answer. */
@@ -8,21 +8,28 @@ export type QuorumSize = (set: QuorumSet) => number;
 
 /**
  * Resolves with the results once each deciding set has given `size` of them; rejects as soon as one no longer can. If
- * the members change meanwhile, the answers count for nothing and `work` runs again.
+ * the members change meanwhile, the answers count for nothing and `work` runs again. So it does after answers that were
+ * late rather than refusals, until the signal aborts.
  */
 export async function atQuorums<T, R>(
   parts: QuorumParts<T>,
   key: string,
   size: QuorumSize,
+  signal: AbortSignal,
   work: (node: string) => Promise<R>,
 ): Promise<readonly R[]> {
-  for (;;) {
+  const { runtime, keepDeletionsMs } = parts;
+  const beganMs = runtime.monotonic();
+  for (let askedMs = beganMs; ; askedMs = runtime.monotonic()) {
     const { layout } = parts;
     try {
       const results = await gather(layout, parts.transport.self, key, size, work);
       if (layout === parts.layout) return results;
     } catch (error) {
-      if (layout === parts.layout) throw error;
+      const nowMs = runtime.monotonic();
+      // A value that is sent after a later deletion was forgotten would come back.
+      const mayRepeat = !signal.aborted && nowMs - beganMs < keepDeletionsMs / 2;
+      if (layout === parts.layout && !(mayRepeat && nowMs - askedMs > ANSWER_MS / 2)) throw error;
     }
   }
 }
