@@ -20,7 +20,7 @@ import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-value
 import { isDue } from './core/transactions.js';
 import { type CallSettings, CLOSE, READ, WRITE } from './data/call-settings.js';
 import { DataCalls } from './data/calls.js';
-import { checkLevelName, expiryOfWrite, refuseContext } from './data/input.js';
+import { checkLevelName, checkVersion, expiryOfWrite, refuseContext } from './data/input.js';
 import { versionConflict } from './data/source.js';
 import { ReplicationError, type ReplicationErrorCode } from './errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
@@ -122,6 +122,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     const { ack, ifVersion } = options;
     identifierOption('key', key);
     checkAck(ack);
+    if (ifVersion !== undefined) checkVersion('ifVersion', ifVersion);
     refuseContext(options, 'consensus');
     const { originInTokens, runtime } = this.settings;
     return this.#call(options, async (step) => {

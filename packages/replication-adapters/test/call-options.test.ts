@@ -39,6 +39,18 @@ describe.each(MODES)('in the mode %s', (mode) => {
   });
 });
 
+it.each(['primary', 'consensus'] as const)(
+  'a number is no version, and changes nothing: %s',
+  async (mode) => {
+    const { node, settled } = await reportingGroup(mode);
+    const options = untyped({ ifVersion: 3 });
+    const refusal = { code: 'INVALID_OPTION', option: 'ifVersion' };
+    await expect(settled(node.write('a', 1, options))).rejects.toMatchObject(refusal);
+    await expect(settled(node.delete('a', options))).rejects.toMatchObject(refusal);
+    expect((await settled(node.read('a'))).value).toBeUndefined();
+  },
+);
+
 it('counters, sets, maps and stepDown report one too', async () => {
   const { node, settled, calls } = await reportingGroup('multi-primary');
   const merging = node as MultiPrimaryReplicated<unknown>;

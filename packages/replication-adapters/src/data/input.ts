@@ -106,8 +106,7 @@ export function stepsOption<T>(
     if (keys.has(identifierOption(`${name}.key`, key)))
       throw new InvalidOptionError(`${name}.key`, key, 'in one step only');
     keys.add(key);
-    if (typeof ifVersion !== 'string' && ifVersion !== null && (type === 'check' || 'ifVersion' in step))
-      throw new InvalidOptionError(`${name}.ifVersion`, ifVersion, 'the version of a read, or null');
+    if (type === 'check' || 'ifVersion' in step) checkVersion(`${name}.ifVersion`, ifVersion);
     if (step.type !== 'write') return { type, key, ifVersion, value: undefined, expiry: undefined };
     if (step.value === undefined)
       throw new InvalidOptionError(`${name}.value`, undefined, 'defined; or delete the key');
@@ -119,4 +118,10 @@ export function stepsOption<T>(
     steps,
     'a list with a write or a deletion; to read several keys, use readMany',
   );
+}
+
+/** Refuses a condition that no read can have given. */
+export function checkVersion(name: string, version: unknown): void {
+  if (typeof version !== 'string' && version !== null)
+    throw new InvalidOptionError(name, version, 'the version of a read, or null');
 }

@@ -31,7 +31,7 @@ import {
 } from '../core/messages.js';
 import { comparePositions, formatToken, parseToken, type Position } from '../core/position.js';
 import { type Transaction, transactionRequest } from '../core/transactions.js';
-import { expiryOfWrite, refuseContext } from '../data/input.js';
+import { checkVersion, expiryOfWrite, refuseContext } from '../data/input.js';
 import { requireLevel } from '../data/level.js';
 import { PrimaryData } from './data.js';
 import { ReplicationError } from '../errors.js';
@@ -163,6 +163,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     identifierOption('key', key);
     const { ack = this.settings.ack, ifVersion } = options;
     choiceOption('ack', ack, ACKS);
+    if (ifVersion !== undefined) checkVersion('ifVersion', ifVersion);
     const expiry = expiryOfWrite(options, value === undefined, this.group.runtime);
     refuseContext(options, 'primary');
     const { position, degraded } = await this.#within(options, async (limit) => {
