@@ -46,7 +46,8 @@ async function arm(name: ServiceName, crashAt: Moment | undefined): Promise<void
 
 /** Resolves when the service has died at its moment and is up again. */
 async function comeBack(name: ServiceName): Promise<void> {
-  using limit = deadline(systemRuntime, 60_000, { what: `the death of ${name}` });
+  // A later victim dies only when the earlier ones are back.
+  using limit = deadline(systemRuntime, 200_000, { what: `the death of ${name}` });
   await shop.processes.exited(name, limit.signal);
   await shop.processes.start(name);
 }

@@ -53,6 +53,9 @@ async function tcpNodes(
       ),
       auth: await auth(self),
       reconnect: { minMs: 5, maxMs: 50 },
+      // All handshakes share this process. On a busy machine they would time out together, again and again.
+      connectTimeoutMs: LIMIT_MS,
+      handshakeTimeoutMs: LIMIT_MS,
     });
     addresses.push(() => {
       const address = link.address();
