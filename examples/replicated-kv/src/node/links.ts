@@ -1,5 +1,4 @@
 import { createServer, type IncomingMessage } from 'node:http';
-import { connect as connectNats } from '@nats-io/transport-node';
 import { type Bus, createBrokerLink, type Link } from '@quorate/transport';
 import { joinGossip, udp } from '@quorate/transport/gossip';
 import { mqttBus } from '@quorate/transport/mqtt';
@@ -9,25 +8,31 @@ import { redisBus } from '@quorate/transport/redis';
 import { createTcpLink, type TcpLink } from '@quorate/transport/tcp';
 import { websocketBus } from '@quorate/transport/websocket';
 import { zeromqBus } from '@quorate/transport/zeromq';
-import { connect as connectRabbitmq } from 'amqplib';
-import { Redis } from 'ioredis';
-import { connectAsync as connectMqtt } from 'mqtt';
-import { WebSocket, WebSocketServer } from 'ws';
-import { Publisher, Subscriber } from 'zeromq';
 
-/** Opens the broker at an address. The clients reconnect by themselves. */
+/** Opens the broker at an address. The clients reconnect by themselves. A node loads only its own, so that it restarts quickly. */
 const BROKERS = {
-  redis: (url: string): Promise<Bus> => Promise.resolve(redisBus(new Redis(url))),
-  nats: async (url: string): Promise<Bus> =>
-    natsBus(await connectNats({ servers: url, maxReconnectAttempts: -1 })),
-  mqtt: async (url: string): Promise<Bus> => mqttBus(await connectMqtt(url)),
-  rabbitmq: (url: string): Promise<Bus> =>
-    Promise.resolve(rabbitmqBus(() => connectRabbitmq(url, { noDelay: true }))),
+  async redis(url: string): Promise<Bus> {
+    const { Redis } = await import('ioredis');
+    return redisBus(new Redis(url));
+  },
+  async nats(url: string): Promise<Bus> {
+    const { connect } = await import('@nats-io/transport-node');
+    return natsBus(await connect({ servers: url, maxReconnectAttempts: -1 }));
+  },
+  async mqtt(url: string): Promise<Bus> {
+    const { connectAsync } = await import('mqtt');
+    return mqttBus(await connectAsync(url));
+  },
+  async rabbitmq(url: string): Promise<Bus> {
+    const { connect } = await import('amqplib');
+    return rabbitmqBus(() => connect(url, { noDelay: true }));
+  },
 };
 
 /** Opens connections between the nodes, without a broker. `own` is the address of this node. */
 const MESHES = {
-  websocket(own: URL, peers: readonly string[], secret: string): Promise<Bus> {
+  async websocket(own: URL, peers: readonly string[], secret: string): Promise<Bus> {
+    const { WebSocket, WebSocketServer } = await import('ws');
     // In a service this would be the HTTP server that it has anyway.
     const http = createServer().listen(Number(own.port), own.hostname);
     const headers = { authorization: `Bearer ${secret}` };
@@ -36,11 +41,10 @@ const MESHES = {
       verifyClient: ({ req }: { req: IncomingMessage }) =>
         req.headers.authorization === headers.authorization,
     });
-    return Promise.resolve(
-      websocketBus({ server, peers: peers.map((at) => () => new WebSocket(`ws://${at}`, { headers })) }),
-    );
+    return websocketBus({ server, peers: peers.map((at) => () => new WebSocket(`ws://${at}`, { headers })) });
   },
   async zeromq(own: URL, peers: readonly string[]): Promise<Bus> {
+    const { Publisher, Subscriber } = await import('zeromq');
     const publisher = new Publisher({ sendHighWaterMark: 0, sendTimeout: 0 });
     await publisher.bind(`tcp://${own.host}`);
     const subscriber = new Subscriber();
