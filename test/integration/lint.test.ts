@@ -7,6 +7,12 @@ const root = join(import.meta.dirname, '../..');
 // In CI typescript-eslint takes it that each file is linted once, as it is on the disk: not the text that is given here.
 process.env['TSESTREE_SINGLE_RUN'] = 'false';
 
+/** The rules of the house, with the types of the two files below in place of those of the whole workspace. */
+const eslint = new ESLint({
+  cwd: root,
+  overrideConfig: { languageOptions: { parserOptions: { project: './test/tsconfig.lint.json' } } },
+});
+
 /** Each line breaks one rule of the house; behind it the rule that has to say so. */
 const BROKEN = `
 import * as whole from 'node:crypto'; // no-restricted-imports
@@ -43,7 +49,6 @@ export const all = [
 `;
 
 it('the linter refuses floating promises, ambient time and chance, and imports that climb a floor', async () => {
-  const eslint = new ESLint({ cwd: root });
   const [result] = await eslint.lintText(BROKEN, { filePath: join(root, 'packages/transport/src/index.ts') });
   const lines = BROKEN.split('\n');
   const expected = lines.flatMap((text, index) => {
@@ -55,7 +60,6 @@ it('the linter refuses floating promises, ambient time and chance, and imports t
 });
 
 it('and takes the real clock and the real chance in the one file that implements the system runtime', async () => {
-  const eslint = new ESLint({ cwd: root });
   const [result] = await eslint.lintFiles([join(root, 'packages/runtime/src/system.ts')]);
   expect(result?.messages).toEqual([]);
 });
