@@ -71,6 +71,8 @@ export default defineConfig(
     '**/.turbo/',
     'docs/.vitepress/{cache,.temp}/',
     '**/generated/',
+    // Builds make these of their configurations, for a moment.
+    '**/*.{bundled_,timestamp-}*.mjs',
   ]),
   {
     files: ['**/*.js', '**/*.mjs'],
