@@ -22,6 +22,9 @@ export function startHolder(task: HolderTask): ChildProcess {
   return fork(HOLDER, [JSON.stringify(task)], {
     execArgv: ['--enable-source-maps'],
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  }).once('exit', (code, signal) => {
+    // A test that fails for it sees only a closed channel.
+    if (signal !== 'SIGKILL') console.error(`the holder of ${task.key} ended with ${String(signal ?? code)}`);
   });
 }
 
