@@ -49,6 +49,20 @@ export async function campaign(
   return membership.roster === roster ? epoch : undefined;
 }
 
+/**
+ * Takes up again what a store that was emptied or set back may have promised. Until then its node could acknowledge the writes
+ * of a primary that it has helped to depose. Returns false if too few members answer to meet every election that it was part of.
+ */
+export async function recallPromises(group: Group, log: ReplicaLog, leased: boolean): Promise<boolean> {
+  const answers = await survey(group, log, { epoch: 0, leased });
+  await log.promise(Math.max(...answers.map(({ epoch }) => epoch)));
+  return group.sets.every((set) => {
+    const others = answers.filter(({ node }) => node !== group.self && set.nodes.includes(node));
+    if (!set.nodes.includes(group.self) || others.length === set.nodes.length - 1) return true;
+    return others.filter(({ complete }) => complete).length > set.members - campaignQuorum(set, leased);
+  });
+}
+
 /** Asks every member, this node included; those that do not answer are left out. */
 async function survey(
   { self, others, transport, suspectMs, membership }: Group,

@@ -25,7 +25,7 @@ import { expiring } from '../data/source.js';
 import { ReplicationError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
-import { campaign } from './campaign.js';
+import { campaign, recallPromises } from './campaign.js';
 import { catchUp } from './catch-up.js';
 import type { Group } from './group.js';
 import { HoldUp } from './hold-up.js';
@@ -57,6 +57,8 @@ export class PrimaryNode<T> {
   /** Something changed: a primary came or went, or this node has new entries. */
   readonly #news: Condition;
   readonly #holdUp: HoldUp;
+  /** Whether the members have told what this node may have promised before its store changed. */
+  #hasRecalled = false;
   readonly #closing = new AbortController();
   readonly #following: Loop;
   readonly #standing: Loop;
@@ -309,6 +311,15 @@ export class PrimaryNode<T> {
     }
   }
 
+  async #recall(): Promise<void> {
+    this.#hasRecalled = await recallPromises(this.#group, this.#log, this.#parts.lease !== undefined);
+    if (!this.#hasRecalled)
+      throw new ReplicationError(
+        'NO_PRIMARY',
+        `the store of ${this.#group.self} is new or set back, and too few members answer to tell who may lead; start the others`,
+      );
+  }
+
   /**
    * Pulls the log of one primary for as long as it stays the primary, starting at a place where both logs certainly
    * agree.
@@ -322,6 +333,11 @@ export class PrimaryNode<T> {
     /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
     let owed: number | undefined;
     while (this.#primary === primary && !signal.aborted && !turn.signal.aborted) {
+      if (log.lineage.behind === true && !log.wentBack && !this.#hasRecalled) {
+        await this.#recall();
+        if (log.epoch > epoch && this.#primary === primary) this.#primary = undefined;
+        continue;
+      }
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
       this.#holdUp.pulling();
       const answer = pullAnswer.decode(

@@ -20,6 +20,11 @@ describe('a group whose store is emptied, set back or swapped', () => {
       await checkSeeds(scenario, { from: 301_599, count: 1 });
   });
 
+  it('acknowledges nothing for a deposed primary with a store that has forgotten its promise', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'history-primary'))
+      await checkSeeds(scenario, { from: 501_190, count: 1 });
+  });
+
   it('met every fault at both moments, and both refusals', () => {
     const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
     expect(Object.keys(counts).sort()).toEqual(
