@@ -340,7 +340,9 @@ export class Membership extends RosterState {
     const isInvited = roster !== undefined && activeOf(roster).includes(transport.self);
     if (origin === undefined || doubted || !(isInvited || this.#others.includes(peer))) return;
     const isMember = roster === undefined ? !this.isOutside : isInvited;
-    const takesOrigin = isMember && !isLater(log.lineage.roster, roster);
+    // A member that was removed has missed the sweeps since.
+    const isCurrent = roster === undefined || activeOf(roster).includes(peer);
+    const takesOrigin = isMember && isCurrent && !isLater(log.lineage.roster, roster);
     await Promise.all([takesOrigin && log.amend(adoption(log.lineage, lineage)), this.adopt(roster)]);
   }
 

@@ -16,6 +16,11 @@ describe('a group whose members change', () => {
     await checkSeeds(consensusMembersScenario, { from: seed, count: 1 });
   });
 
+  it('refuses no new node that was first greeted by a removed member', async () => {
+    for (const scenario of scenarios.filter(({ name }) => name === 'members-quorum'))
+      await checkSeeds(scenario, { from: 500_240, count: 1 });
+  });
+
   it('met changes that ended, and changes that were refused', () => {
     expect(Object.keys(memberCounts)).toEqual(expect.arrayContaining(['changed', 'CHANGE_REFUSED']));
   });
