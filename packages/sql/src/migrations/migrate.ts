@@ -202,6 +202,13 @@ async function migrateNext(
 }
 
 /**
+ * Alone, `to_regclass` and its kin answer from the connection's cache, which may be as old as the transaction. The first read
+ * of a catalog brings it up to date; an advisory lock does not.
+ */
+const NO_SCHEMA = 'not exists (select from pg_namespace where oid = to_regnamespace($1))';
+const NO_TABLE = 'not exists (select from pg_class where oid = to_regclass($1))';
+
+/**
  * Takes the lock, unless another process has it, and makes the schema and the table of what ran.
  *
  * The lock is asked for again and again instead of waited for. A statement that waits holds a snapshot, and `create index
@@ -210,10 +217,10 @@ async function migrateNext(
 async function preparePostgres(tx: SqlConnection<Dialect>, set: PreparedSet): Promise<boolean> {
   if (!(await holds(tx, `pg_try_advisory_xact_lock(${POSTGRES_LOCK})`))) return false;
   const { schema, searchPath } = set;
-  if (schema !== undefined && (await holds(tx, 'to_regnamespace($1) is null', [schema])))
+  if (schema !== undefined && (await holds(tx, NO_SCHEMA, [schema])))
     await tx.query(`create schema ${schema}`);
   if (searchPath !== undefined) await tx.query(`set local search_path to ${searchPath}`);
-  if (await holds(tx, 'to_regclass($1) is null', [set.table])) await tx.query(set.createTable);
+  if (await holds(tx, NO_TABLE, [set.table])) await tx.query(set.createTable);
   return true;
 }
 

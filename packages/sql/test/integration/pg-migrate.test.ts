@@ -87,3 +87,32 @@ test('a migration without a transaction runs beside the notes of the first relea
     applied: [2],
   });
 });
+
+test.for([undefined, 'late'])(
+  'sees what another process made between its begin and its lock, in the schema %s',
+  async (schema) => {
+    await using empty = await freshDatabase('postgres');
+    const [pool, other] = [1, 1].map((max) => new pg.Pool({ connectionString: empty.url, max }));
+    const migrations = [{ id: 1, name: 'table', sql: { postgres: 'create table once (n int)' } }];
+    const set = { name: 'late', migrations, ...(schema && { schema }) };
+    const db = pgDatabase(pool);
+    // The connection has answered all these questions before, so nothing makes it read the catalog anew.
+    await db.transaction(async (tx) => {
+      await tx.query(`select 1 as yes where pg_try_advisory_xact_lock(hashtextextended('other', 0))`);
+      await tx.query('select 1 as yes where to_regclass($1) is null', ['quorate_migration']);
+      await tx.query('select 1 as yes where to_regnamespace($1) is null', ['late']);
+    });
+    const client = await pool.connect();
+    const query = client.query.bind(client);
+    let first;
+    client.query = async (...args) => {
+      if (/pg_try_advisory_xact_lock/.test(args[0].text ?? args[0]))
+        first ??= await migrate(pgDatabase(other), set);
+      return query(...args);
+    };
+    client.release();
+    const second = await migrate(db, set).catch((error) => error);
+    await Promise.all([pool.end(), other.end()]);
+    expect([first, second]).toEqual([{ applied: [1] }, { applied: [] }]);
+  },
+);
