@@ -7,7 +7,8 @@ import { freePorts } from './ports.js';
 import type { Source } from './source.js';
 import { type Account, type SupervisedProcess, Supervisor } from './supervised.js';
 
-const START_TIMEOUT_MS = 60_000;
+/** Only for a server that hangs: one that exits fails at once, and on a busy machine RabbitMQ needs more than a minute. */
+const START_TIMEOUT_MS = 240_000;
 const STOP_GRACE_MS = 10_000;
 const PROBE_INTERVAL_MS = 20;
 /** A free port can be taken by somebody else before the server listens on it. */
