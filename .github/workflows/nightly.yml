@@ -40,3 +40,15 @@ jobs:
           node-version: 20
           cache: npm
       - run: npm run planted-faults
+
+  examples:
+    name: The examples in all their variants
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: node:20-bookworm
+      options: --shm-size=1g --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install -y --no-install-recommends chromium
+      - run: npm run test:examples

@@ -28,3 +28,4 @@ export { type CountingRelay, countingRelay, delayingRelay, type TcpRelay } from 
 export { S3_CREDENTIALS, startS3 } from './s3-server.js';
 export { ServiceUnavailableError } from './source.js';
 export { startStandby } from './standby.js';
+export { variants } from './variants.js';

@@ -1,12 +1,13 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { variants } from '@quorate/testing';
 import { expect, it } from 'vitest';
 
 const run = promisify(execFile);
 const main = join(import.meta.dirname, '../../src/main.ts');
 
-it.each(['2pc', '3pc', 'tcc', 'saga', 'choreography', 'message', 'log'])(
+it.each(variants(['2pc', 'tcc', 'saga'], ['3pc', 'choreography', 'message', 'log']))(
   'loses no money by %s while its processes are killed',
   async (protocol) => {
     const args = ['--conditions=@quorate/source', '--import', 'tsx', main, '--protocol', protocol];

@@ -1,12 +1,13 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { variants } from '@quorate/testing';
 import { it, vi } from 'vitest';
 
 // A run mostly waits for the leases of killed services, longest on Kafka, so two go side by side.
 vi.setConfig({ maxConcurrency: 2 });
 
-it.concurrent.for(['kafka', 'rabbitmq', 'nats', 'redis', 'mqtt', 'bullmq', 'postgres'])(
+it.concurrent.for(variants(['rabbitmq', 'postgres'], ['kafka', 'nats', 'redis', 'mqtt', 'bullmq']))(
   'keeps two databases in step over %s, with services added and killed',
   async (broker, { expect, signal }) => {
     // The mock cluster fails a member that syncs after the leader, so three can rebalance for minutes on a busy machine.

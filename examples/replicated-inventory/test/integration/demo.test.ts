@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { freshDatabase } from '@quorate/testing';
+import { freshDatabase, variants } from '@quorate/testing';
 import { expect, it, onTestFinished } from 'vitest';
 import { runDemo } from '../../src/demo.js';
 import { MODES, SERVICES } from '../../src/protocol.js';
@@ -33,8 +33,10 @@ it('sells in its default mode sync through a replacement, kills and cuts, and it
   expectWholeStory(stdout);
 });
 
+const OTHERS = MODES.filter((mode) => !['sync', 'quorum', 'consensus'].includes(mode));
+
 // The other modes run in this process and on the shared server, which saves most of the cost of starting.
-it.each(MODES.filter((mode) => mode !== 'sync'))('does the same in the mode %s', async (mode) => {
+it.each(variants(['quorum', 'consensus'], OTHERS))('does the same in the mode %s', async (mode) => {
   const databases: Record<string, string> = {};
   for (const name of mode === 'consensus' ? [] : SERVICES) {
     const database = await freshDatabase('postgres');

@@ -1,25 +1,34 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { variants } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runClient } from '../../src/client/run.js';
 import { call, leaderOf } from '../../src/cluster/http.js';
 import { Cluster } from '../../src/cluster/processes.js';
 import { runDemo } from '../../src/demo/run.js';
 
+type Options = Parameters<typeof runDemo>[0];
+
 describe('three processes under load', () => {
-  it.each([
-    ['raft', 'tcp', 12],
-    ['paxos', 'tcp', 6],
-    ['zab', 'tcp', 6],
-    ['raft', 'redis', 5],
-    ['raft', 'nats', 5],
-    ['raft', 'mqtt', 5],
-    ['raft', 'rabbitmq', 5],
-    ['raft', 'gossip', 5],
-    ['raft', 'websocket', 5],
-    ['raft', 'zeromq', 5],
-  ] as const)(
+  it.each(
+    variants<readonly [Options['core'], Options['link'], number]>(
+      [
+        ['raft', 'tcp', 12],
+        ['paxos', 'tcp', 6],
+        ['zab', 'tcp', 6],
+      ],
+      [
+        ['raft', 'redis', 5],
+        ['raft', 'nats', 5],
+        ['raft', 'mqtt', 5],
+        ['raft', 'rabbitmq', 5],
+        ['raft', 'gossip', 5],
+        ['raft', 'websocket', 5],
+        ['raft', 'zeromq', 5],
+      ],
+    ),
+  )(
     'lose nothing and contradict nobody while their leader is killed: %s over %s',
     async (core, link, seconds) => {
       const printed: string[] = [];

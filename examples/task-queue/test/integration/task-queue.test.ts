@@ -1,9 +1,13 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it } from 'vitest';
+import { variants } from '@quorate/testing';
+import { expect, it, vi } from 'vitest';
 
-it.concurrent.each(['raft', 'etcd', 'redis', 'redlock', 'optimistic', 'postgres', 'mysql'])(
+// More at once would starve the tests that run beside these.
+vi.setConfig({ maxConcurrency: 2 });
+
+it.concurrent.each(variants(['raft', 'redis', 'optimistic'], ['etcd', 'redlock', 'postgres', 'mysql']))(
   'does each task once and in order on %s, with workers killed and frozen',
   async (backend) => {
     const { stdout, stderr } = await promisify(execFile)(
