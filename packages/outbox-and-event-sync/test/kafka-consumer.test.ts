@@ -6,7 +6,7 @@ import {
   type KafkaJoin,
   platformaticClient,
 } from '@quorate/outbox-and-event-sync/kafka';
-import { deferred } from '@quorate/runtime';
+import { deferred, describeError, type Runtime, systemRuntime } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 
 it('a key ends with its newest message when a rebalance repeats a partition that stayed', async () => {
@@ -78,4 +78,31 @@ it('follows partitions that come and go after the join, as with the group protoc
   consumer.assignments = [];
   consumer.emit('consumer:heartbeat:start');
   expect(signals[0]?.aborted).toBe(true);
+});
+
+it('reports a loss to retention that the server tells only after the member has stopped waiting', async () => {
+  const partition = { topic: 't', partition: 0 };
+  const answered = deferred();
+  // A server cannot be told which request to hold back.
+  const client: KafkaClient = {
+    send: () => Promise.resolve(),
+    close: () => Promise.resolve(),
+    positions: () => answered.promise.then(() => [{ ...partition, committed: 1n, oldest: 5n, next: 9n }]),
+    member: (request) => ({
+      join: () => Promise.resolve().then(() => request.assigned([partition])),
+      commit: () => Promise.resolve(),
+      leave: () => Promise.resolve(),
+    }),
+  };
+  const runtime: Runtime = {
+    ...systemRuntime,
+    setTimer: (delayMs, run, options) =>
+      systemRuntime.setTimer(delayMs === 30_000 ? 0 : delayMs, run, options),
+  };
+  const errors: string[] = [];
+  const onError = (error) => errors.push(describeError(error));
+  await using broker = kafkaBroker(client, { sessionTimeoutMs: 60_000, runtime, onError });
+  await broker.subscribe(['t'], 'g', () => Promise.resolve());
+  answered.resolve();
+  await expect.poll(() => errors, { timeout: 10_000 }).toEqual([expect.stringContaining('offsets 1 to 4')]);
 });

@@ -7,7 +7,7 @@ import { message, NEVER } from './broker-messages.js';
 import { clientOf, name } from './kafka-clients.js';
 
 const SESSION_MS = 6_000;
-/** The look at the oldest offsets has half a session and is not repeated, and the mock makes members wait for a longer one. */
+/** The join waits half a session for the oldest offsets, and the mock makes members wait for a longer one. */
 const runtime: Runtime = {
   ...systemRuntime,
   setTimer: (delayMs, run, options) =>

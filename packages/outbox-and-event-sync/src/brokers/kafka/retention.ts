@@ -1,7 +1,7 @@
 // Kafka deletes records by their age or size, whether a group has read them or not, and the clients then go on at the oldest
 // that is left. Compaction and transactions leave gaps too, so only the oldest offset of the server tells a loss.
 import type { Runtime } from '@quorate/runtime';
-import { coalesce, withDeadline } from '@quorate/runtime/internal';
+import { coalesce, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { BrokerError, type ConsumeRequest } from '@quorate/outbox-and-event-sync';
 import type { KafkaClient, KafkaOffset, KafkaPartition, KafkaPosition } from './client.js';
 
@@ -22,11 +22,14 @@ export class RetentionWatch {
     readonly timeoutMs: number,
   ) {}
 
-  /** Looks whether the server still has the records at which the group goes on. */
+  /** Looks whether the server still has the records at which the group goes on. An answer after `timeoutMs` still counts. */
   async checkCommitted(topics: readonly string[]): Promise<void> {
+    const look = async (topic: string): Promise<void> => {
+      for (const one of (await this.client.positions?.(this.request.group, topic)) ?? [])
+        if (one.committed >= 0n) this.#report(one, one.committed, one.oldest);
+    };
     // The topic may not exist yet, and the join tells of a server that is away.
-    const positions = await this.#positions(topics, () => undefined);
-    for (const one of positions) if (one.committed >= 0n) this.#report(one, one.committed, one.oldest);
+    await settleWithin(this.runtime, this.timeoutMs, Promise.allSettled([...new Set(topics)].map(look)));
   }
 
   /** Looks why a record came where the offset `expected` was next. */
@@ -35,10 +38,7 @@ export class RetentionWatch {
   }
 
   readonly #checkGaps = coalesce<Gap, undefined>(async (gaps) => {
-    const positions = await this.#positions(
-      gaps.map(({ topic }) => topic),
-      this.request.failed,
-    );
+    const positions = await this.#positions(gaps.map(({ topic }) => topic));
     for (const gap of gaps) {
       const position = positions.find((one) => one.topic === gap.topic && one.partition === gap.partition);
       if (position !== undefined && position.oldest >= gap.offset) this.#report(gap, gap.from, gap.offset);
@@ -47,7 +47,7 @@ export class RetentionWatch {
     return [];
   });
 
-  async #positions(topics: readonly string[], failed: (error: unknown) => void): Promise<KafkaPosition[]> {
+  async #positions(topics: readonly string[]): Promise<KafkaPosition[]> {
     const limit = { timeoutMs: this.timeoutMs, what: 'reading the oldest offsets' };
     const read = (topic: string): Promise<readonly KafkaPosition[]> =>
       withDeadline(
@@ -55,7 +55,7 @@ export class RetentionWatch {
         limit,
         async () => (await this.client.positions?.(this.request.group, topic)) ?? [],
       ).catch((error: unknown) => {
-        failed(error);
+        this.request.failed(error);
         return [];
       });
     return (await Promise.all([...new Set(topics)].map(read))).flat();
