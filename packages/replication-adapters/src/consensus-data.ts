@@ -241,7 +241,7 @@ export class ConsensusData<T> implements DataSource<T> {
 
   /**
    * Runs `read` on a state that is fresh enough. If a key is due by this node's clock, the log's time is advanced first.
-   * Only an eventual read that cannot do so goes by its own clock.
+   * That clock alone never hides a key: it may be ahead, and the key would return.
    */
   async #snapshot(
     read: () => Promise<Snapshot>,
@@ -257,10 +257,8 @@ export class ConsensusData<T> implements DataSource<T> {
       valueOf(item) !== undefined && isDue(item.expiresAtMs, runtime.now());
     let found = await read();
     if (found.rows.some(isLate)) {
-      const advance = (next: NextStep): Promise<true> => this.advanceTime(next);
-      const isAdvanced = await (level === 'eventual' ? this.#briefly(step, advance) : advance(step));
-      found =
-        isAdvanced === true ? await read() : { ...found, rows: found.rows.filter((row) => !isLate(row)) };
+      await this.advanceTime(step);
+      found = await read();
     }
     return {
       ...found,

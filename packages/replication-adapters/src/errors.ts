@@ -10,6 +10,7 @@ import { QuorateError } from '@quorate/runtime';
  * - `TOKEN_LOST`: a fail-over took back the write that returned the token, or it is of another group; go on without the token
  * - `INVALID_TOKEN`: this is not a token of this mode, or it belongs to another scan, watch or key; pass it as it was returned
  * - `VERSION_CONFLICT`: another write changed the key first; read it again
+ * - `DEADLINE_EXCEEDED`: an `update` did not get to its write in time, and wrote nothing; `cause` is its last conflict, if any
  * - `TOO_LARGE`: the value is above `maxValueBytes`, or a transaction does not fit into a message; split it
  * - `OVERLOADED`: more bytes wait to be acknowledged than `maxQueueBytes`; slow down
  * - `UNSUPPORTED`: the mode cannot promise this
@@ -32,6 +33,7 @@ export type ReplicationErrorCode =
   | 'TOKEN_LOST'
   | 'INVALID_TOKEN'
   | 'VERSION_CONFLICT'
+  | 'DEADLINE_EXCEEDED'
   | 'TOO_LARGE'
   | 'OVERLOADED'
   | 'UNSUPPORTED'

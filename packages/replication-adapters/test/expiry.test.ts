@@ -1,6 +1,6 @@
 import { memoryStore, type MultiPrimaryReplicated } from '@quorate/replication-adapters';
 import { backup, restore, verifyBackup } from '@quorate/replication-adapters/backup';
-import { sleep } from '@quorate/runtime';
+import { errorCode, sleep } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
 import { countingStore, dataGroup, MODES, storageInMemory } from './data-group.js';
@@ -41,16 +41,27 @@ describe.each(MODES)('a key that expires in the mode %s', (mode) => {
     expect(await values('session')).toEqual(GONE);
   });
 
-  it('is gone on a node that is cut off', async () => {
-    const { at, settled, runtime, isolate, values } = await dataGroup(mode);
+  it('is not served by a node that is cut off', async () => {
+    const { at, settled, runtime, isolate, values, primary } = await dataGroup(mode);
     await settled(at('a').write('session', 1, { ttlMs: 1_000 }));
     await runtime.advance(300);
-    isolate('c');
+    const cut = primary() === 'c' ? 'b' : 'c';
+    isolate(cut);
     await runtime.advance(800);
-    expect((await settled(at('c').read('session'))).value).toBeUndefined();
-    expect((await settled(at('c').scan())).items).toEqual([]);
+    const hasLeader = mode === 'primary' || mode === 'consensus';
+    const value = await settled(
+      at(cut)
+        .read('session')
+        .then(({ value }) => value, errorCode),
+    );
+    const items = await settled(
+      at(cut)
+        .scan()
+        .then(({ items }) => items, errorCode),
+    );
+    expect([value, items]).toEqual(hasLeader ? ['NO_PRIMARY', 'NO_PRIMARY'] : [undefined, []]);
     await runtime.advance(8_000);
-    isolate('c', 'restore');
+    isolate(cut, 'restore');
     await runtime.advance(3_000);
     expect(await values('session')).toEqual(GONE);
   });
@@ -173,6 +184,39 @@ it('lets the clock of the primary decide, not that of a replica', async () => {
   expect((await settled(at(replica).scan())).items).toHaveLength(1);
   await runtime.advance(1_100);
   expect((await settled(at(replica).read('session'))).value).toBeUndefined();
+});
+
+it.each(['primary', 'consensus'] as const)(
+  'does not call a key expired that returns when its node is connected again: %s',
+  async (mode) => {
+    const { at, settled, runtime, skews, isolate, primary, members } = await dataGroup(mode);
+    const replica = members.find((id) => id !== primary()) ?? '';
+    await settled(at(replica).write('session', 1, { ttlMs: HOUR }));
+    await settled(at(replica).write('user', 2));
+    await runtime.advance(300);
+    isolate(replica);
+    skews.set(replica, 2 * HOUR);
+    for (const call of [() => at(replica).read('session'), () => at(replica).scan()])
+      await expect(settled<unknown>(call())).rejects.toMatchObject({ code: 'NO_PRIMARY' });
+    expect((await settled(at(replica).scan({ prefix: 'user' }))).items).toMatchObject([{ value: 2 }]);
+    skews.set(replica, 0);
+    isolate(replica, 'restore');
+    await runtime.advance(3_000);
+    expect((await settled(at(replica).read('session'))).value).toBe(1);
+  },
+);
+
+it('answers an eventual read from the deletion of a primary that can confirm no read', async () => {
+  const { at, settled, runtime, skews, isolate, primary } = await dataGroup('primary', {
+    options: { suspectMs: 2_000 },
+  });
+  const node = at(primary());
+  await settled(node.write('session', 1, { ttlMs: 100 }));
+  const { expiresAt } = await settled(node.read('session'));
+  isolate(primary());
+  skews.set(primary(), Number(expiresAt) - runtime.now());
+  const [{ value }, { items }] = await settled(Promise.all([node.read('session'), node.scan()]));
+  expect([value, items]).toEqual([undefined, []]);
 });
 
 it.each(['multi-primary', 'causal'] as const)(

@@ -1,4 +1,4 @@
-import { memoryStore, type QuorumReplicated } from '@quorate/replication-adapters';
+import { memoryStore, type QuorumReplicated, ReplicationError } from '@quorate/replication-adapters';
 import { sleep } from '@quorate/runtime';
 import { describe, expect, it } from 'vitest';
 import { copyOf } from './changing-disk.js';
@@ -44,7 +44,7 @@ describe.each(MODES)('update in the mode %s', (mode) => {
     ).rejects.toThrow('sold out');
     await expect(
       settled(at('a').update('cart', () => new Promise<undefined>(() => undefined))),
-    ).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    ).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED', definite: true });
     expect(await settled(at('a').update('cart', () => undefined))).toMatchObject({ value: undefined });
     expect((await settled(at('a').read('cart'))).value).toBeUndefined();
   });
@@ -143,8 +143,30 @@ it('rejects an update that gets its turn too late with an error of the group', a
   });
   const second = at('a').update('count', () => 1, { timeoutMs: 100 });
   await expect(settled(first)).rejects.toThrow('left alone');
-  await expect(settled(second)).rejects.toThrow(/VERSION_CONFLICT.*nothing was written/);
+  await expect(settled(second)).rejects.toThrow(/DEADLINE_EXCEEDED.*nothing was written/);
+  await expect(second).rejects.toBeInstanceOf(ReplicationError);
+  await expect(second).rejects.not.toHaveProperty('cause');
 });
+
+it.each(['primary', 'causal', 'consensus'] as const)(
+  'rejects an update that other writes keep from finishing as a timeout: %s',
+  async (mode) => {
+    const { at, settled, runtime, values } = await dataGroup(mode);
+    let tries = 0;
+    const overtaken = async (): Promise<string> => {
+      await at('b').write('count', ++tries);
+      await sleep(runtime, 400);
+      return 'late';
+    };
+    await expect(settled(at('a').update('count', overtaken, { timeoutMs: 1_000 }))).rejects.toMatchObject({
+      code: 'DEADLINE_EXCEEDED',
+      definite: true,
+      cause: { code: 'VERSION_CONFLICT' },
+    });
+    await runtime.advance(1_000);
+    expect(await values('count')).toEqual([3, 3, 3]);
+  },
+);
 
 it('refuses an update in a causal group while the home of its key is away', async () => {
   const { at, settled, isolate, runtime, members } = await carts('causal');

@@ -41,15 +41,19 @@ export class Updates<T> {
       timeoutMs: Math.max(1, limit.remainingMs()),
       ...(signal && { signal }),
     });
-    const wait = (others: Promise<unknown>): Promise<unknown> =>
-      abortable(others, limit.signal).catch((error: unknown) => {
-        throw error instanceof DeadlineError ? tooBusy(key, timeoutMs) : error;
+    let conflict: unknown;
+    /** Waits for a step before the write. */
+    const wait = <R>(work: Promise<R>): Promise<R> =>
+      abortable(work, limit.signal).catch((error: unknown) => {
+        throw isOver(error) ? tooLate(key, timeoutMs, conflict) : error;
       });
+    const isOver = (error: unknown): boolean =>
+      error instanceof DeadlineError && error === limit.signal.reason && error !== signal?.reason;
     await wait(turn);
     for (let attempt = 0; ; attempt++) {
       const draft = await this.source().draft(key, step());
-      if (limit.signal.reason instanceof DeadlineError) throw tooBusy(key, timeoutMs);
-      const value = await abortable(Promise.resolve(change(draft.value)), limit.signal);
+      if (isOver(limit.signal.reason)) throw tooLate(key, timeoutMs, conflict);
+      const value = await wait(Promise.resolve(change(draft.value)));
       const kept = options.expiresAt === null ? undefined : draft.expiresAt;
       const expiry = value === undefined ? undefined : (wanted ?? (kept && { atMs: kept.getTime() }));
       try {
@@ -57,15 +61,17 @@ export class Updates<T> {
       } catch (error) {
         // After any other failure the write may have taken effect, and must not be made twice.
         if (errorCode(error) !== 'VERSION_CONFLICT') throw error;
+        conflict = error;
       }
       await wait(sleep(runtime, runtime.random() * Math.min(MAX_PAUSE_MS, 2 ** attempt)));
     }
   }
 }
 
-function tooBusy(key: string, timeoutMs: number): ReplicationError {
+function tooLate(key: string, timeoutMs: number, conflict: unknown): ReplicationError {
   return new ReplicationError(
-    'VERSION_CONFLICT',
-    `other writes of ${JSON.stringify(key)} came first for ${String(timeoutMs)} ms, and nothing was written; try again`,
+    'DEADLINE_EXCEEDED',
+    `the update of ${JSON.stringify(key)} did not finish within ${String(timeoutMs)} ms, and nothing was written; try again, or raise timeoutMs`,
+    conflict === undefined ? {} : { cause: conflict },
   );
 }

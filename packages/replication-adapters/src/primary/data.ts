@@ -48,6 +48,7 @@ export interface PrimaryCalls<T> {
   readonly ack: Ack;
   readonly maxValueBytes: number;
   read(key: string, options: ReadOptions): Promise<ReadResult<T>>;
+  readCopy(key: string, limit: Deadline): Promise<Found>;
   readNewest(key: string, limit: Deadline): Promise<Found>;
   placeOf(token: string, foreign: (token: string) => Error, limit: Deadline): Promise<Position>;
   reach(token: Position, signal: AbortSignal): Promise<void>;
@@ -113,13 +114,20 @@ export class PrimaryData<T> implements DataSource<T> {
     return atMs !== undefined && isDue(atMs, this.group.runtime.now());
   }
 
-  /** Lets the primary decide on a key that is due. An eventual read does not wait for it long: undefined, if it is away. */
-  async askPrimary(key: string, isEventual: boolean, limit: Deadline): Promise<Found | undefined> {
-    if (!isEventual) return this.calls.readNewest(key, limit);
-    if (!this.node.hasPrimary) return undefined;
+  /**
+   * Lets the primary decide on a key that is due. This node's clock never does: it may be ahead, and the key would return.
+   * A primary that cannot confirm a read may still delete the key, so an eventual read looks at its copy between its tries.
+   */
+  async askPrimary(key: string, isEventual: boolean, limit: Deadline): Promise<Found> {
     const { runtime, heartbeatMs } = this.group;
-    using short = deadline(runtime, Math.min(heartbeatMs, limit.remainingMs() / 2), { signal: limit.signal });
-    return await this.calls.readNewest(key, short).catch(() => undefined);
+    for (let waitMs = heartbeatMs; isEventual && 2 * waitMs < limit.remainingMs(); waitMs *= 2) {
+      using short = deadline(runtime, waitMs, { signal: limit.signal });
+      const answer = await this.calls.readNewest(key, short).catch(() => undefined);
+      if (answer !== undefined) return answer;
+      const own = await this.calls.readCopy(key, limit);
+      if (!this.isDue(own.entry)) return own;
+    }
+    return this.calls.readNewest(key, limit);
   }
 
   async transact(steps: readonly CheckedStep<T>[], options: TransactionOptions): Promise<TransactionResult> {
@@ -235,8 +243,8 @@ export class PrimaryData<T> implements DataSource<T> {
     const beganMs = this.group.runtime.now();
     const own =
       typeof level === 'object' ? await this.calls.placeOf(level.atLeast, foreignToken, limit) : undefined;
-    /** Due entries by their hash: whether they have expired, although this copy has them. */
-    const verdicts = new Map<string, boolean>();
+    /** The hashes of entries that are due here, but not at the primary. */
+    const alive = new Set<string>();
     for (;;) {
       throwIfLate(signal, `${this.group.self} did not get a complete and settled copy in time`);
       if (own !== undefined) await this.calls.reach(own, signal);
@@ -255,29 +263,20 @@ export class PrimaryData<T> implements DataSource<T> {
         continue;
       }
       const due = found.entries.flatMap((entry) =>
-        entry !== undefined && isDue(expiryOf(entry), beganMs) && !verdicts.has(entry.hash) ? [entry] : [],
+        entry !== undefined && isDue(expiryOf(entry), beganMs) && !alive.has(entry.hash) ? [entry] : [],
       );
       if (due.length > 0) {
-        await Promise.all(due.map((entry) => this.#decide(entry, level === 'eventual', verdicts, limit)));
+        await Promise.all(due.map((entry) => this.#decide(entry, level === 'eventual', alive, limit)));
       } else if (level !== 'newest' || (await this.#commits(found.end, signal))) {
-        const entries = found.entries.map((entry) =>
-          verdicts.get(entry?.hash ?? '') === true ? undefined : entry,
-        );
-        return { entries, last: found.last, token: this.node.tokenOf(found.end) };
+        return { entries: found.entries, last: found.last, token: this.node.tokenOf(found.end) };
       }
     }
   }
 
   /** Asks the primary about an entry that is due, and waits until this copy has what the primary made of it. */
-  async #decide(
-    entry: Entry,
-    isEventual: boolean,
-    verdicts: Map<string, boolean>,
-    limit: Deadline,
-  ): Promise<void> {
+  async #decide(entry: Entry, isEventual: boolean, alive: Set<string>, limit: Deadline): Promise<void> {
     const found = await this.askPrimary(entry.key, isEventual, limit);
-    if (found === undefined || found.entry?.hash === entry.hash)
-      verdicts.set(entry.hash, found === undefined);
+    if (found.entry?.hash === entry.hash) alive.add(entry.hash);
     else await this.#reaches(found.position, limit.signal);
   }
 

@@ -60,6 +60,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     this.data = new PrimaryData(node, group, {
       ...settings,
       read: (...call) => this.read(...call),
+      readCopy: (key, limit) => node.log.withoutCut(() => this.#readCopy(key, undefined, limit)),
       readNewest: (...call) => this.#readNewest(...call),
       placeOf: (...call) => this.#placeOf(...call),
       reach: (...call) => this.#reach(...call),
@@ -88,7 +89,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
         level === 'eventual' ? undefined : await this.#placeOf(level.atLeast, foreignToken, limit);
       const found = await this.node.log.withoutCut(() => this.#readCopy(key, token, limit));
       if (!this.data.isDue(found.entry)) return found;
-      return (await this.data.askPrimary(key, token === undefined, limit)) ?? { ...found, entry: undefined };
+      return this.data.askPrimary(key, token === undefined, limit);
     });
     return this.data.resultOf(entry, this.node.tokenOf(position));
   }

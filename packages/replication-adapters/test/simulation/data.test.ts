@@ -11,6 +11,11 @@ describe('transactions, scans, updates, expiry and watches, while nodes, clocks 
     await checkSeeds(scenario, { from: 1, count: 4 });
   });
 
+  // The primary's clock was set back. A replica that got no answer in time left keys out of a scan, by its own clock.
+  it('keep a mirror whole where the clocks disagree on an expiry', async () => {
+    await checkSeeds(dataScenario('primary'), { from: 500_222, count: 1 });
+  });
+
   it('met every hard case', () => {
     for (const [name, count] of Object.entries(dataCounts)) expect(count, name).toBeGreaterThan(0);
   });
