@@ -241,8 +241,8 @@ export class ReplicaLog {
   ): Promise<readonly Entry[]> {
     return this.#inTurn(async () => {
       let previous = this.#last;
-      const entries = changes.map((change) => {
-        const entry = chain(previous, { ...change, epoch });
+      const entries = changes.map(({ atMs, key, value, expiresAtMs, continues = false }) => {
+        const entry = chain(previous, { epoch, atMs, key, value, expiresAtMs, continues });
         previous = entry;
         return entry;
       });

@@ -433,7 +433,8 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     for (const change of changes)
       if (change !== undefined && !seen.covers(dotOf(change)))
         seen = seen.with(change.at.node, change.counter);
-    return formatApplied(seen);
+    // The notes have the text of the applied changes, once there are any.
+    return seen === this.#applied && this.#notes.applied !== '' ? this.#notes.applied : formatApplied(seen);
   }
 
   async #until(signal: AbortSignal, holds: () => boolean): Promise<void> {
