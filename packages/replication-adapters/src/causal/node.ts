@@ -248,15 +248,16 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   }
 
   async #extend(
-    changes: readonly { readonly key: string; readonly change: CausalChange }[],
+    changes: readonly { readonly key: string; readonly change: CausalChange; readonly bytes?: Uint8Array }[],
     applied: VersionVector,
     notes: Partial<CausalNotes> = {},
   ): Promise<void> {
     const causal = { ...this.#notes, ...notes, applied: formatApplied(applied) };
-    const entries = changes.map(({ key, change }) => ({
+    const entries = changes.map(({ key, change, bytes }) => ({
       atMs: change.at.wall,
       key,
-      value: encodeChange(change),
+      // A pulled change is copied, because a store that keeps it would keep its whole message.
+      value: bytes === undefined ? encodeChange(change) : new Uint8Array(bytes),
     }));
     // Notes that a crash may lose need no write of their own: they are pulled again.
     const mustStore =
@@ -350,12 +351,14 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     // Most changes come from several members, and this node's own come back: only news is compared with the store.
     const news = stretch.entries.flatMap(({ key, value, seq }) => {
       if (key === '' || value === undefined) return [];
-      const change = decodeChange(value);
+      const change = decodeChange(value, { isView: true });
       this.#observe(change);
-      return this.#applied.covers(dotOf(change)) ? [] : [{ key, change, seq }];
+      return this.#applied.covers(dotOf(change)) ? [] : [{ key, change, seq, bytes: value }];
     });
     const keys = [...new Set(news.map(({ key }) => key))];
-    const newest = new Map(await Promise.all(keys.map(async (key) => [key, await this.#get(key)] as const)));
+    const newest = new Map(
+      await Promise.all(keys.map(async (key) => [key, await this.#get(key, true)] as const)),
+    );
     const changes = news.filter(({ key, change }) => {
       if (!replaces(change, newest.get(key))) return false;
       newest.set(key, change);
@@ -422,9 +425,9 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     );
   }
 
-  async #get(key: string): Promise<CausalChange | undefined> {
+  async #get(key: string, isView = false): Promise<CausalChange | undefined> {
     const value = (await this.parts.log.get(key))?.value;
-    return value && decodeChange(value);
+    return value && decodeChange(value, { isView });
   }
 
   /** Covers everything that this node has applied. A change may be in the store before that is noted. */

@@ -36,15 +36,16 @@ export function encodeChange({ at, counter, value, expiresAtMs, expired }: Causa
   return (value === undefined ? to.u8(0) : to.u8(1).raw(value)).finish();
 }
 
-/** Reads what {@link encodeChange} wrote. Throws `MalformedBytesError`. */
-export function decodeChange(bytes: Uint8Array): CausalChange {
+/** Reads what {@link encodeChange} wrote. With `isView`, the value is no copy. Throws `MalformedBytesError`. */
+export function decodeChange(bytes: Uint8Array, { isView = false } = {}): CausalChange {
   const from = new ByteReader(bytes);
   const [at, counter, kind] = [decodeHlc(from.bytes()), from.varint(), from.u8()];
   if (counter === 0 || kind > 3 || (kind === 0 && from.remaining > 0))
     from.fail('no change of a causal group');
   if (kind === 3) return { at, counter, value: undefined, expired: decodeHlc(from.bytes()) };
-  if (kind === 2) return { at, counter, expiresAtMs: from.varint(), value: from.raw(from.remaining).slice() };
-  return { at, counter, value: kind === 0 ? undefined : from.raw(from.remaining).slice() };
+  const rest = (): Uint8Array => (isView ? from.raw(from.remaining) : from.raw(from.remaining).slice());
+  if (kind === 2) return { at, counter, expiresAtMs: from.varint(), value: rest() };
+  return { at, counter, value: kind === 0 ? undefined : rest() };
 }
 
 /** Whether a change that a node has not applied yet replaces its newest one of the key. */
