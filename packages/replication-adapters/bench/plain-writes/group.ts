@@ -53,22 +53,23 @@ async function startGroup(kit: Toolkit, mode: Setup['mode']) {
   };
   const started = await Promise.all(members.map(start));
   await started[0]?.node.write('first', VALUE, { timeoutMs: 60_000 });
-  // The first primary or leader may not last.
+  // A new group may elect again at once.
   await sleep(systemRuntime, 1_500);
-  started.sort((a, b) => Number(b.leads()) - Number(a.leads()));
   return {
     counts,
-    /** The first one takes writes itself. */
-    nodes: started.map(({ node }): Replicated<unknown> => node),
+    /** The first one takes writes itself. Ask for each round, because the primary or leader may change. */
+    nodesNow: (): Replicated<unknown>[] =>
+      started.toSorted((a, b) => Number(b.leads()) - Number(a.leads())).map(({ node }) => node),
   };
 }
 
 const setup = JSON.parse(process.argv[2] ?? '') as Setup;
 const writes = WAVES * setup.writers;
-const { nodes, counts } = await startGroup(await toolkitAt(setup.commit), setup.mode);
+const { nodesNow, counts } = await startGroup(await toolkitAt(setup.commit), setup.mode);
 
 /** A round ends when all nodes have its last write, so that it pays for all copies. */
 async function run(round: number): Promise<Round> {
+  const nodes = nodesNow();
   Object.assign(counts, { messages: 0, bytes: 0, commits: 0 });
   const [startMs, startCpu] = [systemRuntime.monotonic(), process.cpuUsage()];
   const write = async (): Promise<unknown> =>
