@@ -19,6 +19,8 @@ export interface LogNotes {
    * have had gaps.
    */
   readonly completeAt: number;
+  /** Whether the log was complete until it began to copy across entries that the primary had compacted. */
+  readonly lagging?: boolean;
   /** Only in the modes quorum and multi-primary: this node's later writes have numbers above this one. */
   readonly writesBefore?: number;
   /** Whether the log has had a transaction or a value that expires, which earlier releases cannot read. */

@@ -153,6 +153,11 @@ export class ReplicaLog {
     return this.isWhole && this.#lineage.behind !== true;
   }
 
+  /** Whether the log is incomplete only because it fell behind compacted entries; see core/election.ts. */
+  get lagging(): boolean {
+    return this.#notes.lagging === true && !this.isWhole && this.#lineage.behind !== true;
+  }
+
   /** Whether the store is no longer the one that `before` left. */
   lacksWritesOf(before: ReplicaLog): boolean {
     if (this.#lineage.disk !== before.lineage.disk || this.count < before.count) return true;

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { bestLog, electionQuorum, nextEpoch, readQuorum, type Survey } from '../src/core/election.js';
+import { surveyAnswer } from '../src/core/messages.js';
 
 const survey = (node: string, epoch: number, seq: number, complete = true): Survey => ({
   node,
@@ -57,6 +58,15 @@ describe('the log that a new primary needs', () => {
     const [blankB, blankC] = [survey('b', 0, 0, false), survey('c', 0, 0, false)];
     expect(bestLog('b', [survey('a', 2, 9), blankB, blankC], group)).toBe('a');
     expect(bestLog('b', [survey('a', 0, 0, false), blankB, blankC], group)).toBe('b');
+  });
+
+  it('is never that of a node that copies across compacted entries, although that node counts', () => {
+    const sent = surveyAnswer.encode({ ...survey('b', 3, 12, false), lagging: true });
+    const lagging = surveyAnswer.decode('b', sent);
+    expect(bestLog('b', [survey('a', 2, 9), lagging], group)).toBe('a');
+    expect(
+      bestLog('b', [survey('a', 0, 0, false), lagging, survey('c', 0, 0, false)], group),
+    ).toBeUndefined();
   });
 
   it('is unknown where every log that is left is a part of one', () => {

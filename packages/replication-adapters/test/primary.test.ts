@@ -238,6 +238,58 @@ describe('a group with a primary', () => {
     await close();
   });
 
+  /** Several messages are needed to copy thirty of these. */
+  const LARGE = 'x'.repeat(100_000);
+
+  it.each(['running', 'restarted'])(
+    'fails over while a replica copies across compacted entries, %s',
+    async (state) => {
+      const { at, one, other, leader, isolate, settled, start, runtime, close } = await group({
+        keepEntries: 2,
+      });
+      await settled(at(leader).write('first', 1));
+      await runtime.runUntil(() => at(one).status().seq === at(leader).status().seq);
+      isolate(one, 'sever');
+      for (let n = 0; n < 30; n++) await settled(at(leader).write(`key ${String(n)}`, LARGE));
+      await runtime.advance(1_000);
+      isolate(one, 'restore');
+      await runtime.runUntil(() => !at(one).status().complete);
+      isolate(leader, 'sever');
+      if (state === 'restarted') await settled(at(one).close()).then(() => start(one));
+      expect(at(one).status().complete).toBe(false);
+      await settled(
+        at(other)
+          .write('later', 1, { timeoutMs: 60_000 })
+          .catch(() => undefined),
+      );
+      for (let n = 0; n < 30; n++) {
+        const { value } = await settled(at(one).read(`key ${String(n)}`, { level: 'newest' }));
+        expect(value === LARGE).toBe(true);
+      }
+      await close();
+    },
+  );
+
+  it('does not fail over while an emptied replica, which alone shared the last writes, is refilled', async () => {
+    const { at, one, other, leader, isolate, settled, start, stores, network, runtime, close } = await group({
+      keepEntries: 2,
+    });
+    await settled(at(leader).write('first', 1));
+    await runtime.runUntil(() => at(other).status().seq === at(leader).status().seq);
+    isolate(other, 'sever');
+    for (let n = 0; n < 30; n++) await settled(at(leader).write(`key ${String(n)}`, LARGE));
+    await runtime.advance(1_000);
+    await settled(at(one).close());
+    stores.set(one, memoryStore());
+    network.restore(one, other);
+    await start(one);
+    await runtime.runUntil(() => at(one).status().seq > 0);
+    isolate(leader, 'sever');
+    await runtime.advance(60_000);
+    expect([one, other].map((id) => at(id).status().role)).not.toContain('primary');
+    await close();
+  });
+
   it('refuses a store of another group, and leaves it as it is', async () => {
     const { at, one, settled, start, stores, close, leader } = await group();
     const foreign = await group({}, ['x']);

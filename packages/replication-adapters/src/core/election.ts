@@ -18,6 +18,9 @@
  * A node that lost its disk has forgotten what it acknowledged. It counts as absent until it has caught up with a
  * primary. If every member answers, there is nothing else to wait for. That is also how a new group begins.
  *
+ * A node that copies across compacted entries has gaps too, but it counts. Only committed entries are compacted, and it lacked
+ * them: so all that it ever acknowledged is on copies + 1 other nodes. Its log is never the one to start with.
+ *
  * Sources: L. Lamport, "The Part-Time Parliament", 1998 (promises); D. Ongaro, "Consensus: Bridging Theory and Practice",
  * 2014, 3.6 (the log that is ahead); H. Howard et al., "Flexible Paxos", 2016 (quorums of different sizes).
  */
@@ -47,6 +50,8 @@ export interface Survey {
   readonly last: Position;
   /** Whether it has all entries up to its last one. A new disk does not until it has caught up. */
   readonly complete: boolean;
+  /** Whether it is incomplete only because it copies across compacted entries. */
+  readonly lagging?: boolean;
 }
 
 /** How many nodes must answer so that no synchronous write is missed. */
@@ -88,9 +93,10 @@ export function nextEpoch(seen: number, candidate: string, members: readonly str
  */
 export function bestLog(candidate: string, answers: readonly Survey[], quorums: Quorums): string | undefined {
   const voters = answers.filter(({ complete }) => complete);
-  if (voters.length < electionQuorum(quorums) && answers.length < quorums.members) return undefined;
+  const counted = answers.filter(({ complete, lagging }) => complete || lagging === true).length;
+  if (counted < electionQuorum(quorums) && answers.length < quorums.members) return undefined;
   // No node has any entries: this is a new group.
-  if (voters.length === 0) return answers.every(({ last }) => last.seq === 0) ? candidate : undefined;
+  if (counted === 0) return answers.every(({ last }) => last.seq === 0) ? candidate : undefined;
   let best: Survey | undefined;
   for (const one of voters) {
     const ahead = best === undefined ? 1 : comparePositions(one.last, best.last);

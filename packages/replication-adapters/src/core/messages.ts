@@ -69,25 +69,28 @@ export const surveyRequest = {
     decoded(bytes, (from) => ({ epoch: from.varint(), leased: flag(from) })),
 };
 
+/** A lagging node answers as a complete one without entries, which no other is. Earlier releases then count it too. */
 export const surveyAnswer = {
-  encode: ({ epoch, granted, hasPrimary, complete, last }: Omit<Survey, 'node'>) =>
+  encode: ({ epoch, granted, hasPrimary, complete, lagging = false, last }: Omit<Survey, 'node'>) =>
     writer()
       .varint(epoch)
       .u8(granted ? 1 : 0)
       .u8(hasPrimary ? 1 : 0)
-      .u8(complete ? 1 : 0)
-      .varint(last.epoch)
-      .varint(last.seq)
+      .u8(complete || lagging ? 1 : 0)
+      .varint(lagging ? 0 : last.epoch)
+      .varint(lagging ? 0 : last.seq)
       .finish(),
-  decode: (node: string, bytes: Uint8Array): Survey =>
-    decoded(bytes, (from) => ({
+  decode: (node: string, bytes: Uint8Array): Survey => {
+    const one = decoded(bytes, (from) => ({
       node,
       epoch: from.varint(),
       granted: flag(from),
       hasPrimary: flag(from),
       complete: flag(from),
       last: { epoch: from.varint(), seq: from.varint() },
-    })),
+    }));
+    return one.complete && one.last.seq === 0 ? { ...one, complete: false, lagging: true } : one;
+  },
 };
 
 /** A replica asks for the entries after `after`, and thereby acknowledges everything up to there. */

@@ -82,8 +82,8 @@ async function survey(
       }
     }),
   );
-  const { epoch, last, complete } = log;
-  const own: Survey = { node: self, epoch, last, complete, granted: true, hasPrimary: false };
+  const { epoch, last, complete, lagging } = log;
+  const own: Survey = { node: self, epoch, last, complete, lagging, granted: true, hasPrimary: false };
   const all = [own, ...answers.filter((one) => one !== undefined)];
   if (all.length <= others.length || all.some((one) => one.complete)) return all;
   // Every store has lost writes, as when all are in one database that failed over. The longest log is all that is left.

@@ -59,7 +59,8 @@ export async function catchUp(
   if (before.seq > 0 && before.seq < answer.reaped && log.notes.reaped < answer.reaped) {
     // The primary has already removed deletions that this log has not seen, so the log must be copied from the
     // beginning.
-    await log.cut(epoch, before, 0, { commit: 0, compacted: 0, reaped: 0, completeAt: last });
+    const lagging = log.complete || log.lagging;
+    await log.cut(epoch, before, 0, { commit: 0, compacted: 0, reaped: 0, completeAt: last, lagging });
     return 0;
   }
   return append(log, epoch, before, answer);
@@ -79,12 +80,14 @@ async function append(
   if (before.seq === 0) completeAt = last;
   else if (before.seq < compacted) completeAt = Math.max(completeAt, compacted);
   const end = entries.at(-1)?.seq ?? before.seq;
+  const lagging = end < completeAt && (log.lagging || (log.complete && before.seq < compacted));
   const next = {
     commit: Math.max(notes.commit, Math.min(answer.commit, end)),
     // Entries that may be missing on the primary may now be missing here too.
     compacted: before.seq < compacted ? Math.max(notes.compacted, compacted) : notes.compacted,
     reaped: before.seq < reaped ? Math.max(notes.reaped, reaped) : notes.reaped,
     completeAt,
+    ...(lagging && { lagging }),
   };
   if (entries.length > 0 || completeAt !== notes.completeAt) await log.adopt(epoch, before, entries, next);
   return end;

@@ -236,7 +236,7 @@ export class PrimaryNode<T> {
     );
     transport.respond('copy', async ({ body }) => {
       const { epoch, after } = pullRequest.decode(body);
-      if (epoch !== this.#log.epoch) return pullAnswer.encode(undefined);
+      if (epoch !== this.#log.epoch || this.#log.lagging) return pullAnswer.encode(undefined);
       const stretch = await stretchOf(this.#log, after, transport.capabilities.maxPayload);
       return pullAnswer.encode({ ...stretch, commit: this.#log.notes.commit });
     });
@@ -272,8 +272,8 @@ export class PrimaryNode<T> {
       this.#primary = undefined;
       this.#heardMs = runtime.monotonic();
     }
-    const { last, complete } = this.#log;
-    return { epoch: this.#log.epoch, granted, hasPrimary, last, complete };
+    const { last, complete, lagging } = this.#log;
+    return { epoch: this.#log.epoch, granted, hasPrimary, last, complete, lagging };
   }
 
   #hearPrimary(id: string, epoch: number): void {

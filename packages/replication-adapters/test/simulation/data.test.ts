@@ -16,6 +16,11 @@ describe('transactions, scans, updates, expiry and watches, while nodes, clocks 
     await checkSeeds(dataScenario('primary'), { from: 500_222, count: 1 });
   });
 
+  // The primary was removed while out of reach, and a replica was copying across compacted entries.
+  it('choose a primary with the help of a node that lags', async () => {
+    await checkSeeds(dataScenario('primary'), { from: 700_541, count: 1 });
+  });
+
   it('met every hard case', () => {
     for (const [name, count] of Object.entries(dataCounts)) expect(count, name).toBeGreaterThan(0);
   });
