@@ -52,7 +52,7 @@ select head.epoch as head_epoch, head.notes, entry.seq, entry.epoch, entry.at_ms
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq
 where head.name = $1`,
-  peek: `-- Parameters: name.
+  'peek': `-- Parameters: name.
 select head.notes, coalesce(entry.seq, 0) as last_seq
 from quorate_replica as head
 left join quorate_entry as entry on entry.name = head.name and entry.seq = head.last_seq

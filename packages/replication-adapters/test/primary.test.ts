@@ -285,8 +285,10 @@ describe('a group with a primary', () => {
     await start(one);
     await runtime.runUntil(() => at(one).status().seq > 0);
     isolate(leader, 'sever');
-    await runtime.advance(60_000);
-    expect([one, other].map((id) => at(id).status().role)).not.toContain('primary');
+    for (let ms = 0; ms < 30_000; ms += 100) {
+      await runtime.advance(100);
+      expect([one, other].map((id) => at(id).status().role)).not.toContain('primary');
+    }
     await close();
   });
 

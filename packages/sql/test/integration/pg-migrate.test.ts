@@ -111,7 +111,7 @@ test.for([undefined, 'late'])(
       return query(...args);
     };
     client.release();
-    const second = await migrate(db, set).catch((error) => error);
+    const second = await migrate(db, set).catch((error: unknown) => error);
     await Promise.all([pool.end(), other.end()]);
     expect([first, second]).toEqual([{ applied: [1] }, { applied: [] }]);
   },
