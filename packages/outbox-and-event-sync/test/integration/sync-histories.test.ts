@@ -108,6 +108,21 @@ it('a slot that rests behind the last transaction is accepted only with its mark
   expect(reports.join()).toContain('another history');
 });
 
+it('a last transaction that comes again at its position, but a millisecond later, is of another history', async () => {
+  const { source, copy, log, reports, to } = await setUp();
+  const first = follow(source, to, log);
+  await first.caughtUp();
+  // A slot that stays before the transaction, however far the log moves on.
+  await source.sql(`select pg_copy_logical_replication_slot('${log.slot}', '${log.slot}_early')`);
+  await first.caughtUp();
+  await first.stop();
+  const earlier = (await to.position(log.slot))?.replace(/\d+$/, (ms) => String(Number(ms) - 1));
+  await copy.sql(`update sync_position set position = '${earlier}'; insert into item values (30, 'lost')`);
+  await follow(source, to, { ...log, slot: `${log.slot}_early` }, { name: log.slot }).caughtUp();
+  expect(await rowsOf(copy)).toEqual(await rowsOf(source));
+  expect(reports.join()).toContain('went back in time');
+});
+
 it('a promoted standby that was behind is copied anew, and another server is refused', async () => {
   const { source, copy, log, reports, to } = await setUp();
   await using standby = await startStandby(server);

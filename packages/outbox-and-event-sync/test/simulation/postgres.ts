@@ -43,6 +43,8 @@ export class SimulatedPostgres {
   disk = newDisk('1');
   readonly connections = new Set<Connection>();
   lockHolder: Connection | undefined;
+  /** A restart takes no virtual time, but no real server commits before and after one in the same millisecond. */
+  #earliestCommitMs = 0;
 
   constructor(
     readonly simulation: Simulation,
@@ -57,8 +59,8 @@ export class SimulatedPostgres {
       else disk.rows.set(key, value);
       return existed || value !== undefined ? [{ key, value, existed }] : [];
     });
-    if (done.length > 0)
-      disk.log.push({ commit: disk.end + 10, atMs: Math.floor(this.simulation.nowMs), writes: done });
+    const atMs = Math.max(Math.floor(this.simulation.nowMs), this.#earliestCommitMs);
+    if (done.length > 0) disk.log.push({ commit: disk.end + 10, atMs, writes: done });
     disk.end += RECORD_BYTES;
     if (disk.slot !== undefined && this.simulation.random() < 0.1) disk.slot.flushed = disk.slot.confirmed;
     for (const connection of this.connections) connection.send();
@@ -67,6 +69,7 @@ export class SimulatedPostgres {
   /** Ends all connections, and starts from a disk. The slot forgets its last acknowledgements. */
   restart(disk = this.disk): void {
     for (const connection of [...this.connections]) connection.drop();
+    this.#earliestCommitMs = Math.max(this.#earliestCommitMs, (this.disk.log.at(-1)?.atMs ?? -1) + 1);
     this.disk = disk;
     if (disk.slot !== undefined) disk.slot.confirmed = disk.slot.flushed;
   }
