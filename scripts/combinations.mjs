@@ -1,6 +1,6 @@
 // Installs the packed tarballs as services of different ages would, and compiles and runs one program in each: with the
 // oldest and the newest peers that a version of Node supports, TypeScript 5.4, 5.9 and 7, ESM and CommonJS.
-//  Run by hand, `npm run combinations`, because it takes some minutes and asks the registry for what is newest. With part
+//  Run by hand, `npm run test:peer-versions`, because it takes some minutes and asks the registry for what is newest. With part
 // of a name, such as `node20` or `node24-esm-oldest`, it runs those combinations alone, and keeps their folders.
 import {
   copyFileSync,

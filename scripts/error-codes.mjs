@@ -1,4 +1,4 @@
-// Writes the index in docs/errors.md from the calls that create errors and from the comments on their codes. `npm run docs` runs it.
+// Writes the index in docs/errors.md from the calls that create errors and from the comments on their codes. `npm run generate:docs` runs it.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';

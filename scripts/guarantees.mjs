@@ -1,5 +1,5 @@
 // Lists every row of the guarantee tables in the READMEs and in docs/<package>/ with the tests that fail if it becomes false:
-// `npm run guarantees`. Fails if a row has no test. A package lists its tests in `test/guarantees.json`, by the first
+// `npm run check:guarantees`. Fails if a row has no test. A package lists its tests in `test/guarantees.json`, by the first
 // cell of the row, as "file below packages: a part of the title".
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

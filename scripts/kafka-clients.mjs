@@ -1,5 +1,5 @@
 // Runs the tests of the Kafka broker with the two clients that this workspace cannot install: `@platformatic/kafka` needs
-// Node 22, and Confluent's client downloads or compiles a native module. `npm run kafka-clients [platformatic|confluent]`
+// Node 22, and Confluent's client downloads or compiles a native module. `npm run test:kafka-clients [platformatic|confluent]`
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 // Publishes an event through the transactions of query builders and ORMs, each in its oldest and newest version that
 // `@quorate/sql` supports, from packed tarballs.
-//  Run by hand, `npm run orm-versions`. With part of a name, such as `knex`, it runs those clients alone.
+//  Run by hand, `npm run test:orm-versions`. With part of a name, such as `knex`, it runs those clients alone.
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// Gives ranges to our own optional peers, as the first step of `npm run version-packages`. Until a package has a version their
+// Gives ranges to our own optional peers, as the first step of `npm run release:version`. Until a package has a version their
 // range is "*": npm takes an optional peer that no registry has for a wrong version, so tarballs would end in ERESOLVE.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// Tries the built packages on Bun and Deno: `npm run runtimes` runs the snippets of every package's README on both, against
+// Tries the built packages on Bun and Deno: `npm run test:other-runtimes` runs the snippets of every package's README on both, against
 // real servers, and lists those that fail. `-- bun` or `-- deno` takes one of them, which may be followed by packages.
 // A program that is not on the PATH comes from conda-forge, if micromamba is there.
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -39,7 +39,7 @@ jobs:
         with:
           node-version: 20
           cache: npm
-      - run: npm run planted-faults
+      - run: npm run test:planted-faults
 
   examples:
     name: The examples in all their variants

@@ -25,7 +25,7 @@ jobs:
       - run: npm run release -- --dry-run
       - uses: changesets/action@v1
         with:
-          version: npm run version-packages
+          version: npm run release:version
           publish: npm run release
         env:
           GITHUB_TOKEN: ${{ secrets.GITHUB_TOKEN }}

@@ -8,7 +8,7 @@ import { DETAILS, HEADLINES, readJson, root, subjects } from './subjects.mjs';
 
 const INTRODUCTION = `# Benchmarks
 
-<!-- Written by \`npm run embed\` from benchmarks/. -->
+<!-- Written by \`npm run generate:sql-modules\` from benchmarks/. -->
 
 A benchmark measures its subject beside peers or a physical limit in one run. Contenders take turns, and a ratio is the median of
 the ratios within the rounds, so it need not equal the ratio of two medians. Servers and clients share the machine's cores. Trust

@@ -1,8 +1,8 @@
 // Guards the public surface; see "Change the public surface" in CONTRIBUTING.md.
 //
-//   npm run surface [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
-//   npm run surface -- --check [PACKAGE ...]    writes nothing; a stale report fails, too
-//   npm run surface -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
+//   npm run generate:api-reports [-- PACKAGE ...]            writes api/PACKAGE.api.txt, and compares with every release
+//   npm run check:api [PACKAGE ...]    writes nothing; a stale report fails, too
+//   npm run generate:api-reports -- --release NAME [--from CHECKOUT]    records the surface as api/releases/NAME.json
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -66,7 +66,9 @@ function updateReport(name: string, surface: Surface): string[] {
   const report = printReport(name, surface);
   if (existsSync(file) && readFileSync(file, 'utf8') === report) return [];
   if (values.check)
-    return [`api/${basename(file)} is stale: run \`npm run surface -- ${name}\` and review the diff`];
+    return [
+      `api/${basename(file)} is stale: run \`npm run generate:api-reports -- ${name}\` and review the diff`,
+    ];
   writeFileSync(file, report);
   console.log(`wrote api/${basename(file)}`);
   return [];

@@ -8,7 +8,7 @@ import type { Row } from '../silence/row.js';
 import { tableOf } from '../silence/table.js';
 
 const { SILENCE: chosen = '', npm_lifecycle_event: script } = process.env;
-const isWhole = script === 'silence';
+const isWhole = script === 'test:silent-servers';
 const results = new Map<string, Timings>();
 const all: Row[] = [];
 vi.setConfig({ maxConcurrency: 16 });

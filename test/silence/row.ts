@@ -26,7 +26,7 @@ export interface Row {
   /** Bounds for a part that cannot meet those of the matrix; docs/operations.md must give the reason. */
   readonly toldWithinMs?: number;
   readonly backWithinMs?: number;
-  /** Runs only in `npm run silence`. For rows that take more than 40 s or a lot of CPU. */
+  /** Runs only in `npm run test:silent-servers`. For rows that take more than 40 s or a lot of CPU. */
   readonly slow?: boolean;
 }
 

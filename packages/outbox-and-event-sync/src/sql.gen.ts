@@ -1,4 +1,4 @@
-// Written by `npm run embed` from src/sql/. Edit those files.
+// Written by `npm run generate:sql-modules` from src/sql/. Edit those files.
 export const sql = {
   'acquire': `-- Parameters: owner, lease in milliseconds, how many, partitions held already. The lowest free ones that nobody else
 -- is taking at the moment. \`first_seq\` is found anew, in case that a restored or replicated database numbers from the start.

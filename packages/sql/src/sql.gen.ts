@@ -1,4 +1,4 @@
-// Written by `npm run embed` from src/sql/. Edit those files.
+// Written by `npm run generate:sql-modules` from src/sql/. Edit those files.
 export const sql = {
   'migration-table.mysql': `create table if not exists quorate_migration (
   name varchar(63) character set ascii not null,

@@ -1,4 +1,4 @@
-// The client under test: KafkaJS, or the one that `npm run kafka-clients` names.
+// The client under test: KafkaJS, or the one that `npm run test:kafka-clients` names.
 import type { EventEmitter } from 'node:events';
 import { createRequire } from 'node:module';
 import { connect, type Socket } from 'node:net';

@@ -1,4 +1,4 @@
-// Places where the defaults of Kafka's clients lose or reorder messages. `npm run kafka-clients` runs the other clients.
+// Places where the defaults of Kafka's clients lose or reorder messages. `npm run test:kafka-clients` runs the other clients.
 import type { Broker, Message } from '@quorate/outbox-and-event-sync';
 import { kafkaBroker, type KafkaClient } from '@quorate/outbox-and-event-sync/kafka';
 import { deferred } from '@quorate/runtime';

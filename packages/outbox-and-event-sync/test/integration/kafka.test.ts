@@ -1,4 +1,4 @@
-// With KafkaJS; `npm run kafka-clients` runs the same with the other clients.
+// With KafkaJS; `npm run test:kafka-clients` runs the same with the other clients.
 import type { Socket } from 'node:net';
 import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { conformance } from '@quorate/outbox-and-event-sync/conformance';
