@@ -40,7 +40,10 @@ const manifest = {
   files: ['dist', 'src', 'README.md', 'CHANGELOG.md'],
   publishConfig: { access: 'public' },
   quorate: { floor: Number(floor) },
-  scripts: { build: 'tsup --config ../../tsup.config.ts' },
+  scripts: {
+    test: `npm --prefix ../.. test -- packages/${name}/`,
+    build: 'tsup --config ../../tsup.config.ts',
+  },
   dependencies: floor === '0' ? {} : { '@quorate/runtime': '0.0.0' },
 };
 
