@@ -18,7 +18,7 @@ export const manuals = readdirSync(`${root}packages`)
 /** Paths from the root. */
 export const pages = [
   ...['', 'docs', 'docs/guides', 'docs/protocols', 'docs/tutorials', ...manuals].flatMap(filesIn),
-  ...['findings', ...filesIn('packages'), ...filesIn('examples')].map((folder) => `${folder}/README.md`),
+  ...[...filesIn('packages'), ...filesIn('examples')].map((folder) => `${folder}/README.md`),
 ].filter((path) => path.endsWith('.md') && existsSync(root + path));
 
 /** The address of a page within the site. */

@@ -172,7 +172,7 @@ it('asks the server to keep a group for sessionExpirySeconds', async () => {
   expect([...asked]).toEqual([777]);
 });
 
-// See findings/mosquitto-autosave-in-flight.sh.
+// Mosquitto 2.0 does not count a message that goes straight to a connected subscriber as a change, so it does not save it.
 it.each([
   [5, true],
   [0, false],

@@ -24,7 +24,7 @@ async function mailerOf(stream: string) {
 const pollWhileTimePasses = <T>(runtime: VirtualRuntime, read: () => T) =>
   expect.poll(() => runtime.advance(100).then(read));
 
-// JetStream redelivers in the order in which the times ran out: findings/jetstream-redelivery-order.sh.
+// JetStream 2.9 redelivers messages in the order in which their acknowledgements timed out, not in the order of the stream.
 it('keeps the order of a key when the messages of a dead member come back in another order', async () => {
   const stream = newName();
   await using broker = natsBroker(client, { stream, leaseMs: 2_000 });

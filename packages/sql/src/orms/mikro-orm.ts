@@ -27,6 +27,7 @@ export function mikroormTransaction(
       em,
       'the manager of a transaction of MikroORM, as in em.transactional((em) => ...)',
     );
+  // Not `em.getConnection()`: its statements run outside the transaction, and survive a rollback.
   const context = em.getTransactionContext() as object;
   return 'executeQuery' in context
     ? kyselyTransaction(context as never, dialect)

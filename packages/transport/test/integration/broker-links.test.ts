@@ -174,7 +174,7 @@ it('a NATS connection that its owner drains loses the messages of the link, with
 });
 
 describe('nodes without a broker', () => {
-  // zeromq 6.8 postpones one send in 513 unless `sendTimeout` is 0, and throws at the next: findings/zeromq-busy-publisher.sh.
+  // zeromq 6.8 postpones one send in 513 unless `sendTimeout` is 0, and throws EBUSY at the next.
   it.each(MESHES)('carry thousands of messages of one turn over %s', async (name) => {
     const [first, second] = [await meshes[name](), await meshes[name]()];
     const [sender, receiver] = [first.connect([]), second.connect([first.address])];
