@@ -6,21 +6,33 @@ import type { Store } from './store.js';
 import { byteStores } from './stores/bytes.js';
 import { commitStores } from './stores/commits.js';
 import { configStores } from './stores/config.js';
+import { copyStores } from './stores/copies.js';
+import { functionStores } from './stores/function-sagas.js';
+import { groupStores } from './stores/groups.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
 import { outboxStores } from './stores/outbox.js';
+import { replicaGroupStores } from './stores/replica-groups.js';
 import { replicaStores } from './stores/replicas.js';
+import { s3Stores } from './stores/s3.js';
 import { sagaStores } from './stores/sagas.js';
+import { schemaStores } from './stores/schemas.js';
 
 const STORES = [
   byteStores,
   commitStores,
   configStores,
+  copyStores,
+  functionStores,
+  groupStores,
   lockStores,
   logStores,
   outboxStores,
+  replicaGroupStores,
   replicaStores,
+  s3Stores,
   sagaStores,
+  schemaStores,
 ].flat();
 
 export const GOLDEN = join(import.meta.dirname, 'golden');
@@ -28,9 +40,11 @@ export const GOLDEN = join(import.meta.dirname, 'golden');
 /** The folders of the releases, the oldest first. */
 export const releases = (): string[] => readdirSync(GOLDEN).sort((a, b) => parseInt(a) - parseInt(b));
 
-/** The stores that a release has; without one, all. */
+/** The stores that a release has; without a release, those that tests may write anew. */
 export const storesOf = (release?: string): Store[] =>
-  STORES.filter(({ since = 1 }) => release === undefined || since <= parseInt(release));
+  STORES.filter(({ since = 1, goldenOnly = false }) =>
+    release === undefined ? !goldenOnly : since <= parseInt(release),
+  );
 
 export const loadSaved = (folder: string, { name }: Store): Saved =>
   JSON.parse(readFileSync(join(folder, `${name}.json`), 'utf8')) as Saved;

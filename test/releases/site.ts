@@ -39,6 +39,8 @@ export class Site implements AsyncDisposable {
   readonly folder = mkdtempSync(join(tmpdir(), 'quorate-release-'));
   /** After `restore`, its clock goes on from the moment of saving. */
   runtime: Runtime = systemRuntime;
+  /** The option `schema` of the database that `database` returns. */
+  schema: string | undefined;
   readonly #options: SiteOptions;
   readonly #closing: (() => unknown)[] = [];
   #db: SqlDatabase<Dialect> | undefined;
@@ -61,11 +63,14 @@ export class Site implements AsyncDisposable {
       this.atEnd(() => empty[Symbol.asyncDispose]());
       this.#db = empty.db;
     }
+    const { schema } = this;
+    // The first release has no `inSchema`.
+    const db = schema === undefined ? this.#db : (await import('@quorate/sql')).inSchema(this.#db, schema);
     for (const set of sets) {
-      await migrate(this.#db, set);
-      this.#scripts.add(printMigrations(dialect, set));
+      await migrate(db, set);
+      this.#scripts.add(printMigrations(dialect, set, schema === undefined ? {} : { schema }));
     }
-    return this.#db as SqlDatabase<D>;
+    return db as SqlDatabase<D>;
   }
 
   async redis(): Promise<Redis> {
@@ -89,7 +94,11 @@ export class Site implements AsyncDisposable {
       note,
       ...(files.length > 0 && { files: Object.fromEntries(files) }),
       ...(db && {
-        sql: { dialect: db.dialect, tables: [...this.#scripts].join('\n'), rows: await saveRows(db) },
+        sql: {
+          dialect: db.dialect,
+          tables: [...this.#scripts].join('\n'),
+          rows: await saveRows(db, this.schema),
+        },
       }),
       ...(this.#redis && { redis: await saveKeys(this.#redis) }),
     };

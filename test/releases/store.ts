@@ -11,6 +11,8 @@ export interface Store<Note = never> {
   readonly since?: number;
   /** The data holds times of a server's clock, which are moved to the present before it is read. */
   readonly serverTimes?: boolean;
+  /** Only its golden files are read. The tests of other parsers and schemas, which write stores anew, leave it out. */
+  readonly goldenOnly?: boolean;
   /** Leaves work half done. The result, which must survive JSON, is passed to `read`. */
   write(site: Site): Promise<unknown>;
   /** Asserts the values, and carries the work on. */

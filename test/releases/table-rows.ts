@@ -5,7 +5,7 @@ import { escape } from 'mysql2';
 
 const COLUMNS = {
   postgres: `select table_name::text as owner, column_name::text as name from information_schema.columns
-    where table_schema = 'public' order by table_name, ordinal_position`,
+    where table_schema = $1 order by table_name, ordinal_position`,
   mysql: `select table_name as owner, column_name as name from information_schema.columns
     where table_schema = database() order by table_name, ordinal_position`,
   sqlite: `select t.name as owner, c.name from sqlite_master as t, pragma_table_info(t.name) as c
@@ -24,15 +24,21 @@ function mysqlLiteral(value: unknown): string {
 }
 
 /** The statements replace the rows that the migrations put in. */
-export async function saveRows(db: SqlDatabase<Dialect>): Promise<string[]> {
+export async function saveRows(db: SqlDatabase<Dialect>, schema?: string): Promise<string[]> {
   const { dialect } = db;
-  const { rows: columns } = await db.query<{ owner: string; name: string }>(COLUMNS[dialect]);
+  const { rows: columns } = await db.query<{ owner: string; name: string }>(
+    COLUMNS[dialect],
+    dialect === 'postgres' ? [schema ?? 'public'] : [],
+  );
+  // In the other dialects, a schema is a prefix of the tables' names.
+  const prefix = dialect === 'postgres' && schema !== undefined ? `${schema}.` : '';
   const statements: string[] = [];
-  for (const table of new Set(columns.map(({ owner }) => owner))) {
+  for (const ownName of new Set(columns.map(({ owner }) => owner))) {
     // The 4,096 rows of this table never change.
-    if (table === 'outbox_lock') continue;
+    if (ownName.endsWith('outbox_lock')) continue;
+    const table = prefix + ownName;
     const names = columns
-      .filter(({ owner }) => owner === table)
+      .filter(({ owner }) => owner === ownName)
       .map(({ name }) => quoteIdentifier(dialect, name));
     const list = names.map((name, at) => `${VALUE[dialect](name)} as c${at}`);
     const { rows } = await db.query(`select ${list.join(', ')} from ${table}`);
@@ -49,7 +55,7 @@ export async function saveRows(db: SqlDatabase<Dialect>): Promise<string[]> {
   }
   if (dialect !== 'postgres') return statements;
   const { rows: sequences } = await db.query<{ text: string }>(
-    `select format('select setval(%L, %s)', sequencename, last_value) as text from pg_sequences where last_value is not null`,
+    `select format('select setval(%L, %s)', '${prefix}' || sequencename, last_value) as text from pg_sequences where last_value is not null`,
   );
   return [...statements, ...sequences.map(({ text }) => text)];
 }

@@ -4,12 +4,12 @@ import type { Dialect } from '@quorate/sql';
 import type { Site } from '../site.js';
 import { DIALECTS, hex, HOUR_MS, ORDER, schemaOf, SERVERS, sinceOn, type Store, until } from '../store.js';
 
-async function openOutbox(site: Site, dialect: Dialect) {
+export async function openOutbox(site: Site, dialect: Dialect) {
   const kit = await import('@quorate/outbox-and-event-sync');
   return { kit, db: await site.database(dialect, schemaOf(kit, 'outbox', 'quorate_outbox')) };
 }
 
-const order = (key: string, step: number) => ({
+export const order = (key: string, step: number) => ({
   topic: 'order',
   key,
   payload: { step, ...ORDER },

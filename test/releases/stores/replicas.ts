@@ -16,7 +16,7 @@ interface Values {
   read(key: string): Promise<{ readonly value: unknown }>;
 }
 
-async function openStore(site: Site, kind: Dialect | 'redis', name: string): Promise<ReplicaStore> {
+export async function openStore(site: Site, kind: Dialect | 'redis', name: string): Promise<ReplicaStore> {
   if (kind === 'redis')
     return (await import('@quorate/replication-adapters/redis')).redisStore(await site.redis(), { name });
   const { replicationSchema, sqlStore } = await import('@quorate/replication-adapters/sql');
@@ -32,7 +32,7 @@ async function groupOptions(site: Site, store: ReplicaStore) {
   };
 }
 
-async function openReplica(
+export async function openReplica(
   site: Site,
   mode: Mode,
   store: ReplicaStore,
@@ -43,7 +43,7 @@ async function openReplica(
   return replica;
 }
 
-async function fill(values: Values, halfway: () => Promise<unknown>): Promise<void> {
+export async function fill(values: Values, halfway: () => Promise<unknown>): Promise<void> {
   await values.write('kept', ORDER);
   await values.write('changed', 1);
   await values.write('deleted', 1);
@@ -52,7 +52,7 @@ async function fill(values: Values, halfway: () => Promise<unknown>): Promise<vo
   await values.delete('deleted');
 }
 
-async function check(values: Values): Promise<void> {
+export async function check(values: Values): Promise<void> {
   const valueOf = async (key: string) => (await values.read(key)).value;
   await values.write('new', 1);
   assert.deepEqual(await Promise.all(['kept', 'changed', 'deleted'].map(valueOf)), [ORDER, 2, undefined]);
@@ -113,7 +113,7 @@ const mergingValues: Store = {
   },
 };
 
-async function openConsensus(site: Site, folder: string) {
+export async function openConsensus(site: Site, folder: string) {
   const { replicate } = await import('@quorate/replication-adapters');
   const { log, close } = await openNode(site, new KvMachine(), { folder });
   return { log, close, values: await replicate({ mode: 'consensus', log }) };

@@ -1,0 +1,127 @@
+// Copies that follow PostgreSQL's log, with their checkpoints.
+//
+// A golden file cannot hold the source's log and slots. So a reader first meets another server, which it must recognise from the
+// checkpoint and refuse. Then the checkpoint is given that server's identity, as if the source had lost its slots.
+import assert from 'node:assert/strict';
+import { isolated } from '@quorate/testing';
+import pg from 'pg';
+import type { Site } from '../site.js';
+import { type Store, until } from '../store.js';
+
+const table = (name: string): string => `create table ${name} (id int primary key, name text)`;
+/** `whole` follows the log, and the first load of `partial` is interrupted. */
+const TABLES = ['whole', 'partial'];
+
+async function openCopies(site: Site, rows: string) {
+  const { pgTablesSource, sqlTables, synchronize, syncSchema } =
+    await import('@quorate/outbox-and-event-sync/sync');
+  const { followPostgres } = await import('@quorate/replication-adapters/pg');
+  const { redisTarget } = await import('@quorate/replication-adapters/redis');
+  const server = await isolated('postgres');
+  site.atEnd(() => server.stop());
+  const source = new pg.Pool({ connectionString: server.url }).on('error', () => undefined);
+  site.atEnd(() => source.end());
+  for (const name of TABLES)
+    await source.query(
+      `${table(name)}; insert into ${name} values ${rows}; create publication ${name} for table ${name}`,
+    );
+  const own = { name: 'app', migrations: [{ id: 1, name: 'tables', sql: { postgres: TABLES.map(table) } }] };
+  const db = await site.database('postgres', syncSchema, own);
+  const redis = await site.redis();
+  const stream = (publication: string, slot: string) => ({
+    connect: () =>
+      new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig),
+    publication,
+    slot,
+    maxChanges: 1,
+    onError: () => undefined,
+  });
+  const inSql = async (name: string) =>
+    (await db.query(`select name from ${name} order by id`)).rows.map((row) => row['name']);
+  const inRedis = () => Promise.all([1, 2, 3, 4].map((id) => redis.hget(`whole:${id}`, 'name')));
+  const toSql = (name: string, signal: AbortSignal, onProgress = (): void => undefined) =>
+    synchronize({
+      name,
+      from: pgTablesSource(stream(name, name)),
+      to: sqlTables({ db }),
+      signal,
+      onProgress,
+    });
+  const toRedis = (signal: AbortSignal) =>
+    followPostgres({ ...stream('whole', 'redis'), target: redisTarget(redis), signal });
+  return { source, db, redis, inSql, inRedis, toSql, toRedis };
+}
+
+/** Runs copies until `work` is done. A copy that fails before that fails the call. */
+async function during(
+  start: (signal: AbortSignal) => PromiseLike<unknown>[],
+  work: () => Promise<void>,
+): Promise<void> {
+  const stop = new AbortController();
+  const runs = start(stop.signal);
+  try {
+    await Promise.race([work(), ...runs]);
+  } finally {
+    stop.abort();
+    await Promise.allSettled(runs);
+  }
+}
+
+const checkpoints: Store = {
+  name: 'copy-checkpoints',
+  since: 3,
+  async write(site) {
+    const { source, inSql, inRedis, toSql, toRedis } = await openCopies(
+      site,
+      `(1, 'one'), (2, 'thé'), (3, 'old')`,
+    );
+    const bothHave = (name: string) =>
+      until(name, async () => (await inSql('whole')).includes(name) && (await inRedis()).includes(name));
+    await during(
+      (signal) => [toSql('whole', signal), toRedis(signal)],
+      async () => {
+        await bothHave('old');
+        await source.query(`update whole set name = 'three' where id = 3`);
+        await bothHave('three');
+      },
+    );
+    const stop = new AbortController();
+    await Promise.allSettled([
+      toSql('partial', stop.signal, () => {
+        stop.abort();
+      }),
+    ]);
+  },
+  async read(site) {
+    const { source, db, redis, inSql, inRedis, toSql, toRedis } = await openCopies(
+      site,
+      `(2, 'two'), (4, 'four')`,
+    );
+    const { signal } = new AbortController();
+    for (const name of TABLES) await assert.rejects(toSql(name, signal), { code: 'SOURCE_CHANGED' });
+    await assert.rejects(toRedis(signal), { code: 'SOURCE_CHANGED' });
+    const found = async () => [await inSql('whole'), await inSql('partial'), await inRedis()];
+    assert.deepEqual(await found(), [['one', 'thé', 'three'], ['one'], ['one', 'thé', 'three', null]]);
+
+    const { rows } = await source.query<{ identity: string }>(
+      `select 'pg1 ' || system_identifier || '/' || oid as identity from pg_control_system(), pg_database where datname = current_database()`,
+    );
+    const identity = rows[0]?.identity ?? '';
+    await db.query(`update sync_position set position = regexp_replace(position, '^pg1 \\S+', $1)`, [
+      identity,
+    ]);
+    const checkpoint = (await redis.get('postgres:checkpoint')) ?? '';
+    await redis.set('postgres:checkpoint', checkpoint.replace(/^pg1 \S+/, identity));
+    const expected = JSON.stringify([
+      ['two', 'four'],
+      ['two', 'four'],
+      [null, 'two', null, 'four'],
+    ]);
+    await during(
+      (signal) => [...TABLES.map((name) => toSql(name, signal)), toRedis(signal)],
+      () => until('the new copies', async () => JSON.stringify(await found()) === expected),
+    );
+  },
+};
+
+export const copyStores: Store[] = [checkpoints];
