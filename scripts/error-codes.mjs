@@ -24,7 +24,13 @@ const rows = readdirSync(join(root, 'packages'))
     ]),
   )
   .sort(([a], [b]) => a.split('`')[1].localeCompare(b.split('`')[1], 'en'));
-await writeTable(join(root, 'docs/errors.md'), 'codes', ['Code', 'Package', 'Meaning'], rows, 'docs');
+await writeTable(
+  join(root, 'docs/errors.md'),
+  'codes',
+  ['Code', 'Package', 'Meaning'],
+  rows,
+  'generate:docs',
+);
 
 function read(path) {
   return readFileSync(join(root, path), 'utf8');

@@ -7,7 +7,7 @@ export function markdownTable(heads, rows) {
 }
 
 /** Makes `text` the content of `file`, formatted if it is Markdown. */
-export async function writeGenerated(file, text, script = 'embed') {
+export async function writeGenerated(file, text, script = 'generate:sql-modules') {
   const after = file.endsWith('.md')
     ? await format(text, { ...(await resolveConfig(file)), filepath: file })
     : text;
@@ -22,7 +22,7 @@ export async function writeGenerated(file, text, script = 'embed') {
 }
 
 /** Puts `rows` below `heads` between `<!-- name: … -->` and `<!-- /name -->`. */
-export async function writeTable(readme, name, heads, rows, script = 'embed') {
+export async function writeTable(readme, name, heads, rows, script = 'generate:sql-modules') {
   const [begin, end] = [`<!-- ${name}: written by \`npm run ${script}\` -->`, `<!-- /${name} -->`];
   const before = readFileSync(readme, 'utf8');
   const [from, to] = [before.indexOf(begin), before.indexOf(end)];
