@@ -357,7 +357,9 @@ describe('begin', () => {
 
   it('starts after the commit of an enlisted begin without a hint', async () => {
     const { definition } = noting();
-    const coordinator = started([definition], { pollMs: 2000 });
+    // The first poll is over before the begin, and the next ordinary one comes long after the test's time limit.
+    const coordinator = coordinate([definition], { pollMs: 3_600_000 });
+    await coordinator.start();
     const ended = nextEvent(
       tccSagaEvents.step,
       (step) => step.point === 'ended' && step.definition === definition.name,
