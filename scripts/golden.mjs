@@ -27,12 +27,12 @@ function unpack(tree) {
   execFileSync('tar', ['-x', '-C', tree], { input });
   for (const folder of ['test/releases', 'test/stored'])
     cpSync(join(root, folder), join(tree, folder), { recursive: true });
-  for (const name of readdirSync(join(root, 'node_modules')).filter((one) => one !== '@quorate'))
+  for (const name of readdirSync(join(root, 'node_modules')).filter((one) => !/^@?quorate$/.test(one)))
     symlinkSync(join(root, 'node_modules', name), join(tree, 'node_modules', name));
   for (const name of readdirSync(join(tree, 'packages')))
     symlinkSync(
       join(name === 'testing' ? root : tree, 'packages', name),
-      join(tree, 'node_modules/@quorate', name),
+      join(tree, 'node_modules', name === 'quorate' ? '' : '@quorate', name),
     );
 }
 

@@ -1,7 +1,9 @@
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isolated } from '@quorate/testing';
 import { afterAll, describe, expect, test } from 'vitest';
+import type { Surface } from '../../scripts/surface/model.ts';
+import type { Facts } from '../releases/answers/answers.js';
 import { GOLDEN, loadSaved, read, releases, storesOf, write } from '../releases/golden.js';
 
 const redis = await isolated('redis');
@@ -21,6 +23,24 @@ describe.each(releases())('data of release %s', (release) => {
   test.for(storesOf(release))('$name opens whole and goes on', async (store) => {
     await read(store, loadSaved(folder, store), { redisUrl: redis.url });
   });
+});
+
+test('every command that a release offered with --json has a golden answer', () => {
+  // These run until they are interrupted.
+  const endless = ['quorate inspect', 'quorate-config watch', 'quorate-naming watch'];
+  const calls = releases().flatMap((release) =>
+    storesOf(release)
+      .filter(({ name }) => name.startsWith('answers-of-'))
+      .flatMap((store) => Object.keys(loadSaved(join(GOLDEN, release), store).note as Facts)),
+  );
+  const surfaces = join(import.meta.dirname, '../../api/releases');
+  const missing = readdirSync(surfaces)
+    .flatMap((file) =>
+      Object.values((JSON.parse(readFileSync(join(surfaces, file), 'utf8')) as Surface).commands),
+    )
+    .flatMap((commands) => Object.keys(commands).filter((name) => commands[name]?.['--json'] !== undefined))
+    .filter((name) => !endless.includes(name) && !calls.some((call) => call.startsWith(`${name} `)));
+  expect(missing).toEqual([]);
 });
 
 describe('with a driver that parses as little as it can', () => {

@@ -3,6 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Saved, savedJustNow, Site, type SiteOptions } from './site.js';
 import type { Store } from './store.js';
+import { answerStores } from './stores/answers.js';
 import { byteStores } from './stores/bytes.js';
 import { commitStores } from './stores/commits.js';
 import { configStores } from './stores/config.js';
@@ -19,6 +20,7 @@ import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 
 const STORES = [
+  answerStores,
   byteStores,
   commitStores,
   configStores,

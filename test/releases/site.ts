@@ -41,14 +41,14 @@ export class Site implements AsyncDisposable {
   runtime: Runtime = systemRuntime;
   /** The option `schema` of the database that `database` returns. */
   schema: string | undefined;
-  readonly #options: SiteOptions;
+  readonly options: SiteOptions;
   readonly #closing: (() => unknown)[] = [];
   #db: SqlDatabase<Dialect> | undefined;
   #redis: Redis | undefined;
   readonly #scripts = new Set<string>();
 
   constructor(options: SiteOptions) {
-    this.#options = options;
+    this.options = options;
   }
 
   /** Runs `close` at the end, after the data was saved; the latest first. */
@@ -59,7 +59,7 @@ export class Site implements AsyncDisposable {
   /** The site's one database, migrated with these sets. */
   async database<D extends Dialect>(dialect: D, ...sets: MigrationSet[]): Promise<SqlDatabase<D>> {
     if (this.#db === undefined) {
-      const empty = await emptyDatabase(dialect, this.#options.parsers);
+      const empty = await emptyDatabase(dialect, this.options.parsers);
       this.atEnd(() => empty[Symbol.asyncDispose]());
       this.#db = empty.db;
     }
@@ -75,7 +75,7 @@ export class Site implements AsyncDisposable {
 
   async redis(): Promise<Redis> {
     if (this.#redis !== undefined) return this.#redis;
-    const client = (this.#redis = new Redis(this.#options.redisUrl));
+    const client = (this.#redis = new Redis(this.options.redisUrl));
     this.atEnd(() => {
       client.disconnect();
     });

@@ -1,0 +1,44 @@
+// Stores whose golden files hold no data, but the facts of a release's answers to HTTP requests and commands.
+import assert from 'node:assert/strict';
+import { Answers, type Facts, lostFacts } from '../answers/answers.js';
+import { Site } from '../site.js';
+import type { Store } from '../store.js';
+
+type Calls = (site: Site, answers: Answers) => Promise<void>;
+
+const routes = () => import('../answers/routes.js');
+const commands = () => import('../answers/commands.js');
+
+function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
+  const ask = async (site: Site): Promise<Facts> => {
+    const [calls, answers] = [await load(), new Answers(site)];
+    await calls(site, answers);
+    return answers.facts;
+  };
+  return {
+    name: `answers-of-${name}`,
+    since: 3,
+    goldenOnly: true,
+    async write({ options }) {
+      // Only the answers are kept, so the calls get a site of their own.
+      await using site = new Site(options);
+      return await ask(site);
+    },
+    async read(site, release) {
+      assert.deepEqual(lostFacts(release, await ask(site)), []);
+    },
+  };
+}
+
+export const answerStores: Store[] = [
+  answersOf('probes', async () => (await routes()).probes),
+  answersOf('inspector', async () => (await routes()).inspector),
+  answersOf('config-api', async () => (await routes()).configApi),
+  answersOf('config-commands', async () => (await routes()).configCommands),
+  answersOf('saga-commands', async () => (await commands()).sagas),
+  answersOf('outbox-commands', async () => (await commands()).messages),
+  answersOf('group-and-sync-commands', async () => (await commands()).groupsAndCopies),
+  answersOf('database-commands', async () => (await commands()).databases),
+  answersOf('replica-commands', async () => (await commands()).replicas),
+  answersOf('log-commands', async () => (await commands()).logs),
+];
