@@ -8,6 +8,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { inspectorPage } from './inspector-page.mjs';
+import { lockCopies } from './lock-copies.mjs';
 
 const root = join(import.meta.dirname, '..');
 const check = process.argv.includes('--check');
@@ -65,6 +66,7 @@ for (const place of ['packages', 'examples'].filter((one) => existsSync(join(roo
 }
 
 keep('packages/inspector/src/web.gen.ts', inspectorPage(), 'the page');
+for (const [file, text] of lockCopies()) keep(file, text, 'a copy');
 
 // The differences between two programs, which READMEs of examples show: `<!-- diff: BEFORE AFTER -->` … `<!-- /diff -->`.
 for (const name of readdirSync(join(root, 'examples'))) {

@@ -2,6 +2,7 @@
 import { createLocks, type ClaimCall, type LockBackend } from '@quorate/distributed-lock';
 import { lockConformance } from '@quorate/distributed-lock/conformance';
 import { memoryCapabilities, memoryLockSpace } from '@quorate/distributed-lock/memory';
+import { replicatedLockSpace } from '@quorate/distributed-lock/replicated-log';
 import * as storage from '@quorate/durable-log';
 import * as ring from '@quorate/hash-ring';
 import * as clocks from '@quorate/logical-clocks';
@@ -10,12 +11,17 @@ import * as outbox from '@quorate/outbox-and-event-sync';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
 import { KvMachine } from '@quorate/replicated-log/kv';
+import * as firstLocks from '@quorate/replicated-log/lock';
+import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { pruneInBatches } from '@quorate/sql';
 import { DefinitionMismatchError } from '@quorate/tcc-saga';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { conformance } from '@quorate/transport/conformance';
 import { expect, it } from 'vitest';
+
+const claimOf = (key: string, owner: string, leaseMs: number) =>
+  ({ key, owner, leaseMs, mode: 'exclusive', permits: 1, total: 1, wait: true }) as const;
 
 it('the single event exports are the channels of today', () => {
   const pairs = [
@@ -38,10 +44,50 @@ it('fileBoundStore is still in the root entry', () => {
   expect(clocks.fileBoundStore).toBe(fileBoundStore);
 });
 
-it('@quorate/replicated-log/lock says where it went', async () => {
-  await expect(import('@quorate/replicated-log/lock')).rejects.toThrow(
-    '@quorate/distributed-lock/replicated-log',
-  );
+it('the machine of @quorate/replicated-log/lock carries the locks of today', async () => {
+  const runtime = createVirtualRuntime({ seed: 1 });
+  const scenario = async (): Promise<void> => {
+    const machine = new firstLocks.LockMachine();
+    const transport = createTransport(createMemoryNetwork({ runtime }).link('a'), { runtime });
+    await transport.start();
+    const membership = { voters: ['a'], learners: [] };
+    const log = await startNode({
+      core: (recovered, seed) => createRaft({ id: 'a', membership, recovered, seed }),
+      codec: raftCodec({ group: 'locks' }),
+      transport,
+      storage: storage.createMemoryLog(),
+      stateMachine: machine,
+    });
+    for await (const { role } of log.watch()) if (role === 'leader') break;
+    const keeper = firstLocks.keepLeases({ log, machine, runtime });
+    await log.propose(
+      firstLocks.encodeLockCommand({ type: 'claim', request: claimOf('job', 'dead', 1_000) }),
+    );
+    expect(machine.query({ key: 'job' }).holders).toMatchObject([{ owner: 'dead', fence: 1 }]);
+    await sleep(runtime, 2_000);
+    expect(machine.query({ key: 'job' }).holders).toEqual([]);
+    keeper.close();
+
+    const locks = createLocks(replicatedLockSpace({ log, machine, runtime }).backend(), { runtime });
+    expect((await locks.acquire('job')).fence).toBe(2);
+    await locks.close();
+    await log.close();
+    await transport.close();
+  };
+  let isOver = false;
+  await Promise.all([scenario().finally(() => (isOver = true)), runtime.runUntil(() => isOver)]);
+});
+
+it('the table of @quorate/replicated-log/lock expires all keys at once', () => {
+  const table = new firstLocks.LockTable();
+  expect(table.nextExpiryMs()).toBeUndefined();
+  table.claim(claimOf('a', 'ann', 20), 0);
+  table.claim(claimOf('b', 'bob', 10), 0);
+  table.claim(claimOf('b', 'eve', 50), 0);
+  expect(table.nextExpiryMs()).toBe(10);
+  table.expire(20);
+  expect([[...table.keys()], table.nextExpiryMs()]).toEqual([['b'], 50]);
+  expect(table.takeHandOvers()).toMatchObject([{ key: 'b', owner: 'eve' }]);
 });
 
 it('DefinitionMismatchError takes a list of branches', () => {

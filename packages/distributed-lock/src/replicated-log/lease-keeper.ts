@@ -13,7 +13,7 @@ export interface LeaseKeeperOptions {
     'id' | 'propose' | 'status' | 'stopped'
   >;
   /** The machine that this node was started with. */
-  readonly machine: LockMachine;
+  readonly machine: Pick<LockMachine, keyof LockMachine>;
   /**
    * The clock with which this node measures leases. Only the rate of its monotonic clock matters.
    * @defaultValue systemRuntime

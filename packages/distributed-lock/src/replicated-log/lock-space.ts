@@ -40,8 +40,8 @@ export type LockLog = Pick<
 /** Options of {@link replicatedLockSpace}. */
 export interface ReplicatedLockSpaceOptions {
   readonly log: LockLog;
-  /** The machine that this node was started with. */
-  readonly machine: LockMachine;
+  /** The machine that this node was started with. That of the deprecated `@quorate/replicated-log/lock` fits too. */
+  readonly machine: Pick<LockMachine, keyof LockMachine>;
   /**
    * The clock with which this node measures leases. Only the rate of its monotonic clock matters.
    * @defaultValue systemRuntime
