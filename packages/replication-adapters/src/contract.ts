@@ -164,8 +164,8 @@ export interface PrimaryOptions<T> extends GroupOptions<T> {
   readonly keepEntries?: number;
   /**
    * Adds the group's origin to each token and version, as in `7.1042@mZ3x0b_Qk1Aa`, so that another group refuses them.
-   * Turn it on once every node has this option: they read both forms, whatever its value.
-   * @defaultValue false
+   * Turn it off while a node runs a release without this option. Later ones read both forms, whatever its value.
+   * @defaultValue true
    */
   readonly originInTokens?: boolean;
 }
@@ -345,9 +345,9 @@ export interface ConsensusOptions<T> extends ErrorReportOptions {
   readonly codec?: Codec<T>;
   /**
    * Gives the log a random name with the next write, and adds it to each token and version, so that another log refuses
-   * them, also one that was restored from a backup. Turn it on once every node has this option: they read both forms,
-   * whatever its value.
-   * @defaultValue false
+   * them, also one that was restored from a backup. Turn it off while a node runs a release without this option.
+   * Later ones read both forms, whatever its value.
+   * @defaultValue true
    */
   readonly originInTokens?: boolean;
   /**

@@ -30,8 +30,8 @@ export interface ReadYourWritesOptions<P, C> {
   readonly answerMs?: number;
   /**
    * Adds the cluster and its timeline to each token, as in `16/B374D848@7301234567890123456.2`. Without them, a read with a
-   * token first asks the primary for its timeline. Turn it on once every service that reads the tokens has this option.
-   * @defaultValue false
+   * token first asks the primary for its timeline. Turn it off while a service that reads the tokens runs a release without this option.
+   * @defaultValue true
    */
   readonly timelineInTokens?: boolean;
   /**
@@ -113,7 +113,7 @@ export function readYourWrites<P extends PgPool, C = P>(
   const { runtime = systemRuntime } = options;
   const answerMs = numberOption('answerMs', options.answerMs ?? 250, { min: 1 });
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
-  const timelineInTokens = booleanOption('timelineInTokens', options.timelineInTokens ?? false);
+  const timelineInTokens = booleanOption('timelineInTokens', options.timelineInTokens ?? true);
   const clientOf = functionOption('client', options.client ?? ((pool: P) => pool as unknown as C));
   for (const [at, pool] of [primaryPool, ...replicaPools].entries()) {
     if (typeof (pool as Partial<P> | undefined)?.query !== 'function')

@@ -219,7 +219,7 @@ async function causally<T>(options: CausalOptions<T>, common: Common<T>): Promis
   return new Replica<T, CausalNode<T>>(supervisor, common.calls);
 }
 
-function originInTokensOption({ originInTokens = false }: { readonly originInTokens?: boolean }): boolean {
+function originInTokensOption({ originInTokens = true }: { readonly originInTokens?: boolean }): boolean {
   return booleanOption('originInTokens', originInTokens);
 }
 

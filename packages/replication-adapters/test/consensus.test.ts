@@ -40,7 +40,8 @@ it('has one order of all writes over a replicated log, with the same calls as th
     ),
   );
   const nodes: Replicated<number>[] = [];
-  for (const log of logs) nodes.push(await replicate<number>({ mode: 'consensus', log }));
+  for (const log of logs)
+    nodes.push(await replicate<number>({ mode: 'consensus', log, originInTokens: false }));
   const [one, two] = nodes as [Replicated<number>, Replicated<number>];
 
   const first = await settled(one.write('x', 1, { ifVersion: null }));
@@ -68,11 +69,10 @@ it('has one order of all writes over a replicated log, with the same calls as th
   const older = await settled(two.read('x', { level: { atLeast: later.token } }));
   expect(older.token).toBe(later.token);
   expect(Number(older.version)).toBeLessThan(Number(later.version));
-  // With the origin in tokens: every node reads both forms, and refuses another origin.
+  // By default the origin is in tokens. Every node reads both forms, and refuses another origin.
   const naming = await replicate<number>({
     mode: 'consensus',
     log: logs[0] as Log,
-    originInTokens: true,
     runtime,
   });
   const named = await settled(naming.write('y', 2, { ifVersion: later.version }));

@@ -4,12 +4,15 @@ import { describe, expect, it } from 'vitest';
 import { memoryStorage } from './simulation/history-backups.js';
 import { virtualGroup } from './virtual-group.js';
 
-const NAMED = { mode: 'primary', originInTokens: true };
+const NAMED = { mode: 'primary' };
 const atLeast = (token: string) => ({ level: { atLeast: token } });
 
 describe('the tokens of a group with a primary', () => {
   it('are refused by another group, as token and as version, whatever its option', async () => {
-    const [staging, production] = [await virtualGroup(NAMED), await virtualGroup({ mode: 'primary' })];
+    const [staging, production] = [
+      await virtualGroup(NAMED),
+      await virtualGroup({ mode: 'primary', originInTokens: false }),
+    ];
     const { token, version } = await staging.write('a', 'x', 'staging');
     const own = await production.write('a', 'x', 'production');
     expect(own.token).toMatch(/^\d+\.\d+$/);

@@ -302,8 +302,7 @@ class World {
       }
     }
     const survived = async (version: string): Promise<boolean> => {
-      const [epoch, seq] = version.split('.').map(Number) as [number, number];
-      return (await first.at(seq))?.epoch === epoch;
+      return (await first.at(seqOf(version)))?.epoch === Number(version.split('.')[0]);
     };
     for (const { own, token, what } of this.#missed) {
       // A token covers the earlier writes of its epoch, even if they are lost later. That of another epoch covers only
@@ -325,7 +324,7 @@ class World {
   }
 }
 
-const seqOf = (version: string): number => Number(version.split('.')[1]);
+const seqOf = (version: string): number => Number(version.split(/[.@]/)[1]);
 
 /** A lock service beyond the reach of the faults: leases of 100 ms, renewed while their holder runs. */
 class Leases {

@@ -63,8 +63,8 @@ export interface CoordinatorOptions extends ErrorReportOptions {
   /**
    * Whether the declared sagas that it begins store their steps in pages, as function sagas always do. The bytes of a saga then grow
    * with its steps, not with their square. Only coordinators that have this option can run or read such sagas, whatever its value:
-   * turn it on once all processes are upgraded.
-   * @defaultValue false
+   * turn it off while a process runs a release without it.
+   * @defaultValue true
    */
   readonly pagedSteps?: boolean;
 }

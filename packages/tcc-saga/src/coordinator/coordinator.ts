@@ -93,7 +93,7 @@ class TccCoordinator implements Coordinator {
     this.#runtime = options.runtime ?? systemRuntime;
     this.owner = identifierOption('owner', options.owner ?? `coordinator-${randomId(this.#runtime)}`);
     this.#leaseMs = numberOption('leaseMs', options.leaseMs ?? 15_000, { min: 100, max: 86_400_000 });
-    this.#pagedSteps = options.pagedSteps === true;
+    this.#pagedSteps = options.pagedSteps !== false;
     const pollMs = numberOption('pollMs', options.pollMs ?? 1000, { min: 10, max: 3_600_000 });
     for (const definition of options.definitions ?? []) this.register(definition);
     const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1, max: 86_400_000 });

@@ -205,13 +205,13 @@ describe.each(Object.entries(stores))('function sagas in %s', (name, connect) =>
       expect([(await stalled.status(id))?.result, await rows()]).toEqual([2, [1]]);
     });
 
-  it('hide paged sagas from the claims of an earlier release, and page declared ones only on request', async () => {
+  it('hide paged sagas from the claims of an earlier release, and page declared ones unless told not to', async () => {
     const db = store.db as SqlDatabase;
     let line = saga(uniqueId('line'));
     for (const n of range(30)) line = line.step(`s${n}`, { run: () => n, compensate: 'none' });
     const declared = line.waitFor('go');
     const func = defineSaga(uniqueId('function'), (s) => s.waitFor('go'));
-    const [plain, paged] = [create([declared, func]), create([declared], { pagedSteps: true })];
+    const [plain, paged] = [create([declared, func], { pagedSteps: false }), create([declared])];
     await plain.begin(declared, { id: 'x plain', input: null });
     await plain.begin(func, { id: 'x function', input: null });
     await paged.begin(declared, { id: 'x paged', input: null });
