@@ -39,14 +39,16 @@ export class Site implements AsyncDisposable {
   readonly folder = mkdtempSync(join(tmpdir(), 'quorate-release-'));
   /** After `restore`, its clock goes on from the moment of saving. */
   runtime: Runtime = systemRuntime;
-  readonly #options: SiteOptions;
+  /** The option `schema` of the database that `database` returns. */
+  schema: string | undefined;
+  readonly options: SiteOptions;
   readonly #closing: (() => unknown)[] = [];
   #db: SqlDatabase<Dialect> | undefined;
   #redis: Redis | undefined;
   readonly #scripts = new Set<string>();
 
   constructor(options: SiteOptions) {
-    this.#options = options;
+    this.options = options;
   }
 
   /** Runs `close` at the end, after the data was saved; the latest first. */
@@ -57,20 +59,23 @@ export class Site implements AsyncDisposable {
   /** The site's one database, migrated with these sets. */
   async database<D extends Dialect>(dialect: D, ...sets: MigrationSet[]): Promise<SqlDatabase<D>> {
     if (this.#db === undefined) {
-      const empty = await emptyDatabase(dialect, this.#options.parsers);
+      const empty = await emptyDatabase(dialect, this.options.parsers);
       this.atEnd(() => empty[Symbol.asyncDispose]());
       this.#db = empty.db;
     }
+    const { schema } = this;
+    // The first release has no `inSchema`.
+    const db = schema === undefined ? this.#db : (await import('@quorate/sql')).inSchema(this.#db, schema);
     for (const set of sets) {
-      await migrate(this.#db, set);
-      this.#scripts.add(printMigrations(dialect, set));
+      await migrate(db, set);
+      this.#scripts.add(printMigrations(dialect, set, schema === undefined ? {} : { schema }));
     }
-    return this.#db as SqlDatabase<D>;
+    return db as SqlDatabase<D>;
   }
 
   async redis(): Promise<Redis> {
     if (this.#redis !== undefined) return this.#redis;
-    const client = (this.#redis = new Redis(this.#options.redisUrl));
+    const client = (this.#redis = new Redis(this.options.redisUrl));
     this.atEnd(() => {
       client.disconnect();
     });
@@ -89,7 +94,11 @@ export class Site implements AsyncDisposable {
       note,
       ...(files.length > 0 && { files: Object.fromEntries(files) }),
       ...(db && {
-        sql: { dialect: db.dialect, tables: [...this.#scripts].join('\n'), rows: await saveRows(db) },
+        sql: {
+          dialect: db.dialect,
+          tables: [...this.#scripts].join('\n'),
+          rows: await saveRows(db, this.schema),
+        },
       }),
       ...(this.#redis && { redis: await saveKeys(this.#redis) }),
     };
