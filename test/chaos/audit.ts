@@ -1,0 +1,136 @@
+// The bank's tables and their audit, in plain SQL. It reads no table of the product, and shares no code with it.
+//
+// An asynchronous fail-over takes back whole transactions, and nobody can help that. `taken_back` lists their rows exactly.
+// It excuses their absence, and the effects of calls that were in flight for them. What survived must be whole.
+import { ACCOUNTS, type Fact, type Witnessed } from './bank/protocol.js';
+import type { Site } from './site.js';
+
+const ID = 'varchar(40)';
+const EXAMPLES = 4;
+
+export async function createTables(site: Site): Promise<void> {
+  const n = `n ${site.engine.serial} primary key`;
+  const tables = {
+    account: 'id int primary key, balance bigint',
+    counter: 'id int primary key, seq int',
+    orders: `id ${ID} primary key, kind ${ID}, is_refused int, memo text`,
+    ledger: `${n}, order_id ${ID}, step ${ID}, amount int`,
+    outcome: `${n}, order_id ${ID}, status ${ID}`,
+    sent: `id ${ID} primary key, topic ${ID}, account int, seq int`,
+    received: `${n}, id ${ID}`,
+    heartbeat: 'beat int primary key',
+  };
+  const witnessed: Record<keyof Witnessed, string> = {
+    accepted: `order_id ${ID}`,
+    attempt: `order_id ${ID}, step ${ID}`,
+    hold: `name ${ID}, fence bigint, asked_us bigint, from_us bigint, to_us bigint`,
+    tick_run: 'from_us bigint',
+    taken_back: `kind ${ID}, id ${ID}`,
+    loss: 'from_us bigint, to_us bigint',
+  };
+  const zeros = Array.from({ length: ACCOUNTS }, (_, id) => `(${id}, 0)`).join(', ');
+  await site.sql(
+    ...site.engine.asBank,
+    ...Object.entries({ ...tables, ...witnessed }).map(([name, columns]) => `create table ${name} (${columns})`),
+    `insert into account values ${zeros}`,
+    `insert into counter values ${zeros}`,
+    'insert into heartbeat values (0)',
+    `create view fate as
+       select order_id,
+         count(case step when 'debit' then 1 end) as debits, count(case step when 'undebit' then 1 end) as undebits,
+         count(case step when 'credit' then 1 end) as credits, count(case step when 'uncredit' then 1 end) as uncredits
+       from ledger group by order_id`,
+    // A lock that a fail-over took back may be granted again at once, and with the same fence.
+    `create view firm_hold as
+       select * from hold h where not exists (select 1 from loss l where h.asked_us <= l.to_us and h.to_us >= l.from_us)`,
+  );
+}
+
+/** The rows whose loss in a fail-over excuses something. */
+export async function rowsAtStake(site: Site): Promise<Witnessed['taken_back'][]> {
+  const rows = await site.sql(
+    `select 'order' as kind, id from orders
+     union all select kind, id from orders where kind = 'payout'
+     union all select 'sent', id from sent
+     union all select 'received', id from received`,
+  );
+  return rows as Witnessed['taken_back'][];
+}
+
+const takenBack = (kind: string): string => `(select id from taken_back where kind = '${kind}')`;
+
+/** Work that the bank still owes. Each query selects the offenders. */
+const OWED = {
+  'events without an effect': 'select id, topic from sent where id not in (select id from received)',
+  'sagas without an end': 'select id, kind from orders where id not in (select order_id from outcome)',
+};
+
+/** What must never be. */
+const WRONG = {
+  'accepted orders that are gone': `
+    select order_id from accepted
+    where order_id not in (select id from orders) and order_id not in ${takenBack('order')}`,
+  'events with several effects': 'select id from received group by id having count(*) > 1',
+  'effects of events that were never committed': `
+    select id from received where id not in (select id from sent) and id not in ${takenBack('sent')}`,
+  // An effect that was taken back is made again, perhaps after that of the next event.
+  'events that took effect after a later one of their key': `
+    select id, topic from (
+      select id, topic, seq, max(seq) over (partition by topic, account order by n) as highest
+      from received join sent using (id)) effects
+    where seq < highest and id not in ${takenBack('received')}`,
+  'sagas with several ends': 'select order_id from outcome group by order_id having count(*) > 1',
+  'sagas that ended without an order': 'select order_id from outcome where order_id not in (select id from orders)',
+  'completed sagas that are not wholly done': `
+    select id, kind, debits, credits, undebits, uncredits
+    from orders o join outcome e on e.order_id = o.id left join fate f on f.order_id = o.id
+    where status = 'completed'
+      and (is_refused = 1 or debits is null or debits <> 1 or credits <> 1 or undebits + uncredits > 0)`,
+  'compensated sagas that are not wholly undone': `
+    select id, kind, debits, credits, undebits, uncredits
+    from orders o join outcome e on e.order_id = o.id join fate f on f.order_id = o.id
+    where status = 'compensated' and (debits <> undebits or credits <> uncredits or debits > 1 or credits > 1)`,
+  // A step has five attempts. One is also used up by a process that dies or freezes just before it calls the step.
+  'sagas that were compensated although no step had failed repeatedly': `
+    select id, kind from orders o join outcome e on e.order_id = o.id
+    where status = 'compensated' and is_refused = 0
+      and id not in (select order_id from attempt group by order_id, step having count(*) >= 3)`,
+  // Only a step with a transaction of its own can outlive its saga.
+  'bookings without an order': `
+    select order_id, step from ledger
+    where order_id not in (select id from orders) and order_id not in ${takenBack('payout')}`,
+  'balances that differ from the ledger': `
+    select total from (select sum(balance) as total from account) accounts
+    where total <> (select coalesce(sum(amount), 0) from ledger)`,
+  'locks with two holders': `
+    select name, fence from (
+      select name, fence, from_us, lag(to_us) over (partition by name order by from_us) as last_us from firm_hold) holds
+    where from_us < last_us`,
+  'fences that did not rise': `
+    select name, fence, last_fence from (
+      select name, fence, lag(fence) over (partition by name order by from_us) as last_fence from firm_hold) holds
+    where fence <= last_fence`,
+};
+
+/** The number of events and sagas that are not finished. */
+export async function countOwed(site: Site): Promise<number> {
+  const counts = Object.values(OWED).map((select) => `(select count(*) from (${select}) owed)`);
+  const [row] = await site.sql(`select ${counts.join(' + ')} as total`);
+  return Number(row?.['total']);
+}
+
+/** Stores what the runner has witnessed, and returns a sentence for each rule that is broken. */
+export async function audit(site: Site, facts: readonly Fact[]): Promise<string[]> {
+  await site.sql('begin', ...facts.map(insertOf), 'commit');
+  const findings: string[] = [];
+  for (const [what, select] of Object.entries({ ...OWED, ...WRONG })) {
+    const rows = await site.sql(select);
+    if (rows.length > 0) findings.push(`${what}: ${rows.length}, such as ${JSON.stringify(rows.slice(0, EXAMPLES))}`);
+  }
+  return findings;
+}
+
+function insertOf({ table, row }: Fact): string {
+  const values = Object.values(row).map((value) => (typeof value === 'number' ? value : `'${value}'`));
+  return `insert into ${table} (${Object.keys(row).join(', ')}) values (${values.join(', ')})`;
+}

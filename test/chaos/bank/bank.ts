@@ -1,0 +1,165 @@
+// A bank, written as a user would write it: one call of quorate(), with none of its options for tuning.
+//
+// An order publishes an event and begins a saga in one transaction. Handlers and steps take their time before and after they
+// write, so that every fault finds work in flight.
+import { barrier, BranchRefused, defineSaga, type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
+import type { SqlTransaction } from 'quorate/sql';
+import { sleep, witness } from './process.js';
+import { ACCOUNTS, LOCKS, type Settings, TICK_MS, trueTimeUs } from './protocol.js';
+
+type Transaction = SqlTransaction<'postgres' | 'mysql' | 'sqlite'>;
+
+interface Order {
+  readonly id: string;
+  readonly from: number;
+  readonly to: number;
+  readonly amount: number;
+  readonly isRefused: boolean;
+}
+
+/** Large enough that the tables keep asking the disk for room. */
+const MEMO = 'memo '.repeat(300);
+
+export interface Bank {
+  readonly q: Quorate;
+  placeOrder(): Promise<void>;
+  visitVault(): Promise<void>;
+}
+
+export async function openBank(db: QuorateOptions['db'], settings: Settings, random: () => number): Promise<Bank> {
+  const below = (limit: number): number => Math.floor(random() * limit);
+  const linger = (): Promise<void> => sleep(random() < 0.4 ? below(3_000) : below(100));
+  let count = 0;
+  const nextId = (): string => `${settings.name}/${++count}`;
+
+  /** Publishes an event, and notes it with its number within its key. */
+  async function publish(tx: Transaction, topic: string, account: number): Promise<void> {
+    const id = nextId();
+    await run(tx, 'update counter set seq = seq + 1 where id = ?', account);
+    await run(tx, 'insert into sent select ?, ?, id, seq from counter where id = ?', id, topic, account);
+    await q.outbox.publish(tx, { topic, key: String(account), payload: { id } });
+  }
+
+  const receive: NonNullable<QuorateOptions['events']>[string] = async (message) => {
+    const { id } = message.payload as { id: string };
+    await linger();
+    await q.inbox('books').transaction(q.db, message, (tx) => run(tx, 'insert into received (id) values (?)', id));
+    await linger();
+  };
+
+  /** A function saga whose bookings commit with the record of their steps. */
+  const transfer = defineSaga(
+    'transfer',
+    async (s, order: Order) => {
+      await s.step('check', { run: () => attempt(order, 'check', linger) });
+      await s.transaction('debit', {
+        run: (tx) => attempt(order, 'debit', () => book(tx, order, 'debit')),
+        compensate: (tx) => book(tx, order, 'undebit'),
+      });
+      await s.step('ask', { run: () => attempt(order, 'ask', linger) });
+      await s.transaction('credit', {
+        run: (tx) => attempt(order, 'credit', () => book(tx, order, 'credit')),
+        compensate: (tx) => book(tx, order, 'uncredit'),
+      });
+      await s.sleep('cool off', 200);
+      if (order.isRefused) throw new BranchRefused('the order is refused');
+      await s.transaction('confirm', {
+        run: (tx) => attempt(order, 'confirm', () => publish(tx, 'order.confirmed', order.to)),
+      });
+    },
+    {
+      onCompleted: (tx, { input }) => end(tx, input, 'completed'),
+      onCompensated: (tx, { input }) => end(tx, input, 'compensated'),
+    },
+  );
+
+  type Call = Parameters<typeof barrier>[1] & { readonly input: Order; readonly signal: AbortSignal };
+  async function bookOnce(call: Call, step: Booking): Promise<void> {
+    await q.db.transaction((tx) => barrier(tx, call, () => book(tx, call.input, step)), { signal: call.signal });
+    await linger();
+  }
+
+  /** A declared saga whose bookings have transactions of their own, behind the barrier. */
+  const payout = saga<Order>('payout')
+    .step('debit', {
+      run: (call) => attempt(call.input, 'debit', () => bookOnce(call, 'debit')),
+      compensate: (call) => bookOnce(call, 'undebit'),
+    })
+    .step('credit', {
+      run: (call) => attempt(call.input, 'credit', () => bookOnce(call, 'credit')),
+      compensate: (call) => bookOnce(call, 'uncredit'),
+    })
+    .step('approve', {
+      run({ input }) {
+        if (input.isRefused) throw new BranchRefused('the order is refused');
+      },
+      compensate: 'none',
+    })
+    .onCompleted((tx, { input }) => end(tx, input, 'completed'))
+    .onCompensated((tx, { input }) => end(tx, input, 'compensated'));
+
+  const work = {
+    events: { 'order.placed': receive, 'order.confirmed': receive },
+    jobs: { interest: { everyMs: TICK_MS, run: () => witness('tick_run', { from_us: trueTimeUs() }) } },
+  };
+  const q: Quorate = await quorate({
+    db,
+    sagas: [transfer, payout],
+    ...(settings.role === 'web' ? { start: false } : work),
+  });
+
+  return {
+    q,
+    async placeOrder() {
+      const input: Order = {
+        id: nextId(),
+        from: below(ACCOUNTS),
+        to: below(ACCOUNTS),
+        amount: 1 + below(99),
+        isRefused: random() < 0.2,
+      };
+      const kind = random() < 0.7 ? 'transfer' : 'payout';
+      await q.db.transaction(async (tx) => {
+        await run(tx, 'insert into orders values (?, ?, ?, ?)', input.id, kind, Number(input.isRefused), MEMO);
+        await publish(tx, 'order.placed', input.from);
+        if (kind === 'transfer') await q.coordinator.begin(transfer, { input, tx });
+        else await q.coordinator.begin(payout, { input, tx });
+      });
+      witness('accepted', { order_id: input.id });
+    },
+    async visitVault() {
+      const name = LOCKS[below(LOCKS.length)] ?? LOCKS[0];
+      const askedUs = trueTimeUs();
+      await q.locks.using(name, { waitMs: 2_000, leaseMs: 8_000 }, async (_signal, lease) => {
+        const fromUs = trueTimeUs();
+        await sleep(below(600));
+        const toUs = trueTimeUs();
+        if (lease.held)
+          witness('hold', { name, fence: lease.fence, asked_us: askedUs, from_us: fromUs, to_us: toUs });
+      });
+    },
+  };
+}
+
+type Booking = 'debit' | 'undebit' | 'credit' | 'uncredit';
+
+async function book(tx: Transaction, order: Order, step: Booking): Promise<void> {
+  const account = step.endsWith('debit') ? order.from : order.to;
+  const amount = step === 'debit' || step === 'uncredit' ? -order.amount : order.amount;
+  await run(tx, 'update account set balance = balance + ? where id = ?', amount, account);
+  await run(tx, 'insert into ledger (order_id, step, amount) values (?, ?, ?)', order.id, step, amount);
+}
+
+function end(tx: Transaction, order: Order, status: string): Promise<void> {
+  return run(tx, 'insert into outcome (order_id, status) values (?, ?)', order.id, status);
+}
+
+function attempt(order: Order, step: string, work: () => Promise<void>): Promise<void> {
+  witness('attempt', { order_id: order.id, step });
+  return work();
+}
+
+async function run(tx: Transaction, text: string, ...values: unknown[]): Promise<void> {
+  let position = 0;
+  await tx.query(tx.dialect === 'postgres' ? text.replaceAll('?', () => `$${++position}`) : text, values);
+}

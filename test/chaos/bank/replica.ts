@@ -1,0 +1,89 @@
+// The program of one replica. It has no handler for uncaught errors or rejections: either one ends it, and fails the run.
+import { createPool } from 'mysql2/promise';
+import pg from 'pg';
+import { seededRandom } from 'quorate/runtime';
+import { type Bank, openBank } from './bank.js';
+import { adjustableClock, sleep, tell, warn } from './process.js';
+import type { Command, Settings } from './protocol.js';
+
+const ORDER_EVERY_MS = 500;
+const VAULT_EVERY_MS = 1_000;
+const HEALTH_EVERY_MS = 500;
+/** A server with this many open requests of one kind turns further ones away. */
+const MAX_REQUESTS = 8;
+
+const settings = JSON.parse(process.argv[2] ?? '') as Settings;
+const random = seededRandom(settings.seed);
+const setClock = adjustableClock();
+const [resting, closing] = [new AbortController(), new AbortController()];
+const orphaned = (): never => process.exit(1);
+
+process.on('warning', (warning) => warn(warning));
+process.on('message', (command: Command) => {
+  if (command.kind === 'rest') resting.abort();
+  else setClock(command.offsetMs);
+});
+process.once('SIGTERM', () => {
+  resting.abort();
+  closing.abort();
+});
+process.once('disconnect', orphaned);
+if (!process.connected) orphaned();
+
+const pool =
+  settings.database === 'postgres'
+    ? new pg.Pool({ connectionString: settings.url, connectionTimeoutMillis: 20_000 })
+    : createPool(settings.url);
+const bank = await start();
+tell({ kind: 'ready' });
+await Promise.all([serve(), reportHealth()]);
+await bank.q.close();
+await pool.end();
+// Nothing may keep the process alive from here on.
+process.off('disconnect', orphaned).channel?.unref();
+
+async function start(): Promise<Bank> {
+  for (;;) {
+    try {
+      return await openBank(pool, settings, random);
+    } catch (error) {
+      if (!settings.retriesStart) throw error;
+      warn(error, 'a start failed: ');
+      await sleep(1_000);
+    }
+  }
+}
+
+async function serve(): Promise<void> {
+  if (settings.role !== 'worker')
+    await Promise.all([
+      requests(ORDER_EVERY_MS, () => bank.placeOrder()),
+      requests(VAULT_EVERY_MS, () => bank.visitVault()),
+    ]);
+  tell({ kind: 'resting' });
+}
+
+/** Begins requests at random times until the replica rests, and waits for the last of them. */
+async function requests(everyMs: number, request: () => Promise<void>): Promise<void> {
+  const open = new Set<Promise<unknown>>();
+  while (!resting.signal.aborted) {
+    if (open.size < MAX_REQUESTS) {
+      const answered: Promise<unknown> = request()
+        .catch((error: unknown) => warn(error, 'a request failed: '))
+        .finally(() => open.delete(answered));
+      open.add(answered);
+    }
+    await sleep(random() * 2 * everyMs);
+  }
+  await Promise.all(open);
+}
+
+async function reportHealth(): Promise<void> {
+  let last: string | undefined;
+  while (!closing.signal.aborted) {
+    const { status } = bank.q.health();
+    if (status !== last) tell({ kind: 'health', status });
+    last = status;
+    await sleep(HEALTH_EVERY_MS);
+  }
+}

@@ -1,0 +1,63 @@
+// The command `npm run chaos`. docs/chaos.md describes it.
+import { once } from 'node:events';
+import { parseArgs } from 'node:util';
+import { systemRuntime } from '@quorate/runtime';
+import { type FaultName, FAULTS } from './plan.js';
+import { runChaos } from './run.js';
+
+const USAGE = `usage: npm run chaos -- [--database postgres|mysql] [--seed N] [--minutes N] [--faults a,b] [--warnings] [--keep]
+faults: ${FAULTS.join(', ')}`;
+
+function refuse(problem: string): never {
+  console.error(`${problem}\n${USAGE}`);
+  process.exit(2);
+}
+
+function readFlags() {
+  try {
+    return parseArgs({
+      options: {
+        database: { type: 'string', default: 'postgres' },
+        seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
+        minutes: { type: 'string', default: '1' },
+        faults: { type: 'string' },
+        warnings: { type: 'boolean', default: false },
+        keep: { type: 'boolean', default: false },
+      },
+    }).values;
+  } catch (error) {
+    return refuse((error as Error).message);
+  }
+}
+
+async function keepOpen(url: string, findings: readonly string[]): Promise<void> {
+  console.log(`${findings.join('\n')}\nThe database stays at ${url} until you press Ctrl-C.`);
+  await once(process, 'SIGINT');
+}
+
+const flags = readFlags();
+const { database } = flags;
+const [seed, minutes] = [Number(flags.seed), Number(flags.minutes)];
+const faults = flags.faults?.split(',') as FaultName[] | undefined;
+if (database !== 'postgres' && database !== 'mysql') refuse(`--database ${database} is unknown`);
+if (!/^\d{1,12}$/.test(flags.seed)) refuse(`--seed ${flags.seed} is not a whole number of up to 12 digits`);
+if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
+for (const name of faults ?? []) if (!FAULTS.includes(name)) refuse(`the fault ${name} is unknown`);
+
+const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes}`;
+console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
+const { findings, counts, warnings } = await runChaos({
+  database,
+  seed,
+  minutes,
+  faults,
+  log: console.log,
+  onFailure: flags.keep ? keepOpen : undefined,
+});
+
+if (flags.warnings || findings.length > 0)
+  for (const [kind, count] of [...warnings].sort((a, b) => b[1] - a[1])) console.log(`${count} × ${kind}`);
+console.log('witnessed:', JSON.stringify(counts));
+for (const finding of findings) console.log(`WRONG: ${finding}`);
+console.log(`seed ${seed} on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
+process.exitCode = findings.length === 0 ? 0 : 1;

@@ -1,0 +1,135 @@
+// One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describeError, systemRuntime } from '@quorate/runtime';
+import { audit, countOwed, createTables } from './audit.js';
+import { type Database, LOCKS, type Role } from './bank/protocol.js';
+import { bundleCurrent, bundleLastRelease, LAST_RELEASE } from './bundle.js';
+import { inflict, type World } from './faults.js';
+import { Fleet, ROLES } from './fleet.js';
+import { mysql } from './mysql.js';
+import { drawPlan, type Fault, type FaultName, type Plan } from './plan.js';
+import { postgres } from './postgres.js';
+import { Site } from './site.js';
+import { PATIENCE_MS, pause } from './waiting.js';
+
+export interface ChaosOptions {
+  readonly database: Database;
+  readonly seed: number;
+  /** How long faults are drawn for. Starting and recovering come on top. */
+  readonly minutes: number;
+  /** @defaultValue all */
+  readonly faults?: readonly FaultName[] | undefined;
+  readonly log?: (line: string) => void;
+  /** Runs after the audit of a run that failed, while its database is still there. */
+  readonly onFailure?: ((url: string, findings: readonly string[]) => Promise<void>) | undefined;
+}
+
+export interface ChaosResult {
+  /** Empty if the run has passed. */
+  readonly findings: readonly string[];
+  /** How many facts of each kind were witnessed. */
+  readonly counts: Readonly<Record<string, number>>;
+  readonly warnings: ReadonlyMap<string, number>;
+}
+
+type Say = (line: string) => void;
+
+/** How long two releases work side by side before the next replica is replaced. */
+const MIXED_MS = 2_000;
+
+export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
+  const { database, seed, minutes, faults, log, onFailure } = options;
+  const plan = drawPlan(seed, minutes, faults);
+  const startedMs = systemRuntime.monotonic();
+  const say: Say = (line) => log?.(`${((systemRuntime.monotonic() - startedMs) / 1_000).toFixed(1).padStart(6)} s  ${line}`);
+
+  const folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
+  using _folder = { [Symbol.dispose]: () => rmSync(folder, { recursive: true, force: true }) };
+  const program = await bundleCurrent(folder);
+  const isOld = plan.upgrade.length > 0;
+  const firstProgram = isOld ? await bundleLastRelease(folder) : program;
+  await using site = await Site.start(database === 'postgres' ? postgres : mysql);
+  await createTables(site);
+  const urlOf = (role: Role): string =>
+    site.engine.urlAt((plan.pooled.includes(role) ? site.pooler : site.address).port);
+  await using fleet = new Fleet({ database, seed, urlOf });
+  const world = { site, fleet, program };
+
+  const failures: string[] = [];
+  try {
+    say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}; behind the pooler: ${plan.pooled.join(', ')}`);
+    await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
+    await untilAllWorks(fleet);
+    await upgrade(plan, world, say);
+    const lanes = await Promise.allSettled(plan.lanes.map((lane) => inflictAll(lane, world, say)));
+    for (const lane of lanes) if (lane.status === 'rejected') throw lane.reason;
+    say('recover');
+    await untilAllWorks(fleet);
+    say('finish the work that is owed');
+    await settle(world);
+    say('close');
+    await Promise.all(ROLES.map((role) => fleet.close(fleet.of(role))));
+  } catch (error) {
+    failures.push(describeError(error));
+  }
+
+  const audited = await audit(site, fleet.facts).catch((error: unknown) => [`no audit: ${describeError(error)}`]);
+  const findings = [...fleet.deaths, ...failures, ...audited];
+  if (findings.length > 0) await onFailure?.(site.engine.urlAt(site.primary.port), findings);
+  const counts: Record<string, number> = {};
+  for (const { table } of fleet.facts) counts[table] = (counts[table] ?? 0) + 1;
+  return { findings, counts, warnings: fleet.warnings };
+}
+
+/** Replaces one replica after the other. No fault falls into this time: the last release has its own known ones. */
+async function upgrade(plan: Plan, { fleet, program }: World, say: Say): Promise<void> {
+  for (const role of plan.upgrade) {
+    say(`upgrade ${role}`);
+    const old = fleet.of(role);
+    await fleet.start(role, program, { isOld: false, retriesStart: false });
+    await fleet.close(old);
+    await pause(MIXED_MS);
+  }
+}
+
+async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promise<void> {
+  for (const fault of lane) {
+    await pause(fault.afterMs);
+    if (world.fleet.deaths.length > 0) return;
+    const { name, role, size, lastsMs } = fault;
+    const victim = ['freeze', 'wrong-clock', 'kill'].includes(name) ? ` of ${role}` : '';
+    say(`${name}${victim}${size === 0 ? '' : ` (${size})`} for ${lastsMs} ms`);
+    await inflict(fault, world);
+    say(`  end of ${name}`);
+  }
+}
+
+/** Waits until each server has taken a new order, each lock was held anew, and the job has run again. */
+async function untilAllWorks(fleet: Fleet): Promise<void> {
+  const known = fleet.facts.length;
+  const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
+    fleet.until(what, () => fleet.facts.slice(known).some(matches));
+  for (const { name } of [fleet.of('web'), fleet.of('both')])
+    await untilFact(`${name} takes orders`, ({ table, replica }) => table === 'accepted' && replica === name);
+  for (const lock of LOCKS)
+    await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
+  await untilFact('the job runs', ({ table }) => table === 'tick_run');
+}
+
+/** Ends the requests, and waits for as long as the owed work shrinks. The audit names what is left. */
+async function settle({ site, fleet }: World): Promise<void> {
+  const replicas = ROLES.map((role) => fleet.of(role));
+  for (const replica of replicas) fleet.send(replica, { kind: 'rest' });
+  await fleet.until('all requests are answered', () => replicas.every(({ isResting }) => isResting));
+
+  let [least, dueMs] = [Infinity, Infinity];
+  while (least > 0 && systemRuntime.monotonic() < dueMs && fleet.deaths.length === 0) {
+    await pause(1_000);
+    const owed = await countOwed(site);
+    if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
+  }
+  // A replica that was never started reports `stalled`.
+  for (const replica of [fleet.of('worker'), fleet.of('both')]) await fleet.until(`${replica.name} is healthy`, () => replica.health === 'working');
+}
