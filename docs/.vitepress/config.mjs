@@ -15,7 +15,10 @@ const sections = {
   Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
   Benchmarks: ['BENCHMARKS.md'],
   'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [...docs('operations', 'costs', 'errors', 'positions', 'tables', 'upgrading'), 'SECURITY.md'],
+  'Run it': [
+    ...docs('operations', 'chaos', 'costs', 'errors', 'positions', 'tables', 'upgrading'),
+    'SECURITY.md',
+  ],
   Examples: below('examples/'),
 };
 sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));

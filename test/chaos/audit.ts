@@ -31,7 +31,9 @@ export async function createTables(site: Site): Promise<void> {
   const zeros = Array.from({ length: ACCOUNTS }, (_, id) => `(${id}, 0)`).join(', ');
   await site.sql(
     ...site.engine.asBank,
-    ...Object.entries({ ...tables, ...witnessed }).map(([name, columns]) => `create table ${name} (${columns})`),
+    ...Object.entries({ ...tables, ...witnessed }).map(
+      ([name, columns]) => `create table ${name} (${columns})`,
+    ),
     `insert into account values ${zeros}`,
     `insert into counter values ${zeros}`,
     'insert into heartbeat values (0)',
@@ -80,7 +82,8 @@ const WRONG = {
       from received join sent using (id)) effects
     where seq < highest and id not in ${takenBack('received')}`,
   'sagas with several ends': 'select order_id from outcome group by order_id having count(*) > 1',
-  'sagas that ended without an order': 'select order_id from outcome where order_id not in (select id from orders)',
+  'sagas that ended without an order':
+    'select order_id from outcome where order_id not in (select id from orders)',
   'completed sagas that are not wholly done': `
     select id, kind, debits, credits, undebits, uncredits
     from orders o join outcome e on e.order_id = o.id left join fate f on f.order_id = o.id
@@ -125,7 +128,8 @@ export async function audit(site: Site, facts: readonly Fact[]): Promise<string[
   const findings: string[] = [];
   for (const [what, select] of Object.entries({ ...OWED, ...WRONG })) {
     const rows = await site.sql(select);
-    if (rows.length > 0) findings.push(`${what}: ${rows.length}, such as ${JSON.stringify(rows.slice(0, EXAMPLES))}`);
+    if (rows.length > 0)
+      findings.push(`${what}: ${rows.length}, such as ${JSON.stringify(rows.slice(0, EXAMPLES))}`);
   }
   return findings;
 }

@@ -20,7 +20,10 @@ export function bundleLastRelease(folder: string): Promise<string> {
   const input = execFileSync('git', ['archive', LAST_RELEASE, ...paths], { cwd: root, maxBuffer: 2 ** 30 });
   execFileSync('tar', ['-x', '-C', tree], { input });
   for (const name of readdirSync(join(tree, 'packages')))
-    symlinkSync(join(tree, 'packages', name), join(tree, 'node_modules', name === 'quorate' ? '' : '@quorate', name));
+    symlinkSync(
+      join(tree, 'packages', name),
+      join(tree, 'node_modules', name === 'quorate' ? '' : '@quorate', name),
+    );
   cpSync(join(import.meta.dirname, 'bank'), join(tree, 'bank'), { recursive: true });
   return bundle(join(tree, 'bank'), join(folder, 'release.mjs'));
 }

@@ -67,7 +67,8 @@ async function lag(site: Site, fleet: Fleet): Promise<Repair> {
     const before = await rowsAtStake(site);
     await site.promote(standby);
     const kept = new Set((await rowsAtStake(site)).map((row) => JSON.stringify(row)));
-    for (const row of before) if (!kept.has(JSON.stringify(row))) fleet.facts.push({ table: 'taken_back', row });
+    for (const row of before)
+      if (!kept.has(JSON.stringify(row))) fleet.facts.push({ table: 'taken_back', row });
     fleet.facts.push({ table: 'loss', row: { from_us: fromUs, to_us: trueTimeUs() } });
     site.reopen();
   };

@@ -1,5 +1,6 @@
 // The replicas' processes, and all that they report.
 import { type ChildProcess, fork } from 'node:child_process';
+import { systemRuntime } from '@quorate/runtime';
 import type { Command, Fact, Note, Role, Settings } from './bank/protocol.js';
 import { until } from './waiting.js';
 
@@ -21,8 +22,8 @@ interface FleetOptions extends Pick<Settings, 'database' | 'seed'> {
 
 export class Fleet implements AsyncDisposable {
   readonly facts: (Fact & { readonly replica?: string })[] = [];
-  /** How often each kind of warning came. */
-  readonly warnings = new Map<string, number>();
+  /** The times at which each kind of warning came, on the monotonic clock. */
+  readonly warnings = new Map<string, number[]>();
   /** Processes that ended without being told to, or with an error. */
   readonly deaths: string[] = [];
   readonly #current = new Map<Role, Replica>();
@@ -44,7 +45,14 @@ export class Fleet implements AsyncDisposable {
     const { database, seed, urlOf } = this.#options;
     const number = this.#all.length + 1;
     const name = `${role}-${number}`;
-    const settings: Settings = { name, role, database, url: urlOf(role), seed: seed * 1_000 + number, ...how };
+    const settings: Settings = {
+      name,
+      role,
+      database,
+      url: urlOf(role),
+      seed: seed * 1_000 + number,
+      ...how,
+    };
     const child = fork(program, [JSON.stringify(settings)], {
       execArgv: ['--no-warnings'],
       env: { ...process.env, NODE_OPTIONS: '' },
@@ -118,7 +126,7 @@ export class Fleet implements AsyncDisposable {
         break;
       case 'warning': {
         const kind = note.message.replaceAll(/[\da-f-]{32,}|\d+/g, '#').slice(0, 240);
-        this.warnings.set(kind, (this.warnings.get(kind) ?? 0) + 1);
+        this.warnings.set(kind, [...(this.warnings.get(kind) ?? []), systemRuntime.monotonic()]);
       }
     }
   }

@@ -55,8 +55,7 @@ const { findings, counts, warnings } = await runChaos({
   onFailure: flags.keep ? keepOpen : undefined,
 });
 
-if (flags.warnings || findings.length > 0)
-  for (const [kind, count] of [...warnings].sort((a, b) => b[1] - a[1])) console.log(`${count} × ${kind}`);
+if (flags.warnings || findings.length > 0) console.log(warnings.join('\n'));
 console.log('witnessed:', JSON.stringify(counts));
 for (const finding of findings) console.log(`WRONG: ${finding}`);
 console.log(`seed ${seed} on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);

@@ -71,7 +71,9 @@ async function applyUpTo(standby: Instance, file: unknown, position: unknown): P
   const select = `select source_pos_wait('${String(file)}', ${String(position)}, 120) as events`;
   const { events } = await replication(standby, select);
   if (events === null || Number(events) < 0)
-    throw new Error(`the replica is stuck: ${JSON.stringify(await replication(standby, 'show replica status'))}`);
+    throw new Error(
+      `the replica is stuck: ${JSON.stringify(await replication(standby, 'show replica status'))}`,
+    );
 }
 
 export const mysql: Engine = {
@@ -128,7 +130,9 @@ export const mysql: Engine = {
     // The log may end within a transaction, so the position that was received may never be reached.
     await until('the replica has applied its log', async () => {
       const status = await replication(standby, 'show replica status');
-      return /has read all relay log/.test(String(status['Slave_SQL_Running_State'] ?? status['Replica_SQL_Running_State']));
+      return /has read all relay log/.test(
+        String(status['Slave_SQL_Running_State'] ?? status['Replica_SQL_Running_State']),
+      );
     });
     await admin(standby, 'stop replica', 'reset replica all');
   },
@@ -136,7 +140,10 @@ export const mysql: Engine = {
     const allow = (count: number): Promise<unknown> =>
       admin(primary, `alter user ${USER} with max_user_connections ${count}`);
     await allow(limit);
-    for (const { id } of await admin(primary, `select id as id from information_schema.processlist where user = 'bank'`))
+    for (const { id } of await admin(
+      primary,
+      `select id as id from information_schema.processlist where user = 'bank'`,
+    ))
       await admin(primary, `kill ${String(id)}`).catch(unless(NO_SUCH_CONNECTION));
     return async () => void (await allow(0));
   },
@@ -147,9 +154,10 @@ export const mysql: Engine = {
   // Ballast takes all free pages, so statements fail as soon as they need a new one. The replica gets none of it.
   async fillDisk(primary) {
     const unlogged = (statement: string): Promise<unknown> => sql(primary, 'set sql_log_bin = 0', statement);
-    await unlogged('create table ballast (n serial, weight longblob)');
-    for (const bytes of [4_000_000, 250_000, 15_000]) {
-      const insert = `insert into ballast (weight) values (repeat('x', ${bytes}))`;
+    // Each row fits into a page: MariaDB 10.11 crashes when it runs out of room in the middle of a longer value.
+    await unlogged('create table ballast (n bigint auto_increment primary key, weight varbinary(7000))');
+    for (const rows of [500, 20, 1]) {
+      const insert = `insert into ballast (weight) values ${Array(rows).fill(`(repeat('x', 7000))`).join(', ')}`;
       while (await unlogged(insert).catch(unless(TABLE_IS_FULL)));
     }
     return async () => void (await unlogged('drop table ballast'));

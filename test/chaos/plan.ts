@@ -51,7 +51,13 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
   const oneOf = <T>(items: readonly T[]): T => items[between(0, items.length - 1)] as T;
 
   function draw(name: Fault['name']): Fault {
-    const fault = { name, afterMs: between(1_000, 3_000), lastsMs: between(500, 4_000), role: oneOf(ROLES), size: 0 };
+    const fault = {
+      name,
+      afterMs: between(1_000, 3_000),
+      lastsMs: between(500, 4_000),
+      role: oneOf(ROLES),
+      size: 0,
+    };
     if (name === 'freeze') return { ...fault, lastsMs: oneOf(FREEZES_MS) };
     if (name === 'wrong-clock') return { ...fault, size: oneOf([-1, 1]) * oneOf(CLOCK_ERRORS_MS) };
     if (name === 'few-connections') return { ...fault, size: between(1, 4) };
@@ -62,7 +68,7 @@ export function drawPlan(seed: number, minutes: number, allowed: readonly FaultN
   function lane(names: readonly Fault['name'][]): Fault[] {
     const faults: Fault[] = [];
     const deck: Fault['name'][] = [];
-    for (let leftMs = minutes * 60_000; leftMs > 0; ) {
+    for (let leftMs = minutes * 60_000; leftMs > 0;) {
       if (deck.length === 0) deck.push(...shuffled(names.filter((name) => allowed.includes(name))));
       const name = deck.pop();
       if (name === undefined) break;

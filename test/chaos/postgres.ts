@@ -64,7 +64,11 @@ export const postgres: Engine = {
   },
   async detach(standby) {
     await set(standby, 'primary_conninfo', '');
-    await untilRow(standby, 'the standby is detached', 'select where not exists (select from pg_stat_wal_receiver)');
+    await untilRow(
+      standby,
+      'the standby is detached',
+      'select where not exists (select from pg_stat_wal_receiver)',
+    );
   },
   async promote(standby) {
     await sql(standby, 'select pg_promote(false)');

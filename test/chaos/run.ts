@@ -31,7 +31,8 @@ export interface ChaosResult {
   readonly findings: readonly string[];
   /** How many facts of each kind were witnessed. */
   readonly counts: Readonly<Record<string, number>>;
-  readonly warnings: ReadonlyMap<string, number>;
+  /** A line for each kind of warning and of failed request. */
+  readonly warnings: readonly string[];
 }
 
 type Say = (line: string) => void;
@@ -43,7 +44,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const { database, seed, minutes, faults, log, onFailure } = options;
   const plan = drawPlan(seed, minutes, faults);
   const startedMs = systemRuntime.monotonic();
-  const say: Say = (line) => log?.(`${((systemRuntime.monotonic() - startedMs) / 1_000).toFixed(1).padStart(6)} s  ${line}`);
+  const seconds = (atMs = systemRuntime.monotonic()): string => ((atMs - startedMs) / 1_000).toFixed(1);
+  const say: Say = (line) => log?.(`${seconds().padStart(6)} s  ${line}`);
 
   const folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
   using _folder = { [Symbol.dispose]: () => rmSync(folder, { recursive: true, force: true }) };
@@ -59,7 +61,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
 
   const failures: string[] = [];
   try {
-    say(`start on ${isOld ? LAST_RELEASE : 'the working tree'}; behind the pooler: ${plan.pooled.join(', ')}`);
+    say(
+      `start on ${isOld ? LAST_RELEASE : 'the working tree'}; behind the pooler: ${plan.pooled.join(', ')}`,
+    );
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
     await untilAllWorks(fleet);
     await upgrade(plan, world, say);
@@ -75,12 +79,17 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     failures.push(describeError(error));
   }
 
-  const audited = await audit(site, fleet.facts).catch((error: unknown) => [`no audit: ${describeError(error)}`]);
+  const audited = await audit(site, fleet.facts).catch((error: unknown) => [
+    `no audit: ${describeError(error)}`,
+  ]);
   const findings = [...fleet.deaths, ...failures, ...audited];
   if (findings.length > 0) await onFailure?.(site.engine.urlAt(site.primary.port), findings);
   const counts: Record<string, number> = {};
   for (const { table } of fleet.facts) counts[table] = (counts[table] ?? 0) + 1;
-  return { findings, counts, warnings: fleet.warnings };
+  const warnings = [...fleet.warnings].map(
+    ([kind, times]) => `${times.length} × from ${seconds(times[0])} to ${seconds(times.at(-1))} s: ${kind}`,
+  );
+  return { findings, counts, warnings };
 }
 
 /** Replaces one replica after the other. No fault falls into this time: the last release has its own known ones. */
@@ -131,5 +140,6 @@ async function settle({ site, fleet }: World): Promise<void> {
     if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
   }
   // A replica that was never started reports `stalled`.
-  for (const replica of [fleet.of('worker'), fleet.of('both')]) await fleet.until(`${replica.name} is healthy`, () => replica.health === 'working');
+  for (const replica of [fleet.of('worker'), fleet.of('both')])
+    await fleet.until(`${replica.name} is healthy`, () => replica.health === 'working');
 }

@@ -2,7 +2,15 @@
 //
 // An order publishes an event and begins a saga in one transaction. Handlers and steps take their time before and after they
 // write, so that every fault finds work in flight.
-import { barrier, BranchRefused, defineSaga, type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
+import {
+  barrier,
+  BranchRefused,
+  defineSaga,
+  type Quorate,
+  quorate,
+  type QuorateOptions,
+  saga,
+} from 'quorate';
 import type { SqlTransaction } from 'quorate/sql';
 import { sleep, witness } from './process.js';
 import { ACCOUNTS, LOCKS, type Settings, TICK_MS, trueTimeUs } from './protocol.js';
@@ -26,7 +34,11 @@ export interface Bank {
   visitVault(): Promise<void>;
 }
 
-export async function openBank(db: QuorateOptions['db'], settings: Settings, random: () => number): Promise<Bank> {
+export async function openBank(
+  db: QuorateOptions['db'],
+  settings: Settings,
+  random: () => number,
+): Promise<Bank> {
   const below = (limit: number): number => Math.floor(random() * limit);
   const linger = (): Promise<void> => sleep(random() < 0.4 ? below(3_000) : below(100));
   let count = 0;
@@ -43,7 +55,9 @@ export async function openBank(db: QuorateOptions['db'], settings: Settings, ran
   const receive: NonNullable<QuorateOptions['events']>[string] = async (message) => {
     const { id } = message.payload as { id: string };
     await linger();
-    await q.inbox('books').transaction(q.db, message, (tx) => run(tx, 'insert into received (id) values (?)', id));
+    await q
+      .inbox('books')
+      .transaction(q.db, message, (tx) => run(tx, 'insert into received (id) values (?)', id));
     await linger();
   };
 
@@ -75,7 +89,9 @@ export async function openBank(db: QuorateOptions['db'], settings: Settings, ran
 
   type Call = Parameters<typeof barrier>[1] & { readonly input: Order; readonly signal: AbortSignal };
   async function bookOnce(call: Call, step: Booking): Promise<void> {
-    await q.db.transaction((tx) => barrier(tx, call, () => book(tx, call.input, step)), { signal: call.signal });
+    await q.db.transaction((tx) => barrier(tx, call, () => book(tx, call.input, step)), {
+      signal: call.signal,
+    });
     await linger();
   }
 
@@ -120,7 +136,14 @@ export async function openBank(db: QuorateOptions['db'], settings: Settings, ran
       };
       const kind = random() < 0.7 ? 'transfer' : 'payout';
       await q.db.transaction(async (tx) => {
-        await run(tx, 'insert into orders values (?, ?, ?, ?)', input.id, kind, Number(input.isRefused), MEMO);
+        await run(
+          tx,
+          'insert into orders values (?, ?, ?, ?)',
+          input.id,
+          kind,
+          Number(input.isRefused),
+          MEMO,
+        );
         await publish(tx, 'order.placed', input.from);
         if (kind === 'transfer') await q.coordinator.begin(transfer, { input, tx });
         else await q.coordinator.begin(payout, { input, tx });

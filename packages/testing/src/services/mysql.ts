@@ -4,6 +4,8 @@ import { type Plan, type ServiceDescriptor, which } from '../descriptor.js';
 
 /** Names the `mysqld` of MySQL that private instances run instead of MariaDB. */
 const MYSQL_PROGRAM = 'MYSQLD';
+/** The settings that must be known when the data folder is made. */
+const LAYOUT = /innodb-(data-file-path|undo-tablespaces)$/;
 
 /**
  * The MySQL whose program {@link MYSQL_PROGRAM} names, else MariaDB, else any MySQL, with a user `root` that needs no password, on
@@ -31,7 +33,10 @@ export const mysql: ServiceDescriptor = {
       `--tmpdir=${folder}`,
     ];
     const flavour = basename(program) === 'mariadbd' ? ofMariadb : ofMysql;
-    const { own, ...rest } = flavour(program, folder, places);
+    const layout = Object.entries(settings)
+      .filter(([name]) => LAYOUT.test(name))
+      .map(([name, value]) => `--${name}=${value}`);
+    const { own, ...rest } = flavour(program, folder, places, layout);
     return {
       ...rest,
       run: {
@@ -71,9 +76,10 @@ type Flavour = (
   program: string,
   folder: string,
   places: readonly string[],
+  layout: readonly string[],
 ) => Omit<Plan, 'run'> & { readonly own: Readonly<Record<string, string>> };
 
-const ofMariadb: Flavour = (_, folder) => ({
+const ofMariadb: Flavour = (_, folder, _places, layout) => ({
   initialise: [
     {
       command: which('mariadb-install-db') ?? 'mariadb-install-db',
@@ -83,13 +89,14 @@ const ofMariadb: Flavour = (_, folder) => ({
         '--auth-root-authentication-method=normal',
         '--skip-test-db',
         `--tmpdir=${folder}`,
+        ...layout,
       ],
     },
   ],
   own: { 'innodb-log-file-size': '16M' },
 });
 
-const ofMysql: Flavour = (program, folder, places) => {
+const ofMysql: Flavour = (program, folder, places, layout) => {
   // Its X protocol would take a second port, a fixed one; its folder for files is one of the system; and unlike
   // MariaDB it keeps a binary log, which it would sync at each commit.
   const own = {
@@ -105,7 +112,13 @@ const ofMysql: Flavour = (program, folder, places) => {
     initialise: [
       {
         command: program,
-        args: [...places, ...options, '--initialize-insecure', `--init-file=${join(folder, 'root.sql')}`],
+        args: [
+          ...places,
+          ...options,
+          ...layout,
+          '--initialize-insecure',
+          `--init-file=${join(folder, 'root.sql')}`,
+        ],
       },
     ],
     own,
