@@ -4,8 +4,8 @@ import { ByteReader } from '@quorate/runtime/bytes';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { encodeVersions, NO_VERSIONS } from '../src/core/versions.js';
-import { EPOCH, nameDisk } from '../src/disk.js';
-import { ReplicaLog } from '../src/replica-log.js';
+import { EPOCH, nameDisk } from '../src/log/disk.js';
+import { ReplicaLog } from '../src/log/replica-log.js';
 
 const KEYS = 1_000_000;
 const runtime = createVirtualRuntime();

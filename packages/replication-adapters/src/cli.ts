@@ -16,7 +16,7 @@ import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorat
 import { whyIncomplete } from './backup/source.js';
 import { BACKUP_FLAGS, STORE_FLAGS, withBackups, withStore } from './cli/places.js';
 import { formatToken } from './core/position.js';
-import { notesOf } from './notes.js';
+import { notesOf } from './log/notes.js';
 
 type Flags = Readonly<Record<string, string>>;
 type Progress = (progress: { readonly seq: number; readonly last: number }) => void;

@@ -4,7 +4,7 @@ import { systemRuntime } from '@quorate/runtime';
 import { rangeAfter, rangeOf } from './core/key-range.js';
 import { KeyIndex } from './data/key-index.js';
 import type { KeyRange } from './store.js';
-import { UnknownOptions } from './unknown-options.js';
+import { UnknownOptions } from './support/unknown-options.js';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface StoreConformanceRunner {

@@ -11,7 +11,7 @@ import type {
   ReplicatedData,
   WriteOptions,
   WriteResult,
-} from './data-contract.js';
+} from './data/contract.js';
 import type { GroupMember, MemberStatus } from './members/contract.js';
 import type { ReplicaStore } from './store.js';
 

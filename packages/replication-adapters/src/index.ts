@@ -44,7 +44,7 @@ export type {
   UpdateResult,
   WatchEvent,
   WatchOptions,
-} from './data-contract.js';
+} from './data/contract.js';
 export { ReplicationError, type ReplicationErrorCode, StaleWriterError } from './errors.js';
 export {
   type DegradedEvent,
@@ -61,7 +61,7 @@ export type {
   MemberStatus,
   PendingChange,
 } from './members/contract.js';
-export { memoryStore } from './memory.js';
+export { memoryStore } from './stores/memory.js';
 export { type ModeGuarantees, modes } from './modes.js';
 export { replicate } from './replicate.js';
 export type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from './store.js';

@@ -8,5 +8,9 @@ export {
   followPostgres,
   type FollowPostgresOptions,
   type PostgresTarget,
-} from './follow-postgres.js';
-export { readYourWrites, type ReadYourWrites, type ReadYourWritesOptions } from './read-your-writes.js';
+} from './postgres/follow-postgres.js';
+export {
+  readYourWrites,
+  type ReadYourWrites,
+  type ReadYourWritesOptions,
+} from './postgres/read-your-writes.js';

@@ -20,11 +20,11 @@ import {
   type StoredLog,
 } from '@quorate/replication-adapters';
 import type { Cluster, Redis } from 'ioredis';
-import { COMPACTION_FACTOR } from './bounded-store.js';
+import { COMPACTION_FACTOR } from './stores/bounded-store.js';
 import { readEntry, writeEntry } from './core/messages.js';
 import { lua } from './lua.gen.js';
 
-export { redisTarget, type RedisTargetOptions } from './redis-target.js';
+export { redisTarget, type RedisTargetOptions } from './postgres/redis-target.js';
 
 /** Options of {@link redisStore}. */
 export interface RedisStoreOptions {

@@ -9,9 +9,9 @@ import {
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
-import { STORE_TIMEOUT_MS } from './bounded-store.js';
+import { STORE_TIMEOUT_MS } from './stores/bounded-store.js';
 import { CausalNode } from './causal/node.js';
-import { ConsensusReplica } from './consensus.js';
+import { ConsensusReplica } from './consensus/replica.js';
 import type {
   CausalOptions,
   Codec,
@@ -27,7 +27,7 @@ import type {
 } from './contract.js';
 import { compareBallots } from './core/roster.js';
 import { CallSettings } from './data/call-settings.js';
-import { failureReporter } from './failures.js';
+import { failureReporter } from './support/failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
 import { liveGroup, primaryRules } from './primary/group.js';

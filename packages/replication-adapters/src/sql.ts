@@ -8,10 +8,10 @@ import {
 } from '@quorate/replication-adapters';
 import { type Dialect, migrate, type MigrationSet, type SqlDatabase, sqlStateOf } from '@quorate/sql';
 import { boundedDatabase, databaseOption, DIALECTS } from '@quorate/sql/internal';
-import { COMPACTION_FACTOR, STORE_TIMEOUT_MS } from './bounded-store.js';
-import { SqlStoreBase } from './sql-store/base.js';
-import { entryOf, type EntryRow } from './sql-store/entry-row.js';
-import { PlainSqlStore } from './sql-store/plain.js';
+import { COMPACTION_FACTOR, STORE_TIMEOUT_MS } from './stores/bounded-store.js';
+import { SqlStoreBase } from './stores/sql-base.js';
+import { entryOf, type EntryRow } from './stores/sql-entry-row.js';
+import { PlainSqlStore } from './stores/sql-plain.js';
 import { sql } from './sql.gen.js';
 
 /** Options of {@link sqlStore}. */

@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { expect, it } from 'vitest';
-import { Condition } from '../src/condition.js';
+import { Condition } from '../src/support/condition.js';
 
 it('lets many waits share one listener of a signal, so that Node warns of no leak', async () => {
   const condition = new Condition(createVirtualRuntime({ seed: 1 }));

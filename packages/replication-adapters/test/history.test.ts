@@ -7,7 +7,7 @@ import {
   verifyBackup,
 } from '@quorate/replication-adapters/backup';
 import { describe, expect, it } from 'vitest';
-import { notesOf } from '../src/notes.js';
+import { notesOf } from '../src/log/notes.js';
 import { copyOf } from './changing-disk.js';
 import { memoryStorage } from './simulation/history-backups.js';
 import { virtualGroup } from './virtual-group.js';

@@ -14,7 +14,7 @@ import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { describe, expect, it, vi } from 'vitest';
 import { nameOf } from '../src/core/versions.js';
 import { KeyStore } from '../src/quorum/key-store.js';
-import { ReplicaLog } from '../src/replica-log.js';
+import { ReplicaLog } from '../src/log/replica-log.js';
 
 type Options =
   | Omit<QuorumOptions<number[]>, 'store' | 'transport' | 'members'>

@@ -1,7 +1,7 @@
 import { type Entry, memoryStore, type ReplicaStore, replicate } from '@quorate/replication-adapters';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { describe, expect, it, vi } from 'vitest';
-import { ReplicaLog } from '../src/replica-log.js';
+import { ReplicaLog } from '../src/log/replica-log.js';
 
 const change = (key: string) => ({ atMs: 0, key, value: Uint8Array.of(1) });
 

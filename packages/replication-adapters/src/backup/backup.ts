@@ -1,10 +1,10 @@
 import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
-import { boundedStore } from '../bounded-store.js';
+import { boundedStore } from '../stores/bounded-store.js';
 import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
 import { continues, formatToken } from '../core/position.js';
-import { notesOf } from '../notes.js';
-import { UnknownOptions } from '../unknown-options.js';
+import { notesOf } from '../log/notes.js';
+import { UnknownOptions } from '../support/unknown-options.js';
 import { isLog, type NodeData, snapshotOf } from './consensus.js';
 import { listSeries, readChunk, readPoint, type Series } from './series.js';
 import { checkGroup, checkWhole, hasAllOf, incomplete, isContinuation } from './source.js';

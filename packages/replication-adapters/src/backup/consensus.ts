@@ -13,8 +13,8 @@ import type { Runtime } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { FORMER_MEMBER, valueOf } from '../core/log-values.js';
 import { chain, expiryOf } from '../core/position.js';
-import { ORIGIN_KEY } from '../log-origin.js';
-import type { LogNotes } from '../notes.js';
+import { ORIGIN_KEY } from '../consensus/log-origin.js';
+import type { LogNotes } from '../log/notes.js';
 import { BackupError } from './series.js';
 
 /** The data of a node: its `store` or, in the mode consensus, its `log`. */

@@ -1,14 +1,14 @@
 import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { VersionVector } from '@quorate/logical-clocks';
 import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
-import { boundedStore } from '../bounded-store.js';
+import { boundedStore } from '../stores/bounded-store.js';
 import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
 import { splitToken } from '../core/group-token.js';
 import { chain, continues, formatToken, hasAttributes, parseToken, type Position } from '../core/position.js';
 import { decodeVersions } from '../core/versions.js';
-import { randomName } from '../random-name.js';
-import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../notes.js';
+import { randomName } from '../support/random-name.js';
+import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../log/notes.js';
 import type { BackupPoint } from './backup.js';
 import { fillLog, isLog, keyCountOf, type NodeData, snapshotOf } from './consensus.js';
 import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';

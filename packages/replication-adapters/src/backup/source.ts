@@ -1,7 +1,7 @@
 /** Checks that a store is worth a backup, and whether it has the history that a series has copied. */
 import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
 import { isOutdated } from '../core/lineage.js';
-import { notesOf } from '../notes.js';
+import { notesOf } from '../log/notes.js';
 import { BackupError, readChunk, readPoint, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
 

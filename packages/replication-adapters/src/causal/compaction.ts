@@ -1,9 +1,9 @@
 import type { Dot, VersionVector } from '@quorate/logical-clocks';
 import { type CausalChange, dotOf } from '../core/causal.js';
 import { forgetting } from '../data/own-log.js';
-import { EPOCH } from '../disk.js';
+import { EPOCH } from '../log/disk.js';
 import type { Life } from '../history/supervisor.js';
-import type { CausalNotes } from '../notes.js';
+import type { CausalNotes } from '../log/notes.js';
 
 /** The state of the node whose log is compacted. */
 export interface CompactedNode {

@@ -1,5 +1,5 @@
 import { CLOSE_GRACE_MS, type Loop } from '@quorate/runtime/internal';
-import { inBackground } from '../background.js';
+import { inBackground } from '../support/background.js';
 import type { Membership } from '../history/membership.js';
 
 /** Runs one loop for each other member, whichever they are at the moment. Returns a function that ends all. */

@@ -8,8 +8,8 @@ import {
 } from '@quorate/runtime';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import { setMaxListeners } from 'node:events';
-import { encodeValue } from '../call.js';
-import { Condition } from '../condition.js';
+import { encodeValue } from '../support/call.js';
+import { Condition } from '../support/condition.js';
 import type {
   CallOptions,
   ReadLevel,
@@ -32,12 +32,12 @@ import type { RosterView } from '../core/roster.js';
 import { ExpiryQueue } from '../data/expiry-queue.js';
 import { expiryOfWrite, refuseContext } from '../data/input.js';
 import { versionConflict } from '../data/source.js';
-import { EPOCH, nameDisk, renameDisk } from '../disk.js';
+import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
-import type { CausalNotes } from '../notes.js';
-import { stretchOf } from '../stretch.js';
+import type { CausalNotes } from '../log/notes.js';
+import { stretchOf } from '../log/entry-range.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';

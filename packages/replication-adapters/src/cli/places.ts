@@ -6,7 +6,7 @@ import { errorCode, InvalidOptionError, QuorateError } from '@quorate/runtime';
 import type { CliOption } from '@quorate/runtime/internal/cli';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
 import { withDatabase } from '@quorate/sql/internal/open-database';
-import { STORE_TIMEOUT_MS } from '../bounded-store.js';
+import { STORE_TIMEOUT_MS } from '../stores/bounded-store.js';
 
 type Flags = Readonly<Record<string, string>>;
 

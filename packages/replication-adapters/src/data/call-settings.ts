@@ -1,6 +1,6 @@
 import { type ErrorReportOptions, numberOption, type Runtime } from '@quorate/runtime';
-import type { CallOptions } from '../data-contract.js';
-import { type OptionNames, UnknownOptions } from '../unknown-options.js';
+import type { CallOptions } from './contract.js';
+import { type OptionNames, UnknownOptions } from '../support/unknown-options.js';
 
 export const CALL = { timeoutMs: true, signal: true } as const;
 export const READ = { ...CALL, level: true } as const;

@@ -16,7 +16,7 @@ import type {
   UpdateResult,
   WatchEvent,
   WatchOptions,
-} from '../data-contract.js';
+} from './contract.js';
 import { ReplicationError } from '../errors.js';
 import { CALL, type CallSettings, READ } from './call-settings.js';
 import { boundOption, checkLevel, checkList, MAX_KEYS, stepsOption } from './input.js';

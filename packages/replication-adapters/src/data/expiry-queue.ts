@@ -1,8 +1,8 @@
 import type { Runtime } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, compareUtf8, type Loop, SortedSet } from '@quorate/runtime/internal';
-import { inBackground } from '../background.js';
+import { inBackground } from '../support/background.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
+import type { FailureReporter } from '../support/failures.js';
 
 /** The most keys that expire together. They share writes to the store. */
 const AT_ONCE = 256;

@@ -8,7 +8,7 @@ import {
 } from '@quorate/runtime';
 import { isIdentifier, MAX_IDENTIFIER_BYTES } from '@quorate/runtime/internal';
 import type { Expiry } from '../core/transactions.js';
-import type { ExpiryOptions, ReadLevel, TransactionStep, WriteOptions } from '../data-contract.js';
+import type { ExpiryOptions, ReadLevel, TransactionStep, WriteOptions } from './contract.js';
 import { ReplicationError } from '../errors.js';
 import type { CheckedStep } from './source.js';
 

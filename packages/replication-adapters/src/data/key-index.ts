@@ -1,6 +1,6 @@
 import { compareUtf8, SortedSet } from '@quorate/runtime/internal';
 import { isInRange } from '../core/key-range.js';
-import { sharedCall } from '../shared-call.js';
+import { sharedCall } from '../support/shared-call.js';
 import type { Entry, KeyRange, ReplicaStore } from '../store.js';
 
 const PAGE_BYTES = 1024 * 1024;

@@ -4,9 +4,9 @@
  */
 import type { Place } from '../core/data-tokens.js';
 import { isInRange } from '../core/key-range.js';
-import type { Item } from '../data-contract.js';
-import type { LogNotes } from '../notes.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { Item } from './contract.js';
+import type { LogNotes } from '../log/notes.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import type { KeyRange } from '../store.js';
 import { type Changes, noChanges, WATCH_WAIT_MS } from './source.js';
 

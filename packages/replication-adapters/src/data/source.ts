@@ -10,7 +10,7 @@ import type {
   TransactionOptions,
   TransactionResult,
   WriteResult,
-} from '../data-contract.js';
+} from './contract.js';
 import { ReplicationError } from '../errors.js';
 import type { KeyRange } from '../store.js';
 

@@ -1,6 +1,6 @@
 import { abortable, deadline, DeadlineError, errorCode, type Runtime, sleep } from '@quorate/runtime';
-import { DEFAULT_TIMEOUT_MS } from '../call.js';
-import type { CallOptions, UpdateOptions, Updater, UpdateResult } from '../data-contract.js';
+import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
+import type { CallOptions, UpdateOptions, Updater, UpdateResult } from './contract.js';
 import { ReplicationError } from '../errors.js';
 import { expiryOption } from './input.js';
 import type { DataSource } from './source.js';

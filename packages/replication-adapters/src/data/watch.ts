@@ -5,7 +5,7 @@
 import { errorCode, type Runtime, sleep } from '@quorate/runtime';
 import { formatPlace, parsePlace, type Place } from '../core/data-tokens.js';
 import { rangeOf } from '../core/key-range.js';
-import type { WatchEvent, WatchOptions } from '../data-contract.js';
+import type { WatchEvent, WatchOptions } from './contract.js';
 import type { DataSource } from './source.js';
 
 /** After this many changes of other keys the reader gets a new token, so that its last one does not get too old. */

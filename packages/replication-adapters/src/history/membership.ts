@@ -6,7 +6,7 @@
  */
 import { DeadlineError, type Runtime } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
-import { Condition } from '../condition.js';
+import { Condition } from '../support/condition.js';
 import {
   adoption,
   type Card,
@@ -25,10 +25,10 @@ import {
 } from '../core/lineage.js';
 import { activeOf, isLater } from '../core/roster.js';
 import { RosterState } from '../members/roster-state.js';
-import { randomName } from '../random-name.js';
+import { randomName } from '../support/random-name.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { FailureReporter } from '../support/failures.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import { foreignStore, outdatedStore, strangerAmongMembers, storeWentBack } from './complaints.js';
 import type { Writer } from './writer.js';
 

@@ -18,7 +18,7 @@ import type {
   WriteOptions,
   WriteResult,
 } from '../contract.js';
-import type { ReplicatedData } from '../data-contract.js';
+import type { ReplicatedData } from '../data/contract.js';
 import { CALL, type CallSettings, CLOSE, READ, WRITE } from '../data/call-settings.js';
 import { DataCalls } from '../data/calls.js';
 import { checkLevelName } from '../data/input.js';

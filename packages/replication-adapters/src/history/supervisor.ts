@@ -23,13 +23,13 @@ import {
 import { namespace, type Transport } from '@quorate/transport';
 import type { CloseOptions } from '../contract.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
+import type { FailureReporter } from '../support/failures.js';
 import { firstRoster, targetOf, viewOf } from '../core/roster.js';
 import { type ChangingNode, MemberChanges } from '../members/changes.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from '../members/contract.js';
 import type { MemberRules } from '../members/proposal.js';
 import { notAMember } from '../members/request.js';
-import { ReplicaLog } from '../replica-log.js';
+import { ReplicaLog } from '../log/replica-log.js';
 import type { ReplicaStore } from '../store.js';
 import { onlyStoreLost } from './complaints.js';
 import { Membership } from './membership.js';

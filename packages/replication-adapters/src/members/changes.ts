@@ -9,10 +9,10 @@ import {
   sleep,
 } from '@quorate/runtime';
 import type { Loop } from '@quorate/runtime/internal';
-import { inBackground } from '../background.js';
+import { inBackground } from '../support/background.js';
 import { compareBallots, isLater, nextStep, type RosterView, targetOf } from '../core/roster.js';
 import type { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
+import type { FailureReporter } from '../support/failures.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from './contract.js';
 import { type ProposalParts, Proposals } from './proposal.js';
 import { type ChangeRequest, notAMember, readRequest, unfinished } from './request.js';

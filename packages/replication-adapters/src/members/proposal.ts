@@ -13,7 +13,7 @@ import {
 } from '../core/roster.js';
 import { ReplicationError } from '../errors.js';
 import type { Membership } from '../history/membership.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import { type ChangeRequest, membersAfter, refused } from './request.js';
 
 /** The limits that a mode and its options put on the members. */

@@ -6,7 +6,7 @@ import {
   type RosterView,
   viewOf,
 } from '../core/roster.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import { notAMember } from './request.js';
 
 /** The members as one node knows them, and its progress in their change. A subclass exchanges both with the peers. */

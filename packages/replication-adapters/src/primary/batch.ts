@@ -3,7 +3,7 @@ import type { Change } from '../core/messages.js';
 import { type Attributes, expiryOf } from '../core/position.js';
 import { expiryTime, isDue, type Step, type Transaction } from '../core/transactions.js';
 import { versionConflict } from '../data/source.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import type { Entry } from '../store.js';
 
 interface Write {

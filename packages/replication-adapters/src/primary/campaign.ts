@@ -10,7 +10,7 @@ import { announcement, pullAnswer, pullRequest, surveyAnswer, surveyRequest } fr
 import type { Entry } from '../store.js';
 import { catchUp } from './catch-up.js';
 import type { Group } from './group.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 
 /**
  * Tries to make this node the primary: asks the others to promise a new epoch, and copies the log that is furthest

@@ -3,7 +3,7 @@ import { follows } from '../core/position.js';
 import { forkIn } from '../core/reconcile.js';
 import { ReplicationError } from '../errors.js';
 import type { Entry } from '../store.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 
 /** The page size with which a replica reads its own log. */
 const PAGE_BYTES = 1024 * 1024;

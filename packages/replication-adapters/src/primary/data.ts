@@ -6,7 +6,7 @@
  * until no fail-over can take that state back.
  */
 import { deadline, type Deadline, errorCode } from '@quorate/runtime';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type { Ack, Codec } from '../contract.js';
 import { isOfHistory, type Place } from '../core/data-tokens.js';
 import { foreignToken, foreignVersion } from '../core/group-token.js';
@@ -21,7 +21,7 @@ import type {
   ReadResult,
   TransactionOptions,
   TransactionResult,
-} from '../data-contract.js';
+} from '../data/contract.js';
 import { historiesOf } from '../data/own-log.js';
 import { firstKeys, readPage } from '../data/pages.js';
 import {

@@ -1,10 +1,10 @@
 import { errorCode } from '@quorate/runtime';
 import type { Loop, Turn } from '@quorate/runtime/internal';
-import { inBackground } from '../background.js';
+import { inBackground } from '../support/background.js';
 import { expiryOf } from '../core/position.js';
 import { isDue, type Transaction } from '../core/transactions.js';
 import { ExpiryQueue } from '../data/expiry-queue.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import type { Entry } from '../store.js';
 import type { Group } from './group.js';
 

@@ -1,5 +1,5 @@
 import { integerOption, type Runtime } from '@quorate/runtime';
-import type { FailureReporter } from '../failures.js';
+import type { FailureReporter } from '../support/failures.js';
 import type { Membership } from '../history/membership.js';
 import type { Peers } from '../history/peers.js';
 import { changeQuorum, type VotingSet } from '../core/election.js';

@@ -1,4 +1,4 @@
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import type { Group } from './group.js';
 
 /**

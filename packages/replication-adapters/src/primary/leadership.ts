@@ -1,5 +1,5 @@
 import { DeadlineEntry, Deadlines } from '@quorate/runtime/internal';
-import { Condition } from '../condition.js';
+import { Condition } from '../support/condition.js';
 import {
   type Ack,
   announcement,
@@ -18,9 +18,9 @@ import { changesOf, stepsOf, withoutConflicts } from './batch.js';
 import { confirmPrimary } from './confirmation.js';
 import { PrimaryExpiry } from './expiry.js';
 import type { Group } from './group.js';
-import type { ReplicaLog } from '../replica-log.js';
-import { sharedCall } from '../shared-call.js';
-import { stretchOf } from '../stretch.js';
+import type { ReplicaLog } from '../log/replica-log.js';
+import { sharedCall } from '../support/shared-call.js';
+import { stretchOf } from '../log/entry-range.js';
 
 /** The most bytes that are stored in one step. */
 const BATCH_BYTES = 1024 * 1024;

@@ -2,8 +2,8 @@ import { setMaxListeners } from 'node:events';
 import { deadline, describeError, linkSignals, onAbort } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
 import type { Unsubscribe } from '@quorate/transport';
-import { inBackground } from '../background.js';
-import { Condition } from '../condition.js';
+import { inBackground } from '../support/background.js';
+import { Condition } from '../support/condition.js';
 import type { Codec, LostWrite, PrimaryLease, PrimaryOptions } from '../contract.js';
 import {
   announcement,
@@ -30,8 +30,8 @@ import { catchUp } from './catch-up.js';
 import type { Group } from './group.js';
 import { HoldUp } from './hold-up.js';
 import { Leadership } from './leadership.js';
-import type { ReplicaLog } from '../replica-log.js';
-import { stretchOf } from '../stretch.js';
+import type { ReplicaLog } from '../log/replica-log.js';
+import { stretchOf } from '../log/entry-range.js';
 
 /** The parts of a node. */
 export interface NodeParts<T> {

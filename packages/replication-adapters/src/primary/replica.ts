@@ -7,7 +7,7 @@ import {
   identifierOption,
 } from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type {
   Ack,
   CallOptions,

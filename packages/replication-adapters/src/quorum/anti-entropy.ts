@@ -6,7 +6,7 @@ import { describeError, identifierOption, sleep } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
 import { TransportError } from '@quorate/transport';
-import { inBackground } from '../background.js';
+import { inBackground } from '../support/background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
 import type { RosterView } from '../core/roster.js';
 import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';

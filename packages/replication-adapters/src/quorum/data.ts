@@ -2,7 +2,7 @@
 import { VersionVector } from '@quorate/logical-clocks';
 import { abortable, deadline, type Deadline, errorCode, identifierOption } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type { QuorumReadResult } from '../contract.js';
 import { formatPlace, isOfHistory, parsePlace, type Place } from '../core/data-tokens.js';
 import { BEFORE_ALL, expiryWrite, nextExpiry, seenAt } from '../core/siblings.js';
@@ -16,7 +16,7 @@ import {
   type Version,
   type Versions,
 } from '../core/versions.js';
-import type { CallOptions, Item, ReadOptions } from '../data-contract.js';
+import type { CallOptions, Item, ReadOptions } from '../data/contract.js';
 import { requireLevel } from '../data/level.js';
 import { changesIn, endOf, historiesOf } from '../data/own-log.js';
 import { readPage } from '../data/pages.js';

@@ -1,6 +1,6 @@
 import type { Runtime } from '@quorate/runtime';
 import type { Codec } from '../contract.js';
-import type { FailureReporter } from '../failures.js';
+import type { FailureReporter } from '../support/failures.js';
 import type { Life } from '../history/supervisor.js';
 import type { KeyStore, Owners } from './key-store.js';
 import type { Layout } from './layout.js';

@@ -16,10 +16,10 @@ import { expiryWrite, nextExpiry, writeInContext, writerOf } from '../core/sibli
 import { ExpiryQueue } from '../data/expiry-queue.js';
 import { forgetting } from '../data/own-log.js';
 import { ReplicationError } from '../errors.js';
-import { EPOCH, nameDisk, renameDisk } from '../disk.js';
+import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
 import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
 import type { Writer } from '../history/writer.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import { RecentReads } from './recent-reads.js';
 
 interface Update {

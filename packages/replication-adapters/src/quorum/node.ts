@@ -10,7 +10,7 @@ import {
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { TransportError } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type {
   CallOptions,
   Conflict,

@@ -14,7 +14,7 @@ export const faults = [
   },
   {
     what: 'a read does not check whether the store is still its own',
-    file: 'replica-log.ts',
+    file: 'log/replica-log.ts',
     find: '    await this.#verify();\n    return result;',
     replace: '    return result;',
     scenario: 'history-causal',
@@ -54,7 +54,7 @@ export const faults = [
   },
   {
     what: 'the token of another log counts as an index of this one',
-    file: 'consensus.ts',
+    file: 'consensus/replica.ts',
     find: 'own !== origin',
     replace: 'false',
     scenario: 'history-consensus',
@@ -62,7 +62,7 @@ export const faults = [
   },
   {
     what: 'a member that has lost its log goes on answering',
-    file: 'consensus.ts',
+    file: 'consensus/replica.ts',
     find: "kind === 'lost-log'",
     replace: 'false',
     scenario: 'history-consensus',

@@ -13,7 +13,7 @@ import { ReplicationError } from '@quorate/replication-adapters';
 import { type SqlDatabase, sqlStateOf, UnsupportedEngineError } from '@quorate/sql';
 import { boundedDatabase } from '@quorate/sql/internal';
 import { pgDatabase, type PgPool } from '@quorate/sql/pg';
-import { sharedCall } from './shared-call.js';
+import { sharedCall } from '../support/shared-call.js';
 
 /** Options of {@link readYourWrites}. */
 export interface ReadYourWritesOptions<P, C> {

@@ -6,8 +6,8 @@ import {
 } from '@quorate/replication-adapters';
 import { type SqlConnection, toSafeInteger } from '@quorate/sql';
 import { sql } from '../sql.gen.js';
-import { SqlStoreBase } from './base.js';
-import { entryOf, type EntryRow } from './entry-row.js';
+import { SqlStoreBase } from './sql-base.js';
+import { entryOf, type EntryRow } from './sql-entry-row.js';
 
 /** Rows of one statement. SQLite takes at most 32,766 parameters. */
 const ROWS_AT_ONCE = 1_000;

@@ -2,7 +2,14 @@ import type { Entry, KeyRange, StoredLog } from '@quorate/replication-adapters';
 import { type Dialect, type SqlDatabase, sqlStateOf, toSafeInteger } from '@quorate/sql';
 import { textOf, withPlaceholders } from '@quorate/sql/internal';
 import { sql } from '../sql.gen.js';
-import { entriesOf, entryOf, type EntryRow, type HeadRow, type PageRow, storedLogOf } from './entry-row.js';
+import {
+  entriesOf,
+  entryOf,
+  type EntryRow,
+  type HeadRow,
+  type PageRow,
+  storedLogOf,
+} from './sql-entry-row.js';
 
 /** The parts of a store in any dialect. */
 export interface SqlStoreParts<D extends Dialect> {

@@ -1,5 +1,5 @@
 /** The calls on data beyond `write`, `delete` and `read`, and the options and results that all calls share. */
-import type { Ack } from './core/messages.js';
+import type { Ack } from '../core/messages.js';
 
 /** How fresh the answer of a read must be. */
 export type ReadLevel =

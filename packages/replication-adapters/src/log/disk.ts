@@ -1,5 +1,5 @@
 import type { Runtime } from '@quorate/runtime';
-import { NAME_BYTES } from './random-name.js';
+import { NAME_BYTES } from '../support/random-name.js';
 import type { ReplicaLog } from './replica-log.js';
 
 /** Without a primary there is only one epoch. */

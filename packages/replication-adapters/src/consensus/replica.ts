@@ -2,8 +2,8 @@ import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
-import { DEFAULT_TIMEOUT_MS } from './call.js';
-import { checkAck, ConsensusData, type NextStep } from './consensus-data.js';
+import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
+import { checkAck, ConsensusData, type NextStep } from './data.js';
 import type {
   CallOptions,
   CloseOptions,
@@ -14,18 +14,18 @@ import type {
   Replicated,
   WriteOptions,
   WriteResult,
-} from './contract.js';
-import { foreignVersion, splitToken, withOrigin } from './core/group-token.js';
-import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
-import { isDue } from './core/transactions.js';
-import { type CallSettings, CLOSE, READ, WRITE } from './data/call-settings.js';
-import { DataCalls } from './data/calls.js';
-import { checkLevelName, checkVersion, expiryOfWrite, refuseContext } from './data/input.js';
-import { versionConflict } from './data/source.js';
-import { ReplicationError, type ReplicationErrorCode } from './errors.js';
+} from '../contract.js';
+import { foreignVersion, splitToken, withOrigin } from '../core/group-token.js';
+import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from '../core/log-values.js';
+import { isDue } from '../core/transactions.js';
+import { type CallSettings, CLOSE, READ, WRITE } from '../data/call-settings.js';
+import { DataCalls } from '../data/calls.js';
+import { checkLevelName, checkVersion, expiryOfWrite, refuseContext } from '../data/input.js';
+import { versionConflict } from '../data/source.js';
+import { ReplicationError, type ReplicationErrorCode } from '../errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
-import { LogMember } from './members/consensus.js';
-import type { ChangeMembersOptions, MemberChange, MemberStatus } from './members/contract.js';
+import { LogMember } from '../members/consensus.js';
+import type { ChangeMembersOptions, MemberChange, MemberStatus } from '../members/contract.js';
 
 interface Settings<T> {
   readonly codec: Codec<T>;

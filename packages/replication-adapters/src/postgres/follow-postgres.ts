@@ -23,7 +23,7 @@ import {
   type PgChangesOptions,
   type PgChangeStream,
 } from '@quorate/sql/pg-changes';
-import { UnknownOptions } from './unknown-options.js';
+import { UnknownOptions } from '../support/unknown-options.js';
 
 /** A copy that is fed from PostgreSQL: a cache, a search index, another database. */
 export interface PostgresTarget {

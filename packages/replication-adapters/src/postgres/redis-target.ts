@@ -2,9 +2,9 @@ import { QuorateError, systemRuntime } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
 import type { Redis } from 'ioredis';
-import { lua } from './lua.gen.js';
+import { lua } from '../lua.gen.js';
 import { exactParsers, type RowChange, rowChange, tableName } from './redis-rows.js';
-import { UnknownOptions } from './unknown-options.js';
+import { UnknownOptions } from '../support/unknown-options.js';
 
 /** Options of {@link redisTarget}. */
 export interface RedisTargetOptions {

@@ -1,7 +1,7 @@
 import { errorReporter, type ErrorReportOptions } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
-import { StaleWriterError } from './errors.js';
-import { replicationEvents } from './events.js';
+import { StaleWriterError } from '../errors.js';
+import { replicationEvents } from '../events.js';
 
 /** Reports a failure in the background of a node, which goes on. */
 export type FailureReporter = (error: unknown) => void;

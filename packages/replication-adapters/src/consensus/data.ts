@@ -12,13 +12,13 @@ import {
   kvTransaction,
 } from '@quorate/replicated-log/kv';
 import type { Runtime } from '@quorate/runtime';
-import { Condition } from './condition.js';
-import type { Ack, Codec, ConsensusOptions } from './contract.js';
-import { isOfHistory, type Place } from './core/data-tokens.js';
-import { foreignToken, withOrigin } from './core/group-token.js';
-import { isInRange } from './core/key-range.js';
-import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from './core/log-values.js';
-import { type Expiry, isDue } from './core/transactions.js';
+import { Condition } from '../support/condition.js';
+import type { Ack, Codec, ConsensusOptions } from '../contract.js';
+import { isOfHistory, type Place } from '../core/data-tokens.js';
+import { foreignToken, withOrigin } from '../core/group-token.js';
+import { isInRange } from '../core/key-range.js';
+import { DELETED, encodeLogValue, TOMBSTONE_MS, valueOf } from '../core/log-values.js';
+import { type Expiry, isDue } from '../core/transactions.js';
 import type {
   CallOptions,
   Item,
@@ -29,8 +29,8 @@ import type {
   TransactionResult,
   WriteOptions,
   WriteResult,
-} from './data-contract.js';
-import { MAX_SKIPPED } from './data/pages.js';
+} from '../data/contract.js';
+import { MAX_SKIPPED } from '../data/pages.js';
 import {
   type Changes,
   type CheckedStep,
@@ -41,10 +41,10 @@ import {
   type SourcePage,
   versionConflict,
   WATCH_WAIT_MS,
-} from './data/source.js';
-import { ReplicationError } from './errors.js';
+} from '../data/source.js';
+import { ReplicationError } from '../errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
-import type { KeyRange } from './store.js';
+import type { KeyRange } from '../store.js';
 
 /** The options for the next step of a call: all steps share its time. */
 export type NextStep = () => CallOptions;

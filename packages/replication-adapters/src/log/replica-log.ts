@@ -1,15 +1,15 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
-import { type BoundedStore, boundedStore, STORE_TIMEOUT_MS } from './bounded-store.js';
-import { Condition } from './condition.js';
-import { KeyIndex } from './data/key-index.js';
-import { type Lineage, mergeSweeps } from './core/lineage.js';
-import { type Attributes, chain, follows, hasAttributes, START, type Position } from './core/position.js';
-import { randomName } from './random-name.js';
-import { ReplicationError, StaleWriterError } from './errors.js';
-import { storeChanged, storeReplaced } from './history/complaints.js';
+import { type BoundedStore, boundedStore, STORE_TIMEOUT_MS } from '../stores/bounded-store.js';
+import { Condition } from '../support/condition.js';
+import { KeyIndex } from '../data/key-index.js';
+import { type Lineage, mergeSweeps } from '../core/lineage.js';
+import { type Attributes, chain, follows, hasAttributes, START, type Position } from '../core/position.js';
+import { randomName } from '../support/random-name.js';
+import { ReplicationError, StaleWriterError } from '../errors.js';
+import { storeChanged, storeReplaced } from '../history/complaints.js';
 import { corrupt, EXTENDED_FORMAT, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
-import { sharedCall } from './shared-call.js';
-import type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from './store.js';
+import { sharedCall } from '../support/shared-call.js';
+import type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from '../store.js';
 
 /** How many of the last entries are checked when a node starts. */
 const CHECKED_ENTRIES = 10_000;

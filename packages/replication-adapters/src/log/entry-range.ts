@@ -1,7 +1,7 @@
-import { ANSWER_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, type PullAnswer } from './core/messages.js';
-import { continues } from './core/position.js';
+import { ANSWER_OVERHEAD_BYTES, ENTRY_OVERHEAD_BYTES, type PullAnswer } from '../core/messages.js';
+import { continues } from '../core/position.js';
 import type { ReplicaLog } from './replica-log.js';
-import type { Entry } from './store.js';
+import type { Entry } from '../store.js';
 
 /**
  * Entries after `after` in a log, as many as fit into one message, and never a part of a transaction. If they are among the `recent` batches, the store is

@@ -6,9 +6,9 @@ import {
   linkSignals,
   type Runtime,
 } from '@quorate/runtime';
-import type { CallOptions, Codec } from './contract.js';
-import { ReplicationError } from './errors.js';
-import type { Membership } from './history/membership.js';
+import type { CallOptions, Codec } from '../contract.js';
+import { ReplicationError } from '../errors.js';
+import type { Membership } from '../history/membership.js';
 
 /** The deadline of a call without `timeoutMs`. */
 export const DEFAULT_TIMEOUT_MS = 5_000;

@@ -1,5 +1,5 @@
-import { StaleWriterError } from './errors.js';
-import type { Entry, ReplicaStore, StoredHead, StoredLog } from './store.js';
+import { StaleWriterError } from '../errors.js';
+import type { Entry, ReplicaStore, StoredHead, StoredLog } from '../store.js';
 
 /**
  * A store in the memory of this process, for tests and for caches that may start empty. It outlives a `close()` of the

@@ -1,6 +1,6 @@
-import type { Lineage } from './core/lineage.js';
-import { ReplicationError } from './errors.js';
-import type { Entry, StoredHead, StoredLog } from './store.js';
+import type { Lineage } from '../core/lineage.js';
+import { ReplicationError } from '../errors.js';
+import type { Entry, StoredHead, StoredLog } from '../store.js';
 
 /** Notes about a log that a node stores besides the entries. */
 export interface LogNotes {

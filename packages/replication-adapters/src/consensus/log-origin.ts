@@ -1,8 +1,8 @@
 /** The identity of a group in the mode consensus: a random name under a key of its log. */
 import { createKvClient, type KvReadOptions } from '@quorate/replicated-log/kv';
 import type { Runtime } from '@quorate/runtime';
-import type { CallOptions, ConsensusOptions } from './contract.js';
-import { randomName } from './random-name.js';
+import type { CallOptions, ConsensusOptions } from '../contract.js';
+import { randomName } from '../support/random-name.js';
 
 type Log = ConsensusOptions<unknown>['log'];
 

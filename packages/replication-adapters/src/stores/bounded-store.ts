@@ -1,5 +1,5 @@
 import { DeadlineError, type Runtime } from '@quorate/runtime';
-import type { ReplicaStore } from './store.js';
+import type { ReplicaStore } from '../store.js';
 
 /** The default deadline of a call to a store, in milliseconds. */
 export const STORE_TIMEOUT_MS = 10_000;
