@@ -6,6 +6,7 @@ import {
   toSafeInteger,
 } from '@quorate/sql';
 import { DIALECTS, NOW_MS, textOf, withPlaceholders } from '@quorate/sql/internal';
+import { type History, HISTORY_SQL } from './history.js';
 
 export { DIALECTS, textOf };
 
@@ -43,18 +44,20 @@ export function listOf(numbers: readonly number[]): string {
   return numbers.length === 0 ? 'null' : numbers.map((number) => String(Math.trunc(number))).join(', ');
 }
 
-/** Locks the partitions that `owner` still holds under these fences, and returns them. */
+/** Locks the partitions that `owner` still holds under these fences, and returns them. In another `history` it holds none. */
 export async function lockHeld(
   tx: SqlTransaction<Dialect>,
   owner: string,
   leases: ReadonlyMap<number, string>,
+  history?: History,
 ): Promise<Set<number>> {
-  const { rows } = await runPlain<{ partition: number; fence: number | string }>(
+  const { rows } = await runPlain<{ partition: number; fence: number | string; history: unknown }>(
     tx,
-    `select \`partition\`, fence from outbox_partition
+    `select \`partition\`, fence, ${HISTORY_SQL[tx.dialect]} as history from outbox_partition
      where \`partition\` in (${listOf([...leases.keys()])}) and owner = ? order by \`partition\` {lock}`,
     [owner],
   );
+  if (rows[0] !== undefined && history?.check(String(rows[0].history)) === false) return new Set();
   return new Set(
     rows.flatMap(({ partition, fence }) => (leases.get(partition) === String(fence) ? [partition] : [])),
   );

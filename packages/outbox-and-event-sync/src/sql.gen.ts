@@ -38,8 +38,8 @@ unblocked as (
   where b.partition = d.partition and b.topic = d.topic and b.key = d.key
 )
 select count(*)::integer as discarded from discarded`,
-  'fail': `-- Parameters: the owner, then one array per column; \`delay_ms\` is null where the message dies. Attempts are written as a
--- number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
+  'fail': `-- Parameters: the owner, one array per column, the history; \`delay_ms\` is null where the message dies. Attempts are written
+-- as a number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
 -- the verdicts are in.
 with failed as materialized (
   select v.*
@@ -48,6 +48,7 @@ with failed as materialized (
     $10::text[]
   ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
   join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
+  where {history} = $11::text
   order by p.partition
   for share of p
 ),
@@ -79,7 +80,7 @@ blocked as (
   on conflict (partition, topic, key) do update set until = excluded.until, reason = excluded.reason
   returning partition
 )
-select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled`,
+select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled, {history} as history`,
   'fetch.plain': `-- Reads rows of one queue. The payload is null where the message has to wait.
 select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.headers, m.attempts, m.created_at,
   case when {wanted} coalesce((
@@ -171,6 +172,7 @@ unblocked as (
   delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
 )
 select json_build_object(
+  'history', {history},
   'held', (select coalesce(json_agg(partition), '[]') from renewed),
   'free', (
     select count(*) from outbox_partition where owner is null or owner = $1 or lease_until <= clock_timestamp()

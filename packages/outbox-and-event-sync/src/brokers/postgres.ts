@@ -22,6 +22,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import type { MigrationSet, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf, databaseOption } from '@quorate/sql/internal';
+import { History, HISTORY_SQL, readHistory, setHistory } from '../history.js';
 import { sql } from './sql.gen.js';
 import { headersOf } from './headers.js';
 import { markName } from './member-marks.js';
@@ -54,8 +55,10 @@ export interface PostgresBrokerOptions extends BrokerOptions {
   readonly leaseMs?: number;
 }
 
-const TAKE = `select seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
-  from queue_take_next($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean, $7::text[], $8::integer[])`;
+/** Returns one row without a number if there is no message. */
+const TAKE = `select history, seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
+  from (select ${HISTORY_SQL.postgres} as history) as server
+  left join queue_take_next($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean, $7::text[], $8::integer[]) on true`;
 
 /**
  * Rows of a group (1) with these numbers (2) and this holder (3). Locked in one order, so that two statements cannot deadlock,
@@ -65,12 +68,19 @@ const HELD_ROWS = `group_name = $1 and seq = any (array(
   select (select seq from queue_message where group_name = $1 and seq = wanted and holder = $3 for update)
   from (select unnest($2::bigint[]) as wanted order by 1) as numbers))`;
 
+const WAITING = sql['queue-waiting'].replace('{history}', HISTORY_SQL.postgres);
+
+/** Deletes held rows, unless the server has another history (4). */
+const ACKNOWLEDGE = `with gone as (delete from queue_message where ${HELD_ROWS} and ${HISTORY_SQL.postgres} = $4::text)
+  select ${HISTORY_SQL.postgres} as history`;
+
 /** The rows that one statement lists or deletes. */
 const PAGE_ROWS = 500;
 /** A group that is gone looks like one without messages, so a member asks for it, at most this often. */
 const GROUP_CHECK_MS = 1_000;
 
 interface Row {
+  readonly history: string;
   readonly seq: string;
   readonly id: string;
   readonly topic: string;
@@ -79,6 +89,15 @@ interface Row {
   readonly headers: string;
   readonly created_at: number | string;
   readonly share?: number | string;
+}
+
+/** A member's work under one lease on one server. */
+interface Stint {
+  readonly lease: AbortSignal;
+  readonly history: History;
+  /** The signal of its deliveries, which aborts with either. */
+  readonly signal: AbortSignal;
+  readonly acknowledge: (seq: string) => Promise<unknown>;
 }
 
 /**
@@ -170,7 +189,7 @@ export function postgresBroker<T extends object = Topics>(
     },
     async *waiting(topic, group) {
       for (let after: string | undefined = '0'; after !== undefined;) {
-        const { rows }: { rows: readonly Row[] } = await db.query<Row>(sql['queue-waiting'], [
+        const { rows }: { rows: readonly Row[] } = await db.query<Row>(WAITING, [
           group,
           topic,
           after,
@@ -178,10 +197,10 @@ export function postgresBroker<T extends object = Topics>(
         ]);
         for (const row of rows) {
           const remove = async (): Promise<void> => {
-            await db.query('delete from queue_message where group_name = $1 and seq = $2::bigint', [
-              group,
-              row.seq,
-            ]);
+            await db.query(
+              `delete from queue_message where group_name = $1 and seq = $2::bigint and ${HISTORY_SQL.postgres} = $3::text`,
+              [group, row.seq, row.history],
+            );
           };
           yield { record: toRecord(row), remove };
         }
@@ -231,7 +250,7 @@ export function postgresBroker<T extends object = Topics>(
     const holder = randomId(runtime);
     /** The numbers of messages that are not acknowledged. */
     const held = new Set<string>();
-    let heldUnder: AbortSignal | undefined;
+    let stint: Stint | undefined;
     let checkedAtMs = runtime.monotonic();
     const alarm = new Alarm(runtime);
     const { share } = leases;
@@ -243,11 +262,14 @@ export function postgresBroker<T extends object = Topics>(
     const take = async (
       own: readonly string[],
       most: number,
+      { history }: Stint,
       partitions?: readonly number[],
     ): Promise<readonly Row[]> => {
       if (partitions?.length === 0) return [];
       const values = [group, own, holder, leaseMs, most, ordered, blockedKeys?.() ?? [], partitions ?? null];
-      return (await db.query<Row>(TAKE, values)).rows;
+      const { rows } = await db.query<Row | { history: string; seq: null }>(TAKE, values);
+      history.check(rows[0]?.history ?? '');
+      return rows.filter((row) => row.seq !== null);
     };
     const free = async (
       own: readonly string[],
@@ -257,7 +279,7 @@ export function postgresBroker<T extends object = Topics>(
       await db.query(sql['queue-free'], [group, own.map((topic) => `${group}\u0001${topic}`), kept, of]);
     };
     /** Delivers the rows in their order, and returns how many there were. */
-    const handOver = (rows: readonly Row[], signal: AbortSignal): number => {
+    const handOver = (rows: readonly Row[], { signal, acknowledge: remove }: Stint): number => {
       for (const row of rows.toSorted((a, b) => Number(BigInt(a.seq) - BigInt(b.seq)))) {
         const { seq } = row;
         // A late statement of a partition's former holder may have marked it as its own.
@@ -266,6 +288,7 @@ export function postgresBroker<T extends object = Topics>(
         const letGo = share?.hold(Number(row.share), row.key);
         const acknowledge = async (): Promise<void> => {
           await remove(seq);
+          signal.throwIfAborted();
           held.delete(seq);
           letGo?.();
         };
@@ -273,25 +296,41 @@ export function postgresBroker<T extends object = Topics>(
       }
       return rows.length;
     };
-    const remove = coalesce<string, undefined>(async (numbers) => {
-      await db.query(`delete from queue_message where ${HELD_ROWS}`, [group, numbers, holder]);
-      return [];
-    });
+    /** Forgets the messages of the stint before. They are delivered again as far as the table has them. */
+    const begin = async (lease: AbortSignal): Promise<Stint> => {
+      const history = new History(await readHistory(db), db);
+      const signal = AbortSignal.any([lease, history.signal]);
+      setHistory(signal, history);
+      onAbort(history.signal, () => {
+        if (held.size > 0 && !lease.aborted) request.failed(history.signal.reason);
+        alarm.ring();
+      });
+      held.clear();
+      share?.forgetMessages();
+      const acknowledge = coalesce<string, undefined>(async (numbers) => {
+        const { rows } = await db.query<{ history: string }>(ACKNOWLEDGE, [
+          group,
+          numbers,
+          holder,
+          history.name,
+        ]);
+        history.check(rows[0]?.history ?? '');
+        return [];
+      });
+      return { lease, history, signal, acknowledge };
+    };
 
     return {
       lease: leases.lease,
-      async receive(open, signal, answered) {
-        if (heldUnder !== signal) {
-          held.clear();
-          share?.forgetMessages();
-        }
-        heldUnder = signal;
+      async receive(open, lease, answered) {
+        if (stint?.lease !== lease || stint.signal.aborted) stint = await begin(lease);
+        const current = stint;
         alarms.add(alarm);
         onAbort(open, () => {
           alarms.delete(alarm);
           alarm.ring();
         });
-        for (let freed = 0; !open.aborted;) {
+        for (let freed = 0; !open.aborted && !current.signal.aborted;) {
           const most = await room();
           open.throwIfAborted();
           if (runtime.monotonic() - checkedAtMs >= GROUP_CHECK_MS) {
@@ -304,7 +343,7 @@ export function postgresBroker<T extends object = Topics>(
           if (own.length !== freed) await free(own, [...held], ordered && !share ? null : holder);
           freed = own.length;
           const fetch = async (partitions?: readonly number[]): Promise<number> =>
-            handOver(await take(own, most, partitions), signal);
+            handOver(await take(own, most, current, partitions), current);
           const count = await (share === undefined ? fetch() : share.fetch(fetch));
           answered?.();
           if (count === 0) await alarm.wait(pollMs);

@@ -23,6 +23,7 @@ import {
   type Slot,
   worstHealth,
 } from '@quorate/runtime/internal';
+import { historyOf, setHistory } from '../history.js';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
 import { readPayload } from '../publish/payload-schema.js';
 import { processSpan } from '../spans.js';
@@ -294,6 +295,7 @@ export class GroupSubscription implements Subscription {
       recalled?.throwIfAborted();
       this.#closing.signal.throwIfAborted();
       const message = await this.#read(record, attempt);
+      setHistory(message, historyOf(signal));
       await withSpan(
         () => processSpan(record, this.#settings.group),
         () => this.#settings.handler(message as never, ending.signal),

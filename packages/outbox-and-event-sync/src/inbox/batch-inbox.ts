@@ -12,6 +12,7 @@ import {
   type WorkLimits,
   workTransaction,
 } from '@quorate/sql/internal';
+import { HISTORY_SQL, historyOf, readHistory } from '../history.js';
 import type { InboxOptions } from './inbox.js';
 import { gapCheck, identify, type InboxMessage, type KeySequence } from './key-gaps.js';
 
@@ -56,8 +57,10 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     const batch = (messages as readonly M[]).map((message) => ({ message, ...identify(message) }));
     if (batch.length === 0) return [];
     // In one order, so that two batches that overlap cannot deadlock.
-    const marked = await mark(tx, consumer, [...new Set(batch.map(({ id }) => id))].sort());
+    const { marked, server } = await mark(tx, consumer, [...new Set(batch.map(({ id }) => id))].sort());
     const fresh = batch.filter(({ id }) => marked.delete(id));
+    for (const history of new Set(fresh.flatMap(({ message }) => historyOf(message) ?? [])))
+      await history.accept(server ?? (await readHistory(tx)));
     await advance(
       tx,
       fresh.flatMap(({ sequence }) => sequence ?? []),
@@ -117,26 +120,29 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
 /** Thrown to undo an insert of MySQL that does not tell which of its rows were new. */
 const MIXED = new Error('some of the messages were marked before');
 
-/** Inserts the marks that are missing, and returns their ids. */
-async function mark(
-  tx: SqlTransaction<Dialect>,
-  consumer: string,
-  ids: readonly string[],
-): Promise<Set<string>> {
+interface Marks {
+  /** The ids that were not marked before. */
+  readonly marked: Set<string>;
+  /** The name of the server's history, where an insert can return it. */
+  readonly server?: string;
+}
+
+/** Inserts the marks that are missing. */
+async function mark(tx: SqlTransaction<Dialect>, consumer: string, ids: readonly string[]): Promise<Marks> {
   const { dialect } = tx;
   const into = `into inbox_seen (consumer, message_id) values ${tuples(dialect, ids.length, 2)}`;
   const values = ids.flatMap((id) => [consumer, id]);
   if (dialect !== 'mysql') {
-    const { rows } = await tx.query<{ message_id: string }>(
-      `insert ${into} on conflict do nothing returning message_id`,
+    const { rows } = await tx.query<{ message_id: string; history: unknown }>(
+      `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
       values,
     );
-    return new Set(rows.map((row) => row.message_id));
+    return { marked: new Set(rows.map((row) => row.message_id)), server: String(rows[0]?.history) };
   }
-  const insert = async (): Promise<Set<string>> => {
+  const insert = async (): Promise<Marks> => {
     const { rowCount } = await tx.query(`insert ignore ${into}`, values);
     if (rowCount > 0 && rowCount < ids.length) throw MIXED;
-    return new Set(rowCount === 0 ? [] : ids);
+    return { marked: new Set(rowCount === 0 ? [] : ids) };
   };
   try {
     return await (ids.length === 1 ? insert() : tx.savepoint(insert));
@@ -144,7 +150,8 @@ async function mark(
     if (error !== MIXED) throw error;
     const middle = ids.length >> 1;
     const first = await mark(tx, consumer, ids.slice(0, middle));
-    return new Set([...first, ...(await mark(tx, consumer, ids.slice(middle)))]);
+    const second = await mark(tx, consumer, ids.slice(middle));
+    return { marked: new Set([...first.marked, ...second.marked]) };
   }
 }
 

@@ -21,6 +21,8 @@ import {
   workLimits,
   workTransaction,
 } from '@quorate/sql/internal';
+import { type History, historyOf, readHistory } from '../history.js';
+import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
 import { sql } from '../sql.gen.js';
@@ -66,6 +68,9 @@ export interface Inbox {
    * bytes; an instance of another class comes back as its data. Two calls side by side in one
    * transaction are refused with `SAVEPOINT_BUSY`: wait for the first.
    *
+   * A message that a relay or the PostgreSQL broker read before the database failed over is refused with `DATABASE_REPLACED`,
+   * and comes again in its order. That needs the message itself, not its id or a copy.
+   *
    * It costs a savepoint, unless it is the first step of a `SqlDatabase.transaction`. There a failure begins the transaction anew.
    *
    * Under REPEATABLE READ and above, a concurrent duplicate fails with a serialization failure, which
@@ -105,7 +110,6 @@ const IF_HIGHER =
 
 const SQL = {
   postgres: {
-    mark: 'insert into inbox_seen (consumer, message_id) values ($1, $2) on conflict do nothing returning 1 as marked',
     keep: 'update inbox_seen set result = $1::text::json where consumer = $2 and message_id = $3',
     recall: 'select result::text as result from inbox_seen where consumer = $1 and message_id = $2',
     has: 'select 1 as marked from inbox_seen where consumer = $1 and message_id = $2',
@@ -114,8 +118,6 @@ const SQL = {
     advance: `${ADVANCE} ($1, $2, $3) ${IF_HIGHER}`,
   },
   mysql: {
-    // IGNORE hides nothing else: both values were checked to fit their columns.
-    mark: 'insert ignore into inbox_seen (consumer, message_id) values (?, ?)',
     keep: 'update inbox_seen set result = ? where consumer = ? and message_id = ?',
     // A locking read sees the rows that the first transaction committed, even under the snapshot of REPEATABLE READ.
     recall: 'select result from inbox_seen where consumer = ? and message_id = ? for update',
@@ -125,7 +127,6 @@ const SQL = {
     advance: `${ADVANCE} (?, ?, ?) on duplicate key update last_number = greatest(last_number, values(last_number))`,
   },
   sqlite: {
-    mark: 'insert into inbox_seen (consumer, message_id) values (?, ?) on conflict do nothing',
     keep: 'update inbox_seen set result = ? where consumer = ? and message_id = ?',
     recall: 'select result from inbox_seen where consumer = ? and message_id = ?',
     has: 'select 1 as marked from inbox_seen where consumer = ? and message_id = ?',
@@ -146,15 +147,20 @@ export function createInbox(options: InboxOptions): Inbox {
   /** Marks the message and runs `work`. The caller undoes both if this throws. */
   async function take<R>(
     tx: SqlTransaction<Dialect>,
-    { id, sequence }: ReturnType<typeof identify>,
+    identity: ReturnType<typeof identify>,
+    history: History | undefined,
     work: () => R | PromiseLike<R>,
   ): Promise<OnceResult<R>> {
     const { dialect } = tx;
-    const { mark, keep, recall, last, advance } = SQL[dialect];
-    const marked = await withSchema('inboxSchema', () => tx.query(mark, [consumer, id]));
-    const isNew = (dialect === 'postgres' ? marked.rows.length : marked.rowCount) > 0;
-    if (!isNew) {
+    const { id, sequence } = identity;
+    const { keep, recall, last, advance } = SQL[dialect];
+    if (!(await withSchema('inboxSchema', () => insertMark(tx, consumer, id, history)))) {
       const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
+      if (rows.length === 0 && history !== undefined) {
+        // It is no duplicate, so the server is not one of those that the history knows.
+        await history.accept(await readHistory(tx));
+        return take(tx, identity, undefined, work);
+      }
       const stored = rows[0]?.result ?? null;
       return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
     }
@@ -175,13 +181,13 @@ export function createInbox(options: InboxOptions): Inbox {
     ): Promise<OnceResult<R>> {
       transactionOption('tx', tx, ...DIALECTS);
       const identity = identify(message);
-      return undoable(tx, () => take(own(tx), identity, work));
+      return undoable(tx, () => take(own(tx), identity, historyOf(message), work));
     },
     async transaction(db, message, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
       const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
-      return workTransaction(db, limits, (tx) => take(own(tx), identity, () => work(tx)));
+      return workTransaction(db, limits, (tx) => take(own(tx), identity, historyOf(message), () => work(tx)));
     },
     async has(db, messageId) {
       const { dialect } = connectionOption('db', db, ...DIALECTS);

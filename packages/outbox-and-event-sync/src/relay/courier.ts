@@ -14,12 +14,18 @@ import { isRetried, Lanes } from '../core/lanes.js';
 import { LeaseLostError, RelayClosedError } from '../errors.js';
 import { outboxEvents } from '../events.js';
 import type { RelaySettings } from './relay-options.js';
-import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
+import type { Fetched, Judged, Settlement } from './relay-store.js';
 
 interface Call<T extends object> {
   readonly messages: readonly Fetched<T>[];
   readonly slot: Slot;
   readonly deadline: Deadline;
+}
+
+/** The source of the messages, as the courier sees it. */
+export interface MessageSource<T extends object> {
+  /** Writes verdicts down. */
+  settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
 }
 
 /** The size of a page, and the topics that it leaves out. */
@@ -43,7 +49,7 @@ const CROWDED_FACTOR = 8;
  */
 export class Courier<T extends object> {
   readonly #settings: RelaySettings<T>;
-  readonly #store: Pick<RelayStore<T>, 'settle'>;
+  readonly #store: MessageSource<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #onSettled: () => void;
   readonly #slots: FairShare;
@@ -60,7 +66,7 @@ export class Courier<T extends object> {
 
   constructor(
     settings: RelaySettings<T>,
-    store: Pick<RelayStore<T>, 'settle'>,
+    store: MessageSource<T>,
     inFlight: InFlight<Fetched<T>>,
     onSettled: () => void,
   ) {

@@ -29,6 +29,12 @@ export class Failures {
     this.report(error, FAILED[during]);
   }
 
+  /** The database was replaced while messages were in flight. */
+  replaced(error: unknown): void {
+    outboxEvents.error.publish({ owner: this.#owner, during: 'settle', error });
+    this.report(error, 'the relay drops the messages in flight, and goes on from the tables');
+  }
+
   /** Messages failed. An error that several share, as when a broker is down, is reported once. */
   messages(failed: readonly Omit<RelayFailedEvent, 'owner'>[]): void {
     const reported = new Set<unknown>();

@@ -1,11 +1,13 @@
-import type { Health, Runtime } from '@quorate/runtime';
+import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
+import type { Dialect, SqlConnection } from '@quorate/sql';
 import { type Claim, type ClaimStore, SHARED } from './claims.js';
 import { planLeases } from '../core/assignment.js';
 import { planClaims, type TopicSet } from '../core/topics.js';
 import { LeaseLostError } from '../errors.js';
 import { outboxEvents } from '../events.js';
 import type { Failures } from './failures.js';
+import { History, historyOf, setHistory } from '../history.js';
 import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from './relay-store.js';
 
 /** The rest of the relay, as the keeper of the leases sees it. */
@@ -30,11 +32,12 @@ const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
  * Holds this relay's fair share of the partitions or, beside relays with other topics, of the topics in them.
  *
  * This relay lets go of a lease before the database can give it to others, even if the renewals fail. One heartbeat
- * renews all partitions, so one `Lease` stands for them all.
+ * renews all partitions, so one `Lease` stands for them all. They also end with the server's {@link History}.
  */
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
   readonly #claims: ClaimStore;
+  readonly #db: SqlConnection<Dialect>;
   readonly #topics: () => readonly string[] | null;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
@@ -46,6 +49,9 @@ export class LeaseKeeper<T extends object> {
   readonly #claimOf = new WeakMap<Fetched<T>, Claim>();
   readonly #draining = new Set<number>();
   #lease: Lease | undefined;
+  #history: History | undefined;
+  /** Whether the partitions were dropped with a history, and are not taken again yet. */
+  #isResuming = false;
   #loop: Loop | undefined;
   /** Settles when the releases under way have ended. */
   #releases: Promise<void> = Promise.resolve();
@@ -57,6 +63,7 @@ export class LeaseKeeper<T extends object> {
     store: RelayStore<T>,
     claims: ClaimStore,
     options: {
+      readonly db: SqlConnection<Dialect>;
       readonly topics: () => readonly string[] | null;
       readonly runtime: Runtime;
       readonly failures: Failures;
@@ -67,6 +74,7 @@ export class LeaseKeeper<T extends object> {
   ) {
     this.#store = store;
     this.#claims = claims;
+    this.#db = options.db;
     this.#topics = options.topics;
     this.#runtime = options.runtime;
     this.#failures = options.failures;
@@ -80,14 +88,14 @@ export class LeaseKeeper<T extends object> {
     return this.#held;
   }
 
-  /** Whether topics that are due to this relay are still in the hands of others. */
+  /** Whether topics that are due to this relay are still in the hands of others, or have to be taken again. */
   get awaitsClaims(): boolean {
-    return this.#awaitsClaims;
+    return this.#awaitsClaims || this.#isResuming;
   }
 
   /** The partitions to fetch from: those that are held and not about to be given up. */
   usable(): Hold[] {
-    if (this.#lease?.isHeld() !== true) return [];
+    if (this.#lease?.isHeld() !== true || this.#history?.signal.aborted === true) return [];
     return [...this.#held.values()].filter(({ partition }) => !this.#draining.has(partition));
   }
 
@@ -108,16 +116,26 @@ export class LeaseKeeper<T extends object> {
       const hold = this.#held.get(fetched.partition);
       if (hold === undefined || !kept.has(hold)) return false;
       if (isClaim(hold)) this.#claimOf.set(fetched, hold);
+      setHistory(fetched.message, this.#history);
       return true;
     });
   }
 
-  /** Writes verdicts down, those under a claim with the present fence of its partition. */
+  /** Writes verdicts down, except those on messages from a server that was replaced. */
   async settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    const history = this.#history;
+    if (history?.signal.aborted !== false) return { fenced: judged.length, refused: [] };
+    const current = judged.filter(({ fetched }) => historyOf(fetched.message) === history);
+    const { fenced, refused } = await this.#settle(current, history);
+    return { fenced: fenced + judged.length - current.length, refused };
+  }
+
+  /** Verdicts under a claim are written with the present fence of its partition. */
+  async #settle(judged: readonly Judged<T>[], history: History): Promise<Settlement<T>> {
     const claims = new Set(judged.flatMap(({ fetched }) => this.#claimOf.get(fetched) ?? []));
-    if (claims.size === 0) return this.#store.settle(judged);
+    if (claims.size === 0) return this.#store.settle(judged, history);
     const whole = judged.filter(({ fetched }) => !this.#claimOf.has(fetched));
-    const first = await this.#store.settle(whole);
+    const first = await this.#store.settle(whole, history);
     const fences = await this.#claims.fences([...claims]);
     const originals = new Map<Fetched<T>, Fetched<T>>();
     const claimed = judged.flatMap(({ fetched, verdict }) => {
@@ -128,7 +146,7 @@ export class LeaseKeeper<T extends object> {
       originals.set(copy, fetched);
       return [{ fetched: copy, verdict }];
     });
-    const second = await this.#store.settle(claimed, SHARED);
+    const second = await this.#store.settle(claimed, history, SHARED);
     const refused = second.refused.map(({ fetched, error }) => ({
       fetched: originals.get(fetched) ?? fetched,
       error,
@@ -147,7 +165,7 @@ export class LeaseKeeper<T extends object> {
 
   #keep(): void {
     if (this.#isStopped) return;
-    const pauseMs = (): number => Math.min(this.#leaseMs / 3, this.#awaitsClaims ? HANDOVER_MS : Infinity);
+    const pauseMs = (): number => Math.min(this.#leaseMs / 3, this.awaitsClaims ? HANDOVER_MS : Infinity);
     this.#loop = startLoop({
       ...renewalSchedule(this.#leaseMs),
       firstDelayMs: pauseMs(),
@@ -203,6 +221,7 @@ export class LeaseKeeper<T extends object> {
     const claimed = claims.length === 0 ? [] : await this.#claims.renew(claims, signal);
     signal.throwIfAborted();
     progress();
+    const history = this.#follow(beat.history);
     const renewed = new Set([...beat.held, ...claimed.map(({ partition }) => partition)]);
     this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));
     this.#renewed(sentAt);
@@ -211,6 +230,7 @@ export class LeaseKeeper<T extends object> {
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)
       : this.#takeClaims(wanted, signal));
+    this.#isResuming = history.signal.aborted;
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
     // A claim that is replaced here has run out, with whatever is in flight under it.
@@ -223,19 +243,36 @@ export class LeaseKeeper<T extends object> {
     this.#hooks.acquired();
   }
 
+  /** The history of the server that has answered a heartbeat. When it ends, all partitions are dropped and taken again. */
+  #follow(name: string): History {
+    if (this.#history?.check(name) === true) return this.#history;
+    const history = new History(name, this.#db);
+    onAbort(history.signal, () => {
+      const partitions = [...this.#held.keys()];
+      if (partitions.some((partition) => this.#hooks.busy(partition)))
+        this.#failures.replaced(history.signal.reason);
+      this.#isResuming = true;
+      this.#lose(partitions);
+      this.#loop?.wake();
+    });
+    return (this.#history = history);
+  }
+
   /** Moves towards the fair share of whole partitions, and returns the new ones. */
   async #takeShare(beat: Heartbeat, signal: AbortSignal): Promise<Hold[]> {
     const claimed = [...this.#held.values()].filter(isClaim).map(({ partition }) => partition);
+    const dropped = beat.held.filter((partition) => !this.#held.has(partition));
+    const free = beat.free + claimed.length + dropped.length;
     const plan = planLeases({
       self: this.#owner,
       others: beat.relays.map(({ owner }) => owner),
       partitions: beat.partitions,
       held: [...leasesOf([...this.#held.values()]).keys()],
-      free: beat.free + claimed.length,
+      free,
     });
     this.#awaitsClaims = claimed.length > 0;
     await this.#giveUp([...claimed, ...(this.#takesAll ? [] : plan.release)]);
-    const count = this.#takesAll ? beat.free + claimed.length : plan.acquire;
+    const count = this.#takesAll ? free : plan.acquire;
     if (count === 0 || this.#isStopped) return [];
     const held = leasesOf([...this.#held.values()]);
     const acquired = await this.#store.acquire(count, held, signal);

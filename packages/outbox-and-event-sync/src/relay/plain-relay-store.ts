@@ -7,6 +7,7 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../errors.js';
+import { type History, HISTORY_SQL } from '../history.js';
 import type { Topics } from '../message.js';
 import { plainPages } from './plain-pages.js';
 import { listOf, lockHeld, NEVER, runPlain, textOf } from '../plain-sql.js';
@@ -91,10 +92,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         owner: Text | null;
         fence: number | string;
         left_ms: number | string;
+        history: unknown;
       }>(
         tx,
-        `select \`partition\`, owner, fence, lease_until - {now} as left_ms from outbox_partition
-         order by \`partition\` {lock}`,
+        `select \`partition\`, owner, fence, lease_until - {now} as left_ms, ${HISTORY_SQL[tx.dialect]} as history
+         from outbox_partition order by \`partition\` {lock}`,
       );
       const isOurs = (owner: Text | null): boolean => owner !== null && textOf(owner) === this.#owner;
       const held = partitions.rows.flatMap(({ partition, owner, fence }) =>
@@ -117,6 +119,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
           await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
       return {
         held,
+        history: String(partitions.rows[0]?.history),
         free: free.length - held.length,
         partitions: partitions.rows.length,
         relays: relays.rows
@@ -167,11 +170,12 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return (await this.#readPage(request)).map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
+  async settle(judged: readonly Judged<T>[], history: History, holder = this.#owner): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted = acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, holder));
+    const deleted =
+      acked.length === 0 ? 0 : await this.#transaction((tx) => this.#ack(tx, acked, history, holder));
     const { fenced, refused } = await writeFailures(failed, (some) =>
-      this.#transaction((tx) => this.#fail(tx, some, holder)),
+      this.#transaction((tx) => this.#fail(tx, some, history, holder)),
     );
     return { fenced: acked.length - deleted + fenced, refused };
   }
@@ -209,8 +213,13 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return 0;
   }
 
-  async #ack(tx: SqlTransaction<Dialect>, acked: readonly Fetched<T>[], holder: string): Promise<number> {
-    const ours = await this.#stillOurs(tx, holder, acked, (fetched) => fetched);
+  async #ack(
+    tx: SqlTransaction<Dialect>,
+    acked: readonly Fetched<T>[],
+    history: History,
+    holder: string,
+  ): Promise<number> {
+    const ours = await this.#stillOurs(tx, history, holder, acked, (fetched) => fetched);
     if (ours.length === 0) return 0;
     const numbers = ours.map(({ seq }) => seq);
     const ids = ours.map(({ message }) => message.id);
@@ -230,8 +239,13 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   }
 
   /** Attempts are written as a number, not counted up, so that this may run twice. */
-  async #fail(tx: SqlTransaction<Dialect>, failures: readonly Failure<T>[], holder: string): Promise<number> {
-    const ours = await this.#stillOurs(tx, holder, failures, ({ fetched }) => fetched);
+  async #fail(
+    tx: SqlTransaction<Dialect>,
+    failures: readonly Failure<T>[],
+    history: History,
+    holder: string,
+  ): Promise<number> {
+    const ours = await this.#stillOurs(tx, history, holder, failures, ({ fetched }) => fetched);
     let settled = 0;
     for (const { fetched, delayMs, error, block } of ours) {
       const { partition, topic, key, seq, attempts } = fetched;
@@ -266,6 +280,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   /** Those whose partition has not changed hands. It cannot until the transaction ends. */
   async #stillOurs<Item>(
     tx: SqlTransaction<Dialect>,
+    history: History,
     holder: string,
     items: readonly Item[],
     fetchedOf: (item: Item) => Fetched<T>,
@@ -276,7 +291,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         return [partition, fence];
       }),
     );
-    const held = await lockHeld(tx, holder, fences);
+    const held = await lockHeld(tx, holder, fences, history);
     return items.filter((item) => {
       const { partition, fence } = fetchedOf(item);
       return held.has(partition) && fences.get(partition) === fence;

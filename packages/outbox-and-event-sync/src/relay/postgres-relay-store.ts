@@ -1,6 +1,7 @@
 import { describeError } from '@quorate/runtime';
 import type { SqlDatabase, SqlResult } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../errors.js';
+import { type History, HISTORY_SQL } from '../history.js';
 import type { Topics } from '../message.js';
 import { arrayOf, postgresPages } from './postgres-pages.js';
 import { hasEnded, processIdentity } from './process-identity.js';
@@ -24,6 +25,12 @@ import {
 } from './relay-store.js';
 import { QueueStart } from './queue-start.js';
 import { sql } from '../sql.gen.js';
+
+const HEARTBEAT = sql.heartbeat.replace('{history}', HISTORY_SQL.postgres);
+const FAIL = sql.fail.replaceAll('{history}', HISTORY_SQL.postgres);
+const ACK = `select history, case when history = $9::text then outbox_ack(
+    $1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean
+  ) end as settled from (select ${HISTORY_SQL.postgres} as history) as server`;
 
 /** The statements of a relay on PostgreSQL: one for each step, whatever the number of messages. */
 export class PostgresRelayStore<T extends object = Topics> implements RelayStore<T> {
@@ -58,7 +65,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
 
   async heartbeat(leases: Leases, signal: AbortSignal): Promise<Heartbeat> {
     const { rows } = await this.#query<{ view: string }>(
-      sql.heartbeat,
+      HEARTBEAT,
       [
         this.#owner,
         this.#options.leaseMs,
@@ -106,10 +113,10 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return rows.map((row) => fetchedMessage<T>(row, leases));
   }
 
-  async settle(judged: readonly Judged<T>[], holder = this.#owner): Promise<Settlement<T>> {
+  async settle(judged: readonly Judged<T>[], history: History, holder = this.#owner): Promise<Settlement<T>> {
     const { acked, failed } = sortVerdicts(judged);
-    const deleted = acked.length === 0 ? 0 : await this.#ack(acked, holder);
-    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, holder));
+    const deleted = acked.length === 0 ? 0 : await this.#ack(acked, history, holder);
+    const { fenced, refused } = await writeFailures(failed, (some) => this.#fail(some, history, holder));
     this.#start.deleted(deleted);
     await this.#start.moveIfDue('busy');
     return { fenced: acked.length - deleted + fenced, refused };
@@ -124,7 +131,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return nextMs === undefined ? undefined : Number(nextMs);
   }
 
-  async #ack(acked: readonly Fetched<T>[], holder: string): Promise<number> {
+  #ack(acked: readonly Fetched<T>[], history: History, holder: string): Promise<number> {
     const sorted = acked.toSorted(
       (a, b) => a.partition - b.partition || a.priority - b.priority || a.seq - b.seq,
     );
@@ -137,21 +144,17 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     const columns = (['partition', 'fence', 'priority', 'end'] as const).map((name) =>
       runs.map((run) => run[name]),
     );
-    const { rows } = await this.#query<{ deleted: unknown }>(
-      'select outbox_ack($1::text, $2::integer[], $3::bigint[], $4::smallint[], $5::integer[], $6::text::bigint[], $7::text::json, $8::boolean) as deleted',
-      [
-        holder,
-        ...columns,
-        arrayOf(sorted.map(({ seq }) => seq)),
-        JSON.stringify(sorted.map(({ message }) => message.id)),
-        this.#options.keepPublishedMs > 0,
-      ],
-    );
-    return Number(rows[0]?.deleted ?? 0);
+    return this.#write(ACK, history, [
+      holder,
+      ...columns,
+      arrayOf(sorted.map(({ seq }) => seq)),
+      JSON.stringify(sorted.map(({ message }) => message.id)),
+      this.#options.keepPublishedMs > 0,
+    ]);
   }
 
-  async #fail(failed: readonly Failure<T>[], holder: string): Promise<number> {
-    const { rows } = await this.#query<{ settled: unknown }>(sql.fail, [
+  #fail(failed: readonly Failure<T>[], history: History, holder: string): Promise<number> {
+    return this.#write(FAIL, history, [
       holder,
       ...this.#places(failed.map(({ fetched }) => fetched)),
       failed.map(({ error }) => describeError(error, MAX_REASON_CHARACTERS)),
@@ -160,6 +163,15 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
       failed.map(({ fetched }) => fetched.attempts + 1),
       failed.map(({ fetched }) => fetched.message.id),
     ]);
+  }
+
+  /** Runs a statement whose last parameter is the history, and returns the number of verdicts that took effect. */
+  async #write(text: string, history: History, values: readonly unknown[]): Promise<number> {
+    const { rows } = await this.#query<{ settled: unknown; history: string }>(text, [
+      ...values,
+      history.name,
+    ]);
+    history.check(rows[0]?.history ?? '');
     return Number(rows[0]?.settled ?? 0);
   }
 

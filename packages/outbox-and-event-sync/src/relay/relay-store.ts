@@ -2,6 +2,7 @@ import type { Runtime } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
 import type { Deliverable, Verdict } from '../core/delivery.js';
 import type { LiveRelay, TopicSet } from '../core/topics.js';
+import type { History } from '../history.js';
 import type { Message, Topics } from '../message.js';
 import { parsePayload } from '../payload-json.js';
 import { runPlain, textOf } from '../plain-sql.js';
@@ -24,7 +25,7 @@ export type Leases = ReadonlyMap<number, string>;
 
 /** The effect of writing verdicts down. */
 export interface Settlement<T extends object> {
-  /** The number of verdicts that changed nothing because their partition has another owner. */
+  /** The number of verdicts that changed nothing because their partition has another owner, or the server is another. */
   readonly fenced: number;
   /** Verdicts that the database refuses, each with its error. Their messages are as they were. */
   readonly refused: readonly { readonly fetched: Fetched<T>; readonly error: unknown }[];
@@ -37,6 +38,8 @@ export interface Heartbeat {
   readonly partitions: number;
   /** The other relays. */
   readonly relays: readonly LiveRelay[];
+  /** The name of the server's history. */
+  readonly history: string;
 }
 
 /** A page to read. */
@@ -74,10 +77,10 @@ export interface RelayStore<T extends object = Topics> {
   /** The next messages: high priorities first, without the keys that are in flight or blocked. */
   fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]>;
   /**
-   * Writes the verdicts down. A verdict that the database refuses concerns its own message only. `holder` is the
-   * owner of their partitions, if that is not the relay.
+   * Writes the verdicts down. A verdict that the database refuses concerns its own message only. On a server with
+   * another `history` nothing is written. `holder` is the owner of their partitions, if that is not the relay.
    */
-  settle(judged: readonly Judged<T>[], holder?: string): Promise<Settlement<T>>;
+  settle(judged: readonly Judged<T>[], history: History, holder?: string): Promise<Settlement<T>>;
   /**
    * Hands scheduled messages over that are due. Returns the milliseconds until the next one is; 0 after messages were handed
    * over, undefined when there is none.

@@ -1,5 +1,5 @@
--- Parameters: the owner, then one array per column; `delay_ms` is null where the message dies. Attempts are written as a
--- number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
+-- Parameters: the owner, one array per column, the history; `delay_ms` is null where the message dies. Attempts are written
+-- as a number, not counted up, so that the statement may run twice. Locking the partitions keeps them from changing hands until
 -- the verdicts are in.
 with failed as materialized (
   select v.*
@@ -8,6 +8,7 @@ with failed as materialized (
     $10::text[]
   ) as v (partition, fence, seq, priority, reason, delay_ms, block, attempts, id)
   join outbox_partition as p on p.partition = v.partition and p.fence = v.fence and p.owner = $1
+  where {history} = $11::text
   order by p.partition
   for share of p
 ),
@@ -39,4 +40,4 @@ blocked as (
   on conflict (partition, topic, key) do update set until = excluded.until, reason = excluded.reason
   returning partition
 )
-select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled
+select (select count(*) from retried)::integer + (select count(*) from dead)::integer as settled, {history} as history

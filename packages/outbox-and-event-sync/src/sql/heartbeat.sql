@@ -39,6 +39,7 @@ unblocked as (
   delete from outbox_key_block where partition = any ($3::integer[]) and until <= statement_timestamp()
 )
 select json_build_object(
+  'history', {history},
   'held', (select coalesce(json_agg(partition), '[]') from renewed),
   'free', (
     select count(*) from outbox_partition where owner is null or owner = $1 or lease_until <= clock_timestamp()

@@ -1,0 +1,81 @@
+/**
+ * Notices that the database from which messages were read has been replaced, as by a fail-over.
+ *
+ * A promoted standby may have a message and lack what its handler wrote, or lack the acknowledgement of the message before
+ * it. So a message is acknowledged, and an inbox lets it take effect, only on the server from which it was read. The
+ * statements that do so compare the server's name themselves. On another server the message is read again.
+ */
+import type { Dialect, SqlConnection } from '@quorate/sql';
+import { OutboxError } from './errors.js';
+
+/**
+ * An expression for the name of the server's history. In PostgreSQL it also changes with a restart. In MySQL and MariaDB it
+ * differs between a primary and its replicas, or they could not replicate.
+ */
+export const HISTORY_SQL: Readonly<Record<Dialect, string>> = {
+  postgres: 'extract(epoch from pg_postmaster_start_time())::text',
+  mysql: '@@global.server_id',
+  sqlite: '0',
+};
+
+/** Asks a server for the name of its history. */
+export async function readHistory(connection: SqlConnection<Dialect>): Promise<string> {
+  const { rows } = await connection.query(`select ${HISTORY_SQL[connection.dialect]} as history`);
+  return String(rows[0]?.['history']);
+}
+
+/** One server's time as the source of messages. */
+export class History {
+  readonly name: string;
+  readonly #source: SqlConnection<Dialect>;
+  readonly #accepted: Set<string>;
+  readonly #ended = new AbortController();
+
+  constructor(name: string, source: SqlConnection<Dialect>) {
+    this.name = name;
+    this.#source = source;
+    this.#accepted = new Set([name]);
+  }
+
+  /** Aborts with `DATABASE_REPLACED` when another server has answered in this one's place. */
+  get signal(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** The servers on which its messages may take effect: its own, and those that are known to hold other databases. */
+  get accepted(): readonly string[] {
+    return [...this.#accepted];
+  }
+
+  /** Takes the name with which the source has answered, and returns whether this history still lasts. */
+  check(name: string): boolean {
+    if (name !== this.name)
+      this.#ended.abort(
+        new OutboxError(
+          'DATABASE_REPLACED',
+          'the database has restarted or failed over, and may have lost its last commits; ' +
+            'messages that were in flight are read and handled again',
+        ),
+      );
+    return !this.signal.aborted;
+  }
+
+  /** Throws unless a message may take effect on the named server. A new name is the source's successor, or another database. */
+  async accept(name: string): Promise<void> {
+    if (!this.#accepted.has(name) && this.check(await readHistory(this.#source))) this.#accepted.add(name);
+    this.signal.throwIfAborted();
+  }
+}
+
+/** Registered, because the inbox and a broker may come from different bundles of this package. */
+const HISTORY = Symbol.for('@quorate/outbox-and-event-sync#history');
+
+/** Notes on a message, or on the signal of deliveries, where it was read. Copies and comparisons do not see the note. */
+export function setHistory(target: object, history: History | undefined): void {
+  if (history !== undefined) Object.defineProperty(target, HISTORY, { value: history, configurable: true });
+}
+
+/** The history that {@link setHistory} has noted. */
+export function historyOf(target: object | string): History | undefined {
+  return (target as { readonly [HISTORY]?: History })[HISTORY];
+}

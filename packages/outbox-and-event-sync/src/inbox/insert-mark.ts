@@ -1,0 +1,30 @@
+import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { type History, HISTORY_SQL } from '../history.js';
+
+const INTO = 'into inbox_seen (consumer, message_id)';
+const POSTGRES = `insert ${INTO} values ($1, $2) on conflict do nothing returning ${HISTORY_SQL.postgres} as history`;
+
+/**
+ * Marks a message as taken, and returns whether it did. The same statement checks that the server is one on which a message of
+ * `history` may take effect. MySQL cannot return the server's name, so there it marks nothing on a server that is not known yet.
+ */
+export async function insertMark(
+  tx: SqlTransaction<Dialect>,
+  consumer: string,
+  id: string,
+  history: History | undefined,
+): Promise<boolean> {
+  const values = [consumer, id];
+  if (tx.dialect === 'postgres') {
+    const [row] = (await tx.query<{ history: string }>(POSTGRES, values)).rows;
+    if (row !== undefined) await history?.accept(row.history);
+    return row !== undefined;
+  }
+  if (tx.dialect === 'sqlite')
+    return (await tx.query(`insert ${INTO} values (?, ?) on conflict do nothing`, values)).rowCount > 0;
+  const known = history?.accepted.map(Number).join();
+  const row =
+    known === undefined ? 'values (?, ?)' : `select ?, ? from dual where ${HISTORY_SQL.mysql} in (${known})`;
+  // IGNORE hides nothing else: both values were checked to fit their columns.
+  return (await tx.query(`insert ignore ${INTO} ${row}`, values)).rowCount > 0;
+}
