@@ -3,7 +3,7 @@ import type { MigrationSet } from '@quorate/sql';
 import { sql } from './sql.gen.js';
 
 const DEFAULT_PARTITIONS = 16;
-/** However many keys a transaction publishes for, it holds no more locks than this. */
+/** However many keys a transaction publishes for, it holds no more slots than this. */
 export const LOCK_SLOTS = 4_096;
 /** The first half of the advisory locks' numbers; the second half is the slot. "QOBX" in ASCII. */
 export const LOCK_CLASS = 0x514f4258;
@@ -104,6 +104,17 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           postgres: sql['outbox-10.postgres'],
           mysql: sql['outbox-10.mysql'],
           sqlite: sql['outbox-10.sqlite'],
+        },
+      },
+      {
+        id: 11,
+        name: 'locks of single keys, notes on crashes',
+        sql: {
+          postgres: fill(sql['outbox-11.postgres'])
+            .replaceAll('{lock_class}', String(LOCK_CLASS))
+            .replace('{lock_slots}', String(LOCK_SLOTS)),
+          mysql: sql['outbox-11.mysql'],
+          sqlite: sql['outbox-11.sqlite'],
         },
       },
     ],

@@ -13,9 +13,11 @@ from (
 ) as free
 where p.partition = free.partition
 returning p.partition, p.fence::text as fence`,
-  'bury-relays': `-- Parameter: relays whose processes have ended. Their partitions are free at once.
+  'bury-relays': `-- Parameter: relays whose processes have ended. Their partitions are free at once, and their claims too, because the name
+-- changes. The row stays for an hour, as that of any relay that did not leave.
 with ended as (
-  delete from outbox_relay where owner = any ($1::text[])
+  update outbox_relay set owner = owner || ' (ended)', lease_until = clock_timestamp(), process = null
+  where owner = any ($1::text[])
 )
 update outbox_partition set owner = null, lease_until = '-infinity' where owner = any ($1::text[])`,
   'bury.plain': `-- Parameters: attempts, reason, number of the message. Replaces the row that a lost answer left behind.
@@ -177,6 +179,7 @@ select json_build_object(
   'free', (
     select count(*) from outbox_partition where owner is null or owner = $1 or lease_until <= clock_timestamp()
   ) - (select count(*) from renewed),
+  'crashed', (select count(*) from outbox_relay where owner <> $1 and lease_until <= clock_timestamp()),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
     select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')
@@ -677,6 +680,165 @@ end
 $$`,
   'outbox-10.sqlite': `-- See outbox-10.postgres.sql.
 create index outbox_key_block_until on outbox_key_block (partition, until)`,
+  'outbox-11.mysql': `-- A transaction that publishes shares the slot of its key in outbox_lock, and locks the key's bucket here until it ends. A
+-- bucket's row is made when it is first needed. There are at most 1,048,576.
+create table if not exists outbox_key_lock (bucket int primary key) engine = InnoDB;
+
+-- One row: the messages whose handlers are running or never came back, as JSON. Relays write it only after a crash.
+create table if not exists outbox_crash_notes (singleton int primary key, notes mediumtext character set ascii not null) engine = InnoDB;
+insert ignore into outbox_crash_notes (singleton, notes) values (1, '')`,
+  'outbox-11.postgres': `-- Keys that a transaction has locked by a row. It inserts and deletes the row at once, and others that insert the same hash wait
+-- until it ends. So the table is always empty, and the number of locks is not limited by the server's shared memory.
+create unlogged table outbox_key_lock (key_hash integer primary key);
+
+create function outbox_lock_rows(hashes integer[])
+returns void
+language plpgsql
+set enable_seqscan = off
+set jit = off
+as $$
+declare
+  places tid[];
+begin
+  with locked as (insert into outbox_key_lock select distinct unnest(hashes) order by 1 returning ctid as place)
+  select array_agg(place) into places from locked;
+  delete from outbox_key_lock where ctid = any (places);
+end
+$$
+;
+
+-- Whether some transaction publishes for many keys. Those share the lock -1.
+create function outbox_has_bulk_writer()
+returns boolean
+language plpgsql
+as $$
+begin
+  if pg_try_advisory_xact_lock({lock_class}, -1) then
+    -- Only a rollback gives the lock back.
+    raise sqlstate 'QR001';
+  end if;
+  return true;
+exception when sqlstate 'QR001' then
+  return false;
+end
+$$
+;
+
+-- Locks keys until the transaction ends, and returns how many it has locked so far. The hashes come in the order of their slots.
+--
+-- There are two ways to lock a key, and each excludes the other: its slot exclusively, or its slot shared and its row. The first
+-- is cheaper, and is all that earlier releases know, but it also stops the other keys of the slot. So a transaction takes the
+-- second way beyond 32 keys, and so does one that would otherwise wait for such a transaction. All slots come before all rows.
+create function outbox_lock_keys(hashes integer[])
+returns integer
+language plpgsql
+as $$
+declare
+  total integer := coalesce(nullif(current_setting('quorate.locked_keys', true), '')::integer, 0) + cardinality(hashes);
+  is_bulk boolean := total > 32;
+  by_row integer[];
+  hash integer;
+  slot integer;
+  ignored boolean;
+begin
+  ignored := set_config('quorate.locked_keys', total::text, true) is null;
+  if is_bulk then
+    is_bulk := outbox_may_lock_rows();
+  end if;
+  if is_bulk then
+    ignored := pg_advisory_xact_lock_shared({lock_class}, -1) is null;
+  end if;
+  foreach hash in array hashes loop
+    slot := hash & ({lock_slots} - 1);
+    if not is_bulk then
+      continue when pg_try_advisory_xact_lock({lock_class}, slot);
+      -- Two transactions that share a slot must not both wait to have it alone.
+      if current_setting('quorate.shares_slots', true) is distinct from 'on'
+        and not (outbox_has_bulk_writer() and outbox_may_lock_rows()) then
+        ignored := pg_advisory_xact_lock({lock_class}, slot) is null;
+        continue;
+      end if;
+      ignored := set_config('quorate.shares_slots', 'on', true) is null;
+    end if;
+    ignored := pg_advisory_xact_lock_shared({lock_class}, slot) is null;
+    by_row := by_row || hash;
+  end loop;
+  if by_row is not null then
+    perform outbox_lock_rows(by_row);
+  end if;
+  return total;
+end
+$$
+;
+
+-- A role that was granted its rights before this migration goes on with exclusive slots.
+create function outbox_may_lock_rows()
+returns boolean
+language plpgsql stable
+as $$
+begin
+  return has_table_privilege('outbox_key_lock', 'insert') and has_table_privilege('outbox_key_lock', 'select')
+    and has_table_privilege('outbox_key_lock', 'delete');
+end
+$$
+;
+
+-- As in migration 5, with outbox_lock_keys. Without a slot no lock is taken.
+create or replace procedure outbox_publish_hashed(topic text, key text, payload text, headers text, id text, priority integer, hash integer, slot integer)
+language plpgsql
+as $$
+declare
+  ignored integer;
+begin
+  if slot is not null then
+    ignored := outbox_lock_keys(array[hash]);
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % {partitions}, hash, id, topic, key, payload::json, headers::json, priority);
+  perform pg_notify('quorate_outbox', '') from outbox_settings where notify_until > statement_timestamp();
+end
+$$
+;
+
+-- As in migration 3, with outbox_lock_keys.
+create or replace function outbox_publish(
+  topic text,
+  key text,
+  payload json,
+  headers json default '{}',
+  id text default gen_random_uuid()::text,
+  priority integer default 0,
+  in_commit_order boolean default true
+)
+returns text
+language plpgsql
+as $$
+declare
+  -- The first four bytes of SHA-256.
+  hash integer := ('x' || left(encode(sha256(convert_to(coalesce(key, id), 'UTF8')), 'hex'), 8))::bit(32)::integer;
+  settings outbox_settings;
+begin
+  -- Taken before the row draws its number: so numbers of one key rise in the order in which transactions commit.
+  if in_commit_order and key is not null then
+    perform outbox_lock_keys(array[hash]);
+  end if;
+  select * into strict settings from outbox_settings;
+  if settings.notify_until > statement_timestamp() then
+    perform pg_notify('quorate_outbox', '');
+  end if;
+  insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
+  values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
+  return id;
+end
+$$
+;
+
+-- One row: the messages whose handlers are running or never came back, as JSON. Relays write it only after a crash.
+create table outbox_crash_notes (singleton integer primary key, notes text not null);
+insert into outbox_crash_notes (singleton, notes) values (1, '')`,
+  'outbox-11.sqlite': `-- One row: the messages whose handlers are running or never came back, as JSON. Relays write it only after a crash.
+create table outbox_crash_notes (singleton integer primary key, notes text not null);
+insert into outbox_crash_notes (singleton, notes) values (1, '')`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.
@@ -1436,15 +1598,12 @@ from outbox_partition as p
 cross join (select -1 as priority union all select 0 union all select 1) as l
 where p.\`partition\` in ({partitions})
   and (select 1 from outbox_message as m where m.\`partition\` = p.\`partition\` and m.priority = l.priority limit 1) is not null`,
-  'publish.postgres': `-- Parameters: the lock slots, sorted; then one array per column. The sort makes the statement take every lock before it
+  'publish.postgres': `-- Parameters: the hashes of the keys to lock, by slot; then one array per column. The statement takes every lock before it
 -- draws the first number of the sequence, so that numbers of one key rise in the order in which transactions commit.
 insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
 select (m.key_hash::bigint & 4294967295) % s.partitions, m.key_hash, m.id, m.topic, m.key, m.payload::json,
   m.headers::json, m.priority
-from (
-  select count(pg_advisory_xact_lock({lock_class}, slot)) as held from unnest($1::integer[]) as slot
-) as locks
-cross join outbox_settings as s
+from outbox_settings as s
 cross join unnest($2::integer[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::smallint[])
   with ordinality as m (key_hash, id, topic, key, payload, headers, priority, position)
 cross join (
@@ -1452,7 +1611,7 @@ cross join (
   from outbox_settings
   where notify_until > statement_timestamp()
 ) as notification
-where locks.held >= 0 and notification.sent >= 0
+where (select outbox_lock_keys($1::integer[])) >= 0 and notification.sent >= 0
 order by m.position
 returning 1 as written`,
   'redrive.plain': `-- Parameter: identifier. A place that was given away since, because the numbers began anew, is replaced by a new one.

@@ -53,6 +53,8 @@ export function batched<T extends object>(
   { maxBatch = 100, concurrency = 4, ...options }: BatchOptions<T>,
   /** Multiplies the default of `maxInFlight` in a partitioned group. */
   windowFactor: number,
+  /** Aborts the signals of messages whose lease has run out while they waited for their batch. */
+  checkLease: () => void,
 ): [ConsumerHandler<T>, SubscribeOptions<T>] {
   functionOption('handler', handler);
   integerOption('concurrency', concurrency, { min: 1, max: MAX_MESSAGES });
@@ -63,6 +65,7 @@ export function batched<T extends object>(
 
   /** Halves a batch that fails, so that only the messages that fail alone use up an attempt. Never rejects. */
   async function run(batch: readonly Member<T>[]): Promise<void> {
+    checkLease();
     for (const { signal, done } of batch) if (signal.aborted) done.reject(signal.reason);
     const members = batch.filter(({ signal }) => !signal.aborted);
     if (members.length === 0) return;

@@ -207,8 +207,14 @@ export function createBroker<T extends object = Topics>(
       }
       return subscription;
     },
-    subscribeBatch: async (topics, group, handler, batchOptions = {}) =>
-      broker.subscribe(topics, group, ...batched(handler, batchOptions, windowFactor)),
+    async subscribeBatch(topics, group, handler, batchOptions = {}) {
+      const member: { subscription?: Subscription } = {};
+      const checkLease = (): void => {
+        if (member.subscription instanceof GroupSubscription) member.subscription.checkLease();
+      };
+      const [one, options] = batched(handler, batchOptions, windowFactor, checkLease);
+      return (member.subscription = await broker.subscribe(topics, group, one, options));
+    },
     group: (name) =>
       groupAdmin(driver, identifierOption('group', name), {
         checkOpen,

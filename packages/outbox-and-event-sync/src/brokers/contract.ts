@@ -52,6 +52,11 @@ export interface Delivery {
   readonly acknowledge: () => Promise<void> | void;
   /** Aborts when the driver wants the message back. No new attempt begins then, and one that runs may finish. */
   readonly recalled?: AbortSignal;
+  /**
+   * Whether it may have been delivered before, and so may have ended a member's process. The subscription then notes its handler
+   * in a record of the driver's `leases`, which must keep it for as long as `swap` asks.
+   */
+  readonly redelivered?: boolean;
   /** Called once, when the subscription has let go of the message, acknowledged or not. */
   readonly released?: () => void;
 }
@@ -89,6 +94,11 @@ export interface DriverConsumer {
   readonly close: () => Promise<void>;
   /** Whether it reaches the broker. Without it a subscription counts as working until it is closed. */
   readonly health?: () => Health;
+  /**
+   * Aborts the signals of its deliveries if their lease has run out by the clock. Called before each handler, because after a
+   * pause of the process the lease's timer is late.
+   */
+  readonly checkLease?: () => void;
 }
 
 /** A message that waits for a group, as it is seen without receiving it. */

@@ -199,6 +199,8 @@ export class GroupMember implements DriverConsumer {
     return worstHealth(this.#loop.health(), lease?.isHeld() === true ? lease.health() : undefined);
   };
 
+  readonly checkLease = (): void => void this.#tenure?.lease.isHeld();
+
   readonly stop = (): Promise<void> => this.#loop.stop(Infinity);
 
   readonly close = async (): Promise<void> => {

@@ -3,11 +3,24 @@
 // So a group can seem empty for a moment, and its members must also notice a removal by themselves.
 import { randomId, type Runtime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
+import type { SharedText } from '../crashes/crash-notes.js';
 import type { LeaseRecord, LeaseRecords } from './contract.js';
 import { leasedTopics } from './topic-leases.js';
 
 /** No group has this name, because identifiers hold no control characters. */
 export const markName = (group: string, topic: string): string => `${group}\u001f${topic}`;
+
+/** Notes on crashes are forgotten a week after their last change. */
+const CRASH_NOTES_MS = 7 * 86_400_000;
+
+/** The record with a group's notes on crashes. No topic has its name. */
+export function crashRecord({ open }: LeaseRecords, group: string): SharedText {
+  const name = markName(group, '\u001fcrashes');
+  return {
+    read: () => open(name).read(),
+    swap: (expected, next) => open(name).swap(expected, next, next === '' ? 0 : CRASH_NOTES_MS),
+  };
+}
 
 /** The first of the topics that a member of the group was heard for within its lease. */
 export async function topicInUse(

@@ -7,13 +7,18 @@ const PARTITIONS = 64;
 export const PARTITION_LEASE_SHARE = 2 / 3;
 /** A partition that is to move takes no new messages for so long. After that it goes on, and moves when it is idle. */
 const DRAIN_MS = 30_000;
+/** The same while the member has room to spare: the partition then waits for a long handler, and not for a backlog. */
+const UNHURRIED_DRAIN_MS = 1_000;
+
+/** The part of a request that a {@link PartitionShare} needs. */
+type ShareRequest = Pick<ConsumeRequest, 'blockedKeys'> & Partial<Pick<ConsumeRequest, 'maxInFlight'>>;
 
 /**
  * The partitions of one member of a partitioned group. It lets one go only when it holds none of its messages and asks
  * for none, so the next holder begins where this one has ended.
  */
 export class PartitionShare {
-  readonly #request: Pick<ConsumeRequest, 'blockedKeys'>;
+  readonly #request: ShareRequest;
   readonly #runtime: Runtime;
   #owned = new Set<number>();
   /** Since when each partition has been another member's due. */
@@ -21,10 +26,10 @@ export class PartitionShare {
   /** The messages that are not acknowledged. */
   readonly #held = new Set<{ readonly partition: number; readonly key: string }>();
   #fetching: readonly number[] = [];
-  /** Called when the member has got more partitions. */
+  /** Called when the member has got more partitions, or one that waits to move may take messages again. */
   onGain: (() => void) | undefined;
 
-  constructor(request: Pick<ConsumeRequest, 'blockedKeys'>, runtime: Runtime) {
+  constructor(request: ShareRequest, runtime: Runtime) {
     this.#request = request;
     this.#runtime = runtime;
   }
@@ -38,7 +43,8 @@ export class PartitionShare {
         ? []
         : [...this.#held].filter(({ key }) => blocked.has(key)).map((one) => one.partition),
     );
-    const overdueMs = this.#runtime.monotonic() - DRAIN_MS;
+    const hasBacklog = this.#held.size >= (this.#request.maxInFlight ?? 0) / 2;
+    const overdueMs = this.#runtime.monotonic() - (hasBacklog ? DRAIN_MS : UNHURRIED_DRAIN_MS);
     this.#fetching = [...this.#owned].filter(
       (one) => stuck.has(one) || (this.#leaving.get(one) ?? -Infinity) < overdueMs,
     );
@@ -89,6 +95,6 @@ export class PartitionShare {
   confirm(partitions: readonly number[]): void {
     const hasGained = partitions.some((one) => !this.#owned.has(one));
     this.#owned = new Set(partitions);
-    if (hasGained) this.onGain?.();
+    if (hasGained || this.#leaving.size > 0) this.onGain?.();
   }
 }

@@ -36,6 +36,7 @@ export const queueSchema: MigrationSet = {
     { id: 2, name: 'take by the primary key', sql: { postgres: sql['queue-2.postgres'] } },
     { id: 3, name: 'take from partitions', sql: { postgres: sql['queue-3.postgres'] } },
     { id: 4, name: 'lanes', sql: { postgres: sql['queue-4.postgres'] } },
+    { id: 5, name: 'count deliveries', sql: { postgres: sql['queue-5.postgres'] } },
   ],
 };
 
@@ -56,7 +57,7 @@ export interface PostgresBrokerOptions extends BrokerOptions {
 }
 
 /** Returns one row without a number if there is no message. */
-const TAKE = `select history, seq::text, id, topic, key, payload, headers, created_at, hashtext(key) & 63 as share
+const TAKE = `select history, seq::text, id, topic, key, payload, headers, created_at, deliveries, hashtext(key) & 63 as share
   from (select ${HISTORY_SQL.postgres} as history) as server
   left join queue_take_next($1::text, $2::text[], $3::text, $4::float8, $5::integer, $6::boolean, $7::text[], $8::integer[]) on true`;
 
@@ -88,6 +89,7 @@ interface Row {
   readonly payload: string;
   readonly headers: string;
   readonly created_at: number | string;
+  readonly deliveries?: number | string;
   readonly share?: number | string;
 }
 
@@ -292,7 +294,7 @@ export function postgresBroker<T extends object = Topics>(
           held.delete(seq);
           letGo?.();
         };
-        deliver({ record: toRecord(row), signal, acknowledge });
+        deliver({ record: toRecord(row), signal, acknowledge, redelivered: Number(row.deliveries) > 1 });
       }
       return rows.length;
     };

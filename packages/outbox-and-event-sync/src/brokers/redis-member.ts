@@ -107,8 +107,8 @@ export class RedisMember implements MemberPort {
           // A read of a connection that was dropped may still run on a server that was frozen, and take entries away.
           const mayHaveGaps = ordered && runtime.monotonic() < (begunAt.get(stream) ?? 0) + leaseMs;
           const entries = fresh.get(stream) ?? [];
-          if (!mayHaveGaps) this.#deliver(reading, stream, entries);
-          else await this.#claim(reading, stream, lowerOf(this.#afterLast(stream), entries[0]?.[0]));
+          if (!mayHaveGaps) this.#deliver(reading, stream, entries, () => false);
+          else await this.#claim(reading, stream, lowerOf(this.#afterLast(stream), entries[0]?.[0]), entries);
         }
       }
     } finally {
@@ -133,7 +133,8 @@ export class RedisMember implements MemberPort {
             return;
           }
           const { found, idleAt } = await one.read(reader, partitions, most);
-          for (const [partition, entries] of found) this.#deliver(reading, one.stream, entries, partition);
+          for (const [partition, entries, wereRead] of found)
+            this.#deliver(reading, one.stream, entries, () => wereRead, partition);
           if (idleAt !== undefined) idle.set(one.stream, idleAt);
         });
       }
@@ -148,8 +149,9 @@ export class RedisMember implements MemberPort {
     }
   }
 
-  /** Claims pending entries from an id on: all of an ordered group, else those of members that are gone. */
-  async #claim(reading: Reading, stream: string, from: string): Promise<void> {
+  /** Claims pending entries from an id on: all of an ordered group, else those of members that are gone. The `fresh` ones were just read. */
+  async #claim(reading: Reading, stream: string, from: string, fresh: readonly Entry[] = []): Promise<void> {
+    const freshIds = new Set(fresh.map(([id]) => id));
     const { group, ordered, leaseMs, room } = this.#group;
     let cursor = from;
     do {
@@ -163,7 +165,7 @@ export class RedisMember implements MemberPort {
         cursor,
       ] as const;
       const answer = (await reading.reader.command([...command, 'COUNT', count])) as [string, Entry[]];
-      this.#deliver(reading, stream, answer[1]);
+      this.#deliver(reading, stream, answer[1], (id) => !freshIds.has(id));
       // An answer without entries is not the end.
       cursor = answer[0];
     } while (cursor !== '0-0');
@@ -187,7 +189,13 @@ export class RedisMember implements MemberPort {
     return time === undefined ? '0-0' : `${time}-${String(BigInt(count ?? 0) + 1n)}`;
   }
 
-  #deliver({ held: signal }: Reading, stream: string, entries: readonly Entry[], partition = 0): void {
+  #deliver(
+    { held: signal }: Reading,
+    stream: string,
+    entries: readonly Entry[],
+    wasRead: (id: string) => boolean,
+    partition = 0,
+  ): void {
     const { streams, ordered, deliver } = this.#group;
     const held = this.#held.get(stream);
     // Another member has them if the lease ended while Redis answered.
@@ -206,6 +214,7 @@ export class RedisMember implements MemberPort {
       deliver({
         record,
         signal,
+        redelivered: wasRead(id),
         acknowledge: async () => {
           await this.#acknowledge({ stream, id });
           held.delete(id);

@@ -37,7 +37,11 @@ for at = 3, #ARGV, 2 do
   local consumer = 'partition-' .. ARGV[at]
   if left > 0 and (pending[consumer] or pending.any) then
     local entries = read(consumer, math.min(each, left), ARGV[at + 1])
-    if #entries > 0 then table.insert(found, { ARGV[at], entries }) end
+    if #entries > 0 then
+      -- Routing and this read have counted two deliveries. The entries that a former member has read come first.
+      local first = redis.call('xpending', stream, group, entries[1][1], entries[1][1], 1)[1]
+      table.insert(found, { ARGV[at], entries, first and first[4] or 0 })
+    end
     left = left - #entries
   end
 end
@@ -48,7 +52,7 @@ return { found, last and last[1] or '0-0' }`);
 
 /** The result of one read of a member's partitions. */
 interface ShareOfStream {
-  readonly found: readonly (readonly [partition: number, entries: readonly Entry[]])[];
+  readonly found: readonly (readonly [partition: number, entries: readonly Entry[], wereRead: boolean])[];
   /** If there is nothing more to do: the id after which a new entry may concern this member. */
   readonly idleAt: string | undefined;
 }
@@ -71,8 +75,10 @@ export class PartitionReader {
       this.#after.get(one) ?? '0',
     ]);
     const answer = await redis.run(READ_SHARE, [this.stream], [this.group, most, ...places]);
-    const [lists, idleAt] = answer as [[partition: string, entries: Entry[]][], string];
-    const found = lists.map(([partition, entries]) => [Number(partition), entries] as const);
+    const [lists, idleAt] = answer as [[partition: string, entries: Entry[], deliveries: unknown][], string];
+    const found = lists.map(
+      ([partition, entries, deliveries]) => [Number(partition), entries, Number(deliveries) > 2] as const,
+    );
     for (const [partition, entries] of found) this.#after.set(partition, entries.at(-1)?.[0] ?? '0');
     return { found, idleAt: idleAt === '' ? undefined : idleAt };
   }

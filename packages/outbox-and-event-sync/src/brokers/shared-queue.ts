@@ -160,6 +160,8 @@ export class SharedQueueConsumer implements DriverConsumer {
     this.#foreign.clear();
   }
 
+  readonly checkLease = (): void => this.#consumer?.checkLease?.();
+
   readonly health = (): Health => worstHealth(this.#joins.health(), this.#consumer?.health?.());
 
   readonly stop = async (): Promise<void> => {

@@ -23,6 +23,10 @@ import {
   type Slot,
   worstHealth,
 } from '@quorate/runtime/internal';
+import { NOT_BEGUN_PAUSE_MS } from '../core/delivery.js';
+import { CrashNotes } from '../crashes/crash-notes.js';
+import { Quarantine } from '../crashes/quarantine.js';
+import { neverBegan } from '../inbox/work-not-begun.js';
 import { historyOf, setHistory } from '../history.js';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';
 import { readPayload } from '../publish/payload-schema.js';
@@ -35,7 +39,7 @@ import { BrokerError, UnusableMessageError } from './errors.js';
 import { FinishedMessages } from './finished-messages.js';
 import { forGroup } from './group-admin.js';
 import { HeldMessages } from './held-messages.js';
-import { MemberMarks } from './member-marks.js';
+import { crashRecord, MemberMarks } from './member-marks.js';
 import { PARTITION_LEASE_SHARE } from './partition-share.js';
 import { SharedQueueConsumer } from './shared-queue.js';
 import type { SubscribeSettings } from './subscribe-options.js';
@@ -57,6 +61,9 @@ export interface Subscription extends AsyncDisposable {
 /** Headers of a dead letter are short, whatever the error says. */
 const REASON_CHARACTERS = 1_000;
 
+/** The outcome of one attempt: its error, or nothing after a success. */
+type Failure = { readonly error: unknown; readonly isFinal?: boolean } | undefined;
+
 /** A member of a group: runs the handler for what the driver delivers. */
 export class GroupSubscription implements Subscription {
   readonly #driver: BrokerDriver;
@@ -74,6 +81,8 @@ export class GroupSubscription implements Subscription {
   readonly #tails = new Map<string, Promise<void>>();
   readonly #held: HeldMessages;
   readonly #finished: FinishedMessages;
+  readonly #crashes: CrashNotes | undefined;
+  readonly #quarantine: Quarantine;
   readonly #underWay = new Set<Promise<void>>();
   /** Aborts when no new attempt may begin. */
   readonly #closing = new AbortController();
@@ -109,6 +118,18 @@ export class GroupSubscription implements Subscription {
     this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
       this.#admit();
     });
+    this.#quarantine = new Quarantine(runtime, () => {
+      this.#admit();
+    });
+    this.#crashes =
+      driver.leases &&
+      new CrashNotes(crashRecord(driver.leases, settings.group), {
+        runtime,
+        maxAttempts: settings.attempts,
+        report: (error) => {
+          this.#report(error, `noting the handlers of ${describeValue(settings.group)} failed`);
+        },
+      });
   }
 
   get inFlight(): number {
@@ -117,6 +138,11 @@ export class GroupSubscription implements Subscription {
 
   health(): Health {
     return worstHealth(this.#life.health(), this.#consumer?.health?.());
+  }
+
+  /** Aborts the signals of the messages whose lease has run out by the clock. */
+  checkLease(): void {
+    this.#consumer?.checkLease?.();
   }
 
   async start(): Promise<void> {
@@ -193,7 +219,8 @@ export class GroupSubscription implements Subscription {
       if (this.#ending.signal.aborted) ended.resolve();
       this.#ending.signal.addEventListener('abort', () => setImmediate(ended.resolve), { once: true });
       await Promise.race([Promise.all(this.#underWay), ended.promise]);
-      await abortable(Promise.all([this.#consumer?.close(), this.#marks?.close()]), limit.signal);
+      const closing = [this.#crashes?.close(), this.#consumer?.close(), this.#marks?.close()];
+      await abortable(Promise.all(closing.filter((one) => one !== undefined)), limit.signal);
     } catch (error) {
       this.#report(error, `closing a subscription of ${describeValue(this.#settings.group)} failed`);
     } finally {
@@ -256,14 +283,20 @@ export class GroupSubscription implements Subscription {
     const { record, signal, recalled } = delivery;
     const before = this.#failed.of(record);
     if (before !== undefined) await this.#wait(before.dueAtMs - this.#runtime.monotonic(), delivery);
-    for (let attempt = (before?.attempts ?? 0) + 1; ; attempt++) {
-      const failure = refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
+    for (let attempt = (before?.attempts ?? 0) + 1; ;) {
+      const failure: Failure =
+        refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
       if (failure === undefined) return;
       using open = linkSignals(signal, recalled, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
-      const isLast = attempt >= attempts || error instanceof UnusableMessageError;
+      if (neverBegan(error)) {
+        this.#report(error, `handling ${describeValue(record.topic)} could not begin, and will be repeated`);
+        await this.#wait(NOT_BEGUN_PAUSE_MS, delivery);
+        continue;
+      }
+      const isLast = attempt >= attempts || failure.isFinal === true || error instanceof UnusableMessageError;
       const delayMs = isLast ? 0 : backoffDelayMs(this.#runtime, attempt, growth);
       this.#failed.remember(record, { attempts: attempt, dueAtMs: this.#runtime.monotonic() + delayMs });
       if (isLast) {
@@ -273,6 +306,7 @@ export class GroupSubscription implements Subscription {
       }
       this.#report(error, `handling ${describeValue(record.topic)} failed, and will be repeated`);
       await this.#wait(delayMs, delivery);
+      attempt++;
     }
   }
 
@@ -283,19 +317,47 @@ export class GroupSubscription implements Subscription {
     await sleep(this.#runtime, Math.max(0, delayMs), { signal: open.signal });
   }
 
-  /** Runs the handler once, as soon as there is a slot for it. */
-  async #attempt(
-    { record, signal, recalled }: Delivery,
-    attempt: number,
-  ): Promise<{ readonly error: unknown } | undefined> {
+  /** Runs the handler once: as soon as there is a slot for it, or alone if the message is a suspect of a crash. */
+  async #attempt(delivery: Delivery, attempt: number): Promise<Failure> {
+    const { record } = delivery;
+    const notes = delivery.redelivered === true ? this.#crashes : undefined;
+    if (notes !== undefined) {
+      await notes.refresh();
+      const error = notes.verdictOn(record);
+      if (error !== undefined) return notes.end(record, true).then(() => ({ error, isFinal: true }));
+      if (notes.crashesOf(record) > 0)
+        return this.#quarantine.alone(() => this.#run(delivery, attempt, notes));
+    }
     const slot = await this.#slot(record.topic);
-    using ending = linkSignals(signal, this.#ending.signal);
     try {
-      signal.throwIfAborted();
-      recalled?.throwIfAborted();
-      this.#closing.signal.throwIfAborted();
+      return await this.#run(delivery, attempt, notes);
+    } finally {
+      slot.leave();
+      this.#quarantine.leave();
+    }
+  }
+
+  /** Throws unless a handler may begin now. */
+  #checkStart({ signal, recalled }: Delivery): void {
+    this.checkLease();
+    signal.throwIfAborted();
+    recalled?.throwIfAborted();
+    this.#closing.signal.throwIfAborted();
+  }
+
+  async #run(delivery: Delivery, attempt: number, notes: CrashNotes | undefined): Promise<Failure> {
+    const { record, signal } = delivery;
+    using ending = linkSignals(signal, this.#ending.signal);
+    let hasBegun = false;
+    try {
+      if (notes !== undefined) {
+        this.#checkStart(delivery);
+        await notes.begin(record);
+      }
       const message = await this.#read(record, attempt);
       setHistory(message, historyOf(signal));
+      this.#checkStart(delivery);
+      hasBegun = true;
       await withSpan(
         () => processSpan(record, this.#settings.group),
         () => this.#settings.handler(message as never, ending.signal),
@@ -304,22 +366,28 @@ export class GroupSubscription implements Subscription {
     } catch (error) {
       return { error };
     } finally {
-      slot.leave();
+      if (notes !== undefined) await notes.end(record, hasBegun && !ending.signal.aborted);
     }
   }
 
   #slot(topic: string): Slot | Promise<Slot> {
-    if (this.#slots.freeFor(topic) > 0 || this.#closing.signal.aborted) return this.#slots.take(topic);
+    const take = (): Slot => {
+      this.#quarantine.enter();
+      return this.#slots.take(topic);
+    };
+    if ((this.#slots.freeFor(topic) > 0 && this.#quarantine.isOpen) || this.#closing.signal.aborted)
+      return take();
     const slot = deferred<Slot>();
     const waiting = this.#waiting.get(topic) ?? [];
     this.#waiting.set(topic, waiting);
     waiting.push(() => {
-      slot.resolve(this.#slots.take(topic));
+      slot.resolve(take());
     });
     return slot.promise;
   }
 
   #admit(): void {
+    if (!this.#quarantine.isOpen) return;
     for (let topic; (topic = this.#slots.next(this.#waiting.keys())) !== undefined;) {
       const waiting = this.#waiting.get(topic) ?? [];
       waiting.shift()?.();

@@ -51,7 +51,8 @@ export class TopicLeases {
 
   constructor(
     record: LeaseRecord,
-    request: Pick<ConsumeRequest, 'topics' | 'partitioned' | 'blockedKeys'>,
+    request: Pick<ConsumeRequest, 'topics' | 'partitioned' | 'blockedKeys'> &
+      Partial<Pick<ConsumeRequest, 'maxInFlight'>>,
     runtime: Runtime,
   ) {
     this.#record = record;

@@ -206,6 +206,8 @@ class WideningConsumer implements DriverConsumer {
     });
   }
 
+  readonly checkLease = (): void => this.#consumer?.checkLease?.();
+
   readonly health = (): Health => worstHealth(this.#joins.health(), this.#consumer?.health?.());
 
   readonly stop = async (): Promise<void> => {

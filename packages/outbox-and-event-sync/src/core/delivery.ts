@@ -41,10 +41,18 @@ export type Verdict =
   | { readonly do: 'ack' }
   /** Leave it as it is; it will be fetched again. */
   | { readonly do: 'release' }
-  /** Count the attempt and block its key for a while. */
-  | { readonly do: 'retry'; readonly delayMs: number; readonly error: unknown }
+  /** Block its key for a while, and count the attempt unless it `isFree`. */
+  | { readonly do: 'retry'; readonly delayMs: number; readonly error: unknown; readonly isFree?: true }
   /** Move it to the dead letters. */
   | { readonly do: 'bury'; readonly blockKey: boolean; readonly error: unknown };
+
+/** The least pause before a message is tried again whose work never began. */
+export const NOT_BEGUN_PAUSE_MS = 1_000;
+
+/** The failed attempts of a message after a verdict on a failure. */
+export function attemptsAfter({ attempts }: Deliverable, verdict: Verdict): number {
+  return verdict.do === 'retry' && verdict.isFree === true ? attempts : attempts + 1;
+}
 
 const ACK: Verdict = { do: 'ack' };
 const RELEASE: Verdict = { do: 'release' };
@@ -63,8 +71,11 @@ export class CallJudge<M extends Deliverable> {
     this.#open = new Set(messages);
   }
 
-  /** The verdict on `message`, or undefined if there is one already. Outcomes of a key come in its order. */
-  judge(message: M, outcome: PublishOutcome): Verdict | undefined {
+  /**
+   * The verdict on `message`, or undefined if there is one already. Outcomes of a key come in its order. A failure that
+   * `isFree` costs no attempt, because the work never began.
+   */
+  judge(message: M, outcome: PublishOutcome, isFree = false): Verdict | undefined {
     if (!this.#open.delete(message)) return undefined;
     if (outcome === 'published') return ACK;
     if (outcome === 'skipped') return RELEASE;
@@ -72,6 +83,10 @@ export class CallJudge<M extends Deliverable> {
     if (this.#failedKeys.has(key)) return RELEASE;
     this.#failedKeys.add(key);
     const attempts = message.attempts + 1;
+    if (isFree) {
+      const delayMs = Math.max(NOT_BEGUN_PAUSE_MS, this.#policy.delayMs(attempts));
+      return { do: 'retry', delayMs, error: outcome.failed, isFree };
+    }
     if (attempts >= this.#policy.maxAttempts || outcome.retryAfterMs === Number.POSITIVE_INFINITY) {
       const blockKey = this.#policy.afterDead === 'block-key' && !message.alone;
       return { do: 'bury', blockKey, error: outcome.failed };

@@ -10,11 +10,11 @@ import {
   withSchema,
   workLimits,
   type WorkLimits,
-  workTransaction,
 } from '@quorate/sql/internal';
 import { HISTORY_SQL, historyOf, readHistory } from '../history.js';
 import type { InboxOptions } from './inbox.js';
 import { gapCheck, identify, type InboxMessage, type KeySequence } from './key-gaps.js';
+import { inboxTransaction } from './work-not-begun.js';
 
 /** Lets each message of a batch take effect once. It shares its marks with the `createInbox` of the same consumer. */
 export interface BatchInbox {
@@ -112,7 +112,7 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     async transaction(db, messages, work, transactionOptions = {}) {
       databaseOption('db', db, ...DIALECTS);
       const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
-      return workTransaction(db, limits, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
+      return inboxTransaction(db, limits, (tx) => run(tx, messages, (fresh) => work(tx, fresh)));
     },
   };
 }

@@ -19,12 +19,12 @@ import {
   withSchema,
   type WorkLimits,
   workLimits,
-  workTransaction,
 } from '@quorate/sql/internal';
 import { type History, historyOf, readHistory } from '../history.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
 import { gapCheck, identify, type InboxMessage, type KeyGap } from './key-gaps.js';
+import { inboxTransaction } from './work-not-begun.js';
 import { sql } from '../sql.gen.js';
 
 /** Options of {@link createInbox}. */
@@ -187,7 +187,9 @@ export function createInbox(options: InboxOptions): Inbox {
       databaseOption('db', db, ...DIALECTS);
       const identity = identify(message);
       const limits = { ...workLimits(), ...transactionOptions } as WorkLimits;
-      return workTransaction(db, limits, (tx) => take(own(tx), identity, historyOf(message), () => work(tx)));
+      return inboxTransaction(db, limits, (tx) =>
+        take(own(tx), identity, historyOf(message), () => work(tx)),
+      );
     },
     async has(db, messageId) {
       const { dialect } = connectionOption('db', db, ...DIALECTS);

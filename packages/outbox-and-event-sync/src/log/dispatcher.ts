@@ -122,11 +122,10 @@ export class Dispatcher<T extends object> {
   }
 
   /** Blocks the key of a failed message until its next attempt, or until the user has stored the dead letter. */
-  async #holdBack({ fetched, delayMs, error }: Failure<T>): Promise<void> {
+  async #holdBack({ fetched, attempts, delayMs, error }: Failure<T>): Promise<void> {
     const { runtime, policy, failures, deadLetter } = this.#settings;
     const wait = (ms: number): Promise<void> =>
       sleep(runtime, ms, { signal: this.#closing.signal }).catch(() => undefined);
-    const attempts = fetched.attempts + 1;
     const message = { ...fetched.message, attempts };
     this.#backlog.block({ ...fetched, attempts, message });
     if (delayMs !== null) await wait(delayMs);

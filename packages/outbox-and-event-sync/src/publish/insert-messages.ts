@@ -1,8 +1,8 @@
 import { type Dialect, isUndefinedTable, sqlStateOf, type SqlTransaction } from '@quorate/sql';
 import { OutboxNotMigratedError } from '../errors.js';
 import type { MessageRow } from '../message.js';
-import { listOf, runPlain } from '../plain-sql.js';
-import { LOCK_CLASS, LOCK_SLOTS } from '../schemas.js';
+import { runPlain } from '../plain-sql.js';
+import { hashesToLock, lockKeysInMysql, slotOf } from './key-locks.js';
 import { sql } from '../sql.gen.js';
 
 /**
@@ -17,9 +17,9 @@ export async function insertMessages(
   const isPostgres = tx.dialect === 'postgres';
   const due = rows.filter(({ deliverAt }) => deliverAt === undefined);
   const scheduled = rows.filter(({ deliverAt }) => deliverAt !== undefined);
-  const slots = inCommitOrder ? lockSlots(due) : [];
+  const hashes = inCommitOrder ? hashesToLock(due) : [];
   try {
-    if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, slots);
+    if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, hashes);
     if (scheduled.length > 0) await (isPostgres ? schedulePostgres : schedulePlain)(tx, scheduled);
   } catch (error) {
     if (!isUndefinedTable(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
@@ -32,27 +32,20 @@ export async function insertMessages(
 /** An undefined function, and an undefined schema. */
 const NOT_MIGRATED = new Set<string | undefined>(['42883', '3F000']);
 const PUBLISH_ONE = 'call outbox_publish_hashed($1, $2, $3, $4, $5, $6::integer, $7::integer, $8::integer)';
-const PUBLISH_MANY = sql['publish.postgres'].replace('{lock_class}', String(LOCK_CLASS));
-
-/** The locks to take, in one order for all transactions. */
-function lockSlots(rows: readonly MessageRow[]): number[] {
-  const slots = new Set<number>();
-  for (const { ordered, keyHash } of rows) if (ordered) slots.add((keyHash >>> 0) % LOCK_SLOTS);
-  return [...slots].sort((a, b) => a - b);
-}
 
 async function insertPostgres(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
-  slots: readonly number[],
+  hashes: readonly number[],
 ): Promise<void> {
   const [only] = rows;
   if (only !== undefined && rows.length === 1) {
     const { id, topic, key, keyHash, payload, headers, priority } = only;
-    await tx.query(PUBLISH_ONE, [topic, key, payload, headers, id, priority, keyHash, slots[0] ?? null]);
+    const slot = hashes.length === 0 ? null : slotOf(keyHash);
+    await tx.query(PUBLISH_ONE, [topic, key, payload, headers, id, priority, keyHash, slot]);
     return;
   }
-  const written = await tx.query(PUBLISH_MANY, [slots, ...columnsOf(rows)]);
+  const written = await tx.query(sql['publish.postgres'], [hashes, ...columnsOf(rows)]);
   // The partition comes from the row of outbox_settings, so that no publisher can disagree with the relays.
   if (written.rows.length !== rows.length) throw new OutboxNotMigratedError('outbox_settings has no row');
 }
@@ -76,11 +69,10 @@ function columnsOf(rows: readonly MessageRow[]): unknown[] {
 async function insertPlain(
   tx: SqlTransaction<Dialect>,
   rows: readonly MessageRow[],
-  slots: readonly number[],
+  hashes: readonly number[],
 ): Promise<void> {
   // In SQLite, a transaction that writes has locked out all others.
-  if (tx.dialect === 'mysql' && slots.length > 0)
-    await runPlain(tx, `select slot from outbox_lock where slot in (${listOf(slots)}) order by slot {lock}`);
+  if (tx.dialect === 'mysql' && hashes.length > 0) await lockKeysInMysql(tx, hashes);
   await insertRows(tx, 'outbox_message', rows);
 }
 

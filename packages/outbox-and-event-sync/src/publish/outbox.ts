@@ -79,7 +79,7 @@ export interface Outbox<T extends object = Topics> {
   /**
    * Adds messages to the outbox as part of `tx`: they are published if and only if it commits, those of one topic and
    * key in the order of the commits and, within a call, in the order given. One statement on PostgreSQL, whatever
-   * their number; elsewhere one for up to 64, and on MySQL and MariaDB another for the locks.
+   * their number; elsewhere one for up to 64, and on MySQL and MariaDB another for the lock of one key, or two for several.
    *
    * Two transactions that publish for the same two keys in separate calls and in opposite order deadlock; the
    * database ends one of them, and `SqlDatabase.transaction` runs it again. One call with both messages cannot.

@@ -173,7 +173,7 @@ async function lock(tx: Tx, partitions: readonly number[]): Promise<Locked[]> {
          when p.owner = '${SHARED}' then 'shared' else 'taken' end as state
      from outbox_partition as p where p.partition in (${listOf(partitions)}) order by p.partition {lock}`,
   );
-  // A relay whose process has ended has lost its row in outbox_relay.
+  // A relay whose process has ended has lost its name in outbox_relay.
   const { rows } = await runPlain<{ number: unknown; owner: Text; serial_number: unknown; topics: string }>(
     tx,
     `select c.partition_number as number, c.owner, c.serial_number, c.topics

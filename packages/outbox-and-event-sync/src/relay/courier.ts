@@ -9,10 +9,13 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { FairShare, HealthTracker, type Slot, worstHealth } from '@quorate/runtime/internal';
-import { CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
+import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
+import { Quarantine } from '../crashes/quarantine.js';
+import type { CrashWatch } from './crash-watch.js';
 import { LeaseLostError, RelayClosedError } from '../errors.js';
 import { outboxEvents } from '../events.js';
+import { neverBegan } from '../inbox/work-not-begun.js';
 import type { RelaySettings } from './relay-options.js';
 import type { Fetched, Judged, Settlement } from './relay-store.js';
 
@@ -26,6 +29,9 @@ interface Call<T extends object> {
 export interface MessageSource<T extends object> {
   /** Writes verdicts down. */
   settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
+  /** Drops the calls whose lease has run out by the clock. */
+  checkLease?(): void;
+  readonly crashes?: CrashWatch<T>;
 }
 
 /** The size of a page, and the topics that it leaves out. */
@@ -45,7 +51,7 @@ const CROWDED_FACTOR = 8;
  * Calls wait until one of the `concurrency` slots is free; topics with handlers share those fairly, see `FairShare`. Keys that
  * failed before wait in a line of their own and take at most half of the slots, so that healthy ones always get on. Verdicts gather
  * while the previous ones are being written, so that many small calls share one statement. A message stays in flight from
- * `accept` until its verdict is written.
+ * `accept` until its verdict is written. A suspect of a crash travels in a call of its own, through the `Quarantine`.
  */
 export class Courier<T extends object> {
   readonly #settings: RelaySettings<T>;
@@ -57,6 +63,9 @@ export class Courier<T extends object> {
   readonly #writes: HealthTracker;
   readonly #publishes: HealthTracker;
   readonly #active = new Set<Call<T>>();
+  readonly #quarantine: Quarantine;
+  /** The suspects that wait for their turn. */
+  readonly #suspects = new Set<Fetched<T>>();
   #verdicts: Judged<T>[] = [];
   #writing = false;
   /** Whether the last page filled a call. */
@@ -75,6 +84,9 @@ export class Courier<T extends object> {
     this.#inFlight = inFlight;
     this.#onSettled = onSettled;
     this.#slots = new FairShare(settings.runtime, { limit: settings.concurrency }, () => {
+      this.#pump();
+    });
+    this.#quarantine = new Quarantine(settings.runtime, () => {
       this.#pump();
     });
     this.#writes = new HealthTracker(settings.runtime);
@@ -124,7 +136,7 @@ export class Courier<T extends object> {
     this.#hasBacklog =
       shape.callOf !== 'key' && calls.reduce((sum, call) => sum + call.length, 0) >= batchSize;
     // A publisher of batches is one destination, whatever the topics.
-    for (const call of calls)
+    for (const call of calls.flatMap((one) => this.#withoutSuspects(one)))
       this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
     this.#pump();
   }
@@ -133,7 +145,7 @@ export class Courier<T extends object> {
   drop(partitions: readonly number[]): void {
     const lost = new Set(partitions);
     const isLost = ({ partition }: Fetched<T>): boolean => lost.has(partition);
-    this.#inFlight.settle(this.#waiting.remove(isLost));
+    this.#removeWaiting(isLost);
     for (const call of this.#active) {
       const gone = new Set(call.messages.filter(isLost).map(({ partition }) => partition));
       if (gone.size > 0) call.deadline.abort(new LeaseLostError([...gone]));
@@ -143,7 +155,7 @@ export class Courier<T extends object> {
 
   /** Lets the calls under way end, aborts them after `drainMs`, and writes down their verdicts. */
   async close(drainMs: number): Promise<void> {
-    this.#inFlight.settle(this.#waiting.remove(() => true));
+    this.#removeWaiting(() => true);
     const drain = deadline(this.#settings.runtime, drainMs);
     this.#closing = drain.signal;
     onAbort(drain.signal, () => {
@@ -152,6 +164,41 @@ export class Courier<T extends object> {
     this.#checkIdle();
     await this.#idle.promise;
     drain[Symbol.dispose]();
+  }
+
+  #removeWaiting(matches: (fetched: Fetched<T>) => boolean): void {
+    const suspects = [...this.#suspects].filter(matches);
+    for (const suspect of suspects) this.#suspects.delete(suspect);
+    this.#inFlight.settle([...this.#waiting.remove(matches), ...suspects]);
+  }
+
+  /** Ends a call before its first suspect, or sends that into quarantine if it comes first. The rest is fetched again. */
+  #withoutSuspects(call: readonly Fetched<T>[]): (readonly Fetched<T>[])[] {
+    const { crashes } = this.#store;
+    const at = call.findIndex((fetched) => crashes?.isSuspect(fetched));
+    const suspect = call[at];
+    if (suspect === undefined) return [call];
+    this.#inFlight.settle(call.slice(Math.max(1, at)));
+    if (at > 0) return [call.slice(0, at)];
+    if (this.#buryIfGuilty(suspect)) return [];
+    this.#suspects.add(suspect);
+    void this.#quarantine.alone(async () => {
+      if (this.#suspects.delete(suspect)) await this.#carry([suspect], this.#slots.take(suspect.topic));
+    });
+    return [];
+  }
+
+  /** Makes a dead letter of a message that has ended too many processes, and returns whether it is one. */
+  #buryIfGuilty(fetched: Fetched<T>): boolean {
+    const notes = this.#store.crashes?.notes;
+    const failed = notes?.verdictOn(fetched.message);
+    const judge = new CallJudge([fetched], this.#settings.policy);
+    const verdict = failed && judge.judge(fetched, { failed, retryAfterMs: Infinity });
+    if (verdict === undefined) return false;
+    this.#verdicts.push({ fetched, verdict });
+    void this.#write();
+    void notes?.end(fetched.message, true);
+    return true;
   }
 
   /** Pages are read one after the other, so a backlog drains faster when each feeds two calls. */
@@ -166,14 +213,17 @@ export class Courier<T extends object> {
   }
 
   #pump(): void {
-    while (this.#slots.free > 0) {
+    while (this.#slots.free > 0 && this.#quarantine.isOpen) {
       const ready = this.#waiting
         .names()
         .filter((name) => this.#waiting.fresh(name) > 0 || this.#mayRetry(name));
       const lane = this.#slots.next(ready);
       const messages = lane === undefined ? undefined : this.#waiting.take(lane, this.#mayRetry(lane));
       if (lane === undefined || messages === undefined) return;
-      void this.#carry(messages, this.#slots.take(lane));
+      this.#quarantine.enter();
+      void this.#carry(messages, this.#slots.take(lane)).then(() => {
+        this.#quarantine.leave();
+      });
     }
   }
 
@@ -192,21 +242,31 @@ export class Courier<T extends object> {
     const call: Call<T> = { messages, deadline: limit, slot };
     this.#active.add(call);
     const judge = new CallJudge(messages, policy);
+    const notes = this.#store.crashes?.notesOn(messages);
     const report = (fetched: Fetched<T> | undefined, outcome: PublishOutcome): void => {
-      const verdict = fetched && judge.judge(fetched, outcome);
+      const isFree = typeof outcome === 'object' && neverBegan(outcome.failed);
+      const verdict = fetched && judge.judge(fetched, outcome, isFree);
       if (fetched === undefined || verdict === undefined) return;
+      notes?.end(fetched, !limit.signal.aborted && verdict.do !== 'release');
       if (verdict.do === 'ack') this.#publishes.succeeded();
       else if (verdict.do !== 'release') this.#publishes.failed(verdict.error);
       this.#verdicts.push({ fetched, verdict });
       void this.#write();
     };
     let rest: PublishOutcome = 'skipped';
+    const checkLease = (): undefined => void this.#store.checkLease?.();
     try {
+      checkLease();
+      limit.signal.throwIfAborted();
       const published = publish(
         messages.map(({ message }) => message),
         limit.signal,
         (index, outcome) => {
           report(messages[index], outcome);
+        },
+        (index) => {
+          const noting = notes?.begin(messages[index]);
+          return noting === undefined ? checkLease() : noting.then(checkLease);
         },
       );
       // A publisher that ignores its signal is left alone: whatever it still sends arrives twice, in order.
@@ -217,6 +277,7 @@ export class Courier<T extends object> {
     }
     for (const message of judge.unjudged()) report(message, rest);
     limit[Symbol.dispose]();
+    if (notes !== undefined) await notes.written;
     this.#active.delete(call);
     slot.leave();
     this.#checkIdle();
@@ -281,9 +342,10 @@ export class Courier<T extends object> {
     failures.messages(
       judged.flatMap(({ fetched, verdict }) => {
         if (verdict.do !== 'retry' && verdict.do !== 'bury') return [];
-        const { topic, key, attempts, message } = fetched;
+        const { topic, key, message } = fetched;
+        const attempts = attemptsAfter(fetched, verdict);
         const retryAfterMs = verdict.do === 'retry' ? verdict.delayMs : undefined;
-        return [{ id: message.id, topic, key, attempts: attempts + 1, error: verdict.error, retryAfterMs }];
+        return [{ id: message.id, topic, key, attempts, error: verdict.error, retryAfterMs }];
       }),
     );
   }

@@ -14,8 +14,8 @@ import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from 
 export interface LeaseKeeperHooks {
   /** Whether messages of the partition are in flight, so that it must not be given up yet. */
   busy(partition: number): boolean;
-  /** There is something new to fetch from. */
-  acquired(): void;
+  /** There is something new to fetch from. `isAfterCrash` says that some relay has lately ended without leaving. */
+  acquired(partitions: readonly number[], isAfterCrash: boolean): void;
   /** These partitions are lost, or will be in a moment. */
   lost(partitions: readonly number[]): void;
 }
@@ -102,6 +102,11 @@ export class LeaseKeeper<T extends object> {
   /** The topics to fetch under a hold. */
   topicsOf(hold: Hold): TopicSet {
     return isClaim(hold) ? hold.topics : { only: this.#topics(), without: [] };
+  }
+
+  /** Reads the lease's clock, and loses the partitions if it has run out. After a pause of the process, its timer is late. */
+  checkLease(): void {
+    this.#lease?.isHeld();
   }
 
   /** Throws if the renewals have failed for too long. */
@@ -236,11 +241,9 @@ export class LeaseKeeper<T extends object> {
     // A claim that is replaced here has run out, with whatever is in flight under it.
     this.#lose(acquired.map(({ partition }) => partition).filter((partition) => this.#held.has(partition)));
     for (const hold of acquired) this.#held.set(hold.partition, hold);
-    this.#announce(
-      'acquired',
-      acquired.map(({ partition }) => partition),
-    );
-    this.#hooks.acquired();
+    const partitions = acquired.map(({ partition }) => partition);
+    this.#announce('acquired', partitions);
+    this.#hooks.acquired(partitions, beat.crashed > 0);
   }
 
   /** The history of the server that has answered a heartbeat. When it ends, all partitions are dropped and taken again. */

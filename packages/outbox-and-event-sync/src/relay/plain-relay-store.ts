@@ -48,7 +48,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async check(): Promise<void> {
     try {
-      await this.#query('select 1 from outbox_claim limit 1');
+      await this.#query('select 1 from outbox_crash_notes limit 1');
     } catch (error) {
       if (!isUndefinedTable(error)) throw error;
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
@@ -67,7 +67,12 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         await runPlain(tx, 'update outbox_partition set owner = null, lease_until = 0 where owner = ?', [
           owner,
         ]);
-        await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
+        // The new name ends its claims. The row stays for an hour, as that of any relay that did not leave.
+        await runPlain(
+          tx,
+          'update outbox_relay set owner = ?, lease_until = {now}, process = null where owner = ?',
+          [`${textOf(owner)} (ended)`, owner],
+        );
       });
     await forgetTopics(this.#options.db);
   }
@@ -119,6 +124,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
           await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
       return {
         held,
+        crashed: relays.rows.filter(({ left_ms }) => Number(left_ms) <= 0).length,
         history: String(partitions.rows[0]?.history),
         free: free.length - held.length,
         partitions: partitions.rows.length,
@@ -247,8 +253,8 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
   ): Promise<number> {
     const ours = await this.#stillOurs(tx, history, holder, failures, ({ fetched }) => fetched);
     let settled = 0;
-    for (const { fetched, delayMs, error, block } of ours) {
-      const { partition, topic, key, seq, attempts } = fetched;
+    for (const { fetched, attempts, delayMs, error, block } of ours) {
+      const { partition, topic, key, seq } = fetched;
       const reason = describeError(error, MAX_REASON_CHARACTERS);
       const { rows } = await runPlain(tx, 'select 1 from outbox_message where seq = ? and id = ? {lock}', [
         seq,
@@ -257,11 +263,11 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
       if (rows.length === 0) continue;
       settled++;
       if (delayMs === null) {
-        await runPlain(tx, sql['bury.plain'], [attempts + 1, reason, seq]);
+        await runPlain(tx, sql['bury.plain'], [attempts, reason, seq]);
         await runPlain(tx, 'delete from outbox_message where seq = ?', [seq]);
       } else {
         await runPlain(tx, 'update outbox_message set attempts = ?, last_error = ? where seq = ?', [
-          attempts + 1,
+          attempts,
           reason,
           seq,
         ]);

@@ -33,11 +33,15 @@ export type Handlers<T extends object = Topics> = {
 /** Receives the outcome of each message as soon as it is known. */
 export type Report = (index: number, outcome: PublishOutcome) => void;
 
+/** Called just before the handler of a message begins. It may abort the call's signal. */
+export type BeforeHandler = (index: number) => Promise<void> | undefined;
+
 /** Publishes one call. What it has not reported is skipped when it resolves, and has failed when it rejects. */
 export type PublishCall<T extends object> = (
   messages: readonly Message<T>[],
   signal: AbortSignal,
   report: Report,
+  before: BeforeHandler,
 ) => Promise<void>;
 
 /** A batch publisher as the relay calls it. */
@@ -64,7 +68,7 @@ export function callHandlers<T extends object>(
   turn: { readonly runtime: Runtime; readonly messages: number; readonly ms: number },
 ): PublishCall<T> {
   const known = Object.keys(handlers);
-  return async (messages, signal, report) => {
+  return async (messages, signal, report, before) => {
     const endsAt = turn.runtime.monotonic() + turn.ms;
     for (const [index, message] of messages.entries()) {
       signal.throwIfAborted();
@@ -73,6 +77,9 @@ export function callHandlers<T extends object>(
       const handler = Object.hasOwn(handlers, message.topic)
         ? (handlers[message.topic] as MessageHandler | undefined)
         : undefined;
+      const preparing = before(index);
+      if (preparing !== undefined) await preparing;
+      signal.throwIfAborted();
       try {
         if (handler === undefined) throw new NoHandlerError(message.topic, known);
         await withSpan(

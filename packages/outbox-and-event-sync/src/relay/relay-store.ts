@@ -1,6 +1,6 @@
 import type { Runtime } from '@quorate/runtime';
 import { type Dialect, isDataError, type SqlDatabase } from '@quorate/sql';
-import type { Deliverable, Verdict } from '../core/delivery.js';
+import { attemptsAfter, type Deliverable, type Verdict } from '../core/delivery.js';
 import type { LiveRelay, TopicSet } from '../core/topics.js';
 import type { History } from '../history.js';
 import type { Message, Topics } from '../message.js';
@@ -38,6 +38,8 @@ export interface Heartbeat {
   readonly partitions: number;
   /** The other relays. */
   readonly relays: readonly LiveRelay[];
+  /** The number of relays that ended without leaving, about within the last hour. */
+  readonly crashed: number;
   /** The name of the server's history. */
   readonly history: string;
 }
@@ -121,6 +123,8 @@ export async function forgetTopics(db: SqlDatabase<Dialect>): Promise<void> {
 /** A verdict on a message that failed, as it is written down. */
 export interface Failure<T extends object = Topics> {
   readonly fetched: Fetched<T>;
+  /** Its failed attempts from now on. */
+  readonly attempts: number;
   /** Null where the message dies. */
   readonly delayMs: number | null;
   readonly error: unknown;
@@ -138,11 +142,12 @@ export function sortVerdicts<T extends object>(
   const acked: Fetched<T>[] = [];
   const failed: Failure<T>[] = [];
   for (const { fetched, verdict } of judged) {
+    const attempts = attemptsAfter(fetched, verdict);
     if (verdict.do === 'ack') acked.push(fetched);
     else if (verdict.do === 'retry')
-      failed.push({ fetched, delayMs: verdict.delayMs, error: verdict.error, block: false });
+      failed.push({ fetched, attempts, delayMs: verdict.delayMs, error: verdict.error, block: false });
     else if (verdict.do === 'bury')
-      failed.push({ fetched, delayMs: null, error: verdict.error, block: verdict.blockKey });
+      failed.push({ fetched, attempts, delayMs: null, error: verdict.error, block: verdict.blockKey });
   }
   return { acked, failed };
 }

@@ -16,6 +16,7 @@ import { ClaimStore } from './claims.js';
 import { InFlight } from '../core/delivery.js';
 import type { TopicSet } from '../core/topics.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
+import { CrashWatch } from './crash-watch.js';
 import { RelayStateError } from '../errors.js';
 import { HANDOVER_MS, type Hold, LeaseKeeper, leasesOf } from './leases.js';
 import type { Topics } from '../message.js';
@@ -100,6 +101,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   readonly #store: RelayStore<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #courier: Courier<T>;
+  readonly #crashes: CrashWatch<T>;
   readonly #leases: LeaseKeeper<T>;
   /** Aborts all statements when a close has run out of time. */
   readonly #abandon = new AbortController();
@@ -143,8 +145,15 @@ class OutboxRelay<T extends object> implements TableRelay {
       ? new PostgresRelayStore<T>({ ...settings, db })
       : new PlainRelayStore<T>({ ...settings, db });
     this.#inFlight = new InFlight(settings.shape);
-    const verdicts = { settle: (judged: readonly Judged<T>[]) => this.#leases.settle(judged) };
-    this.#courier = new Courier(settings, verdicts, this.#inFlight, () => {
+    this.#crashes = new CrashWatch(settings);
+    const source = {
+      settle: (judged: readonly Judged<T>[]) => this.#leases.settle(judged),
+      checkLease: () => {
+        this.#leases.checkLease();
+      },
+      crashes: this.#crashes,
+    };
+    this.#courier = new Courier(settings, source, this.#inFlight, () => {
       this.#change.resolve();
       this.#loop?.wake(this.#full ? 0 : MIN_POLL_MS);
       this.#leases.releaseDrained().catch((error: unknown) => {
@@ -153,7 +162,8 @@ class OutboxRelay<T extends object> implements TableRelay {
     });
     this.#leases = new LeaseKeeper(this.#store, new ClaimStore(settings), settings, {
       busy: (partition) => this.#inFlight.holds(partition),
-      acquired: () => {
+      acquired: (partitions, isAfterCrash) => {
+        this.#crashes.acquired(partitions, isAfterCrash);
         this.#change.resolve();
         this.wake();
       },
@@ -250,6 +260,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#change.resolve();
     const leave = async (): Promise<void> => {
       await Promise.all([this.#loop?.stop(Infinity), this.#courier.close(drainMs)]);
+      await this.#crashes.notes.close();
       if (this.#hasJoined) await this.#leases.stop();
     };
     const report = (error: unknown): void => {
@@ -391,10 +402,13 @@ class OutboxRelay<T extends object> implements TableRelay {
       const usable = this.#leases.usable().sort((a, b) => a.partition - b.partition);
       const first = usable.findIndex(({ partition }) => partition > this.#lastPartition);
       const turn = first > 0 ? [...usable.slice(first), ...usable.slice(0, first)] : usable;
+      await this.#crashes.prepare();
       const page = await this.#read(request, turn);
       // Its turn was given up, so the page may be old.
       signal.throwIfAborted();
       this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
+      const isAll = page.length < request.limit && request.withoutTopics.length === 0;
+      this.#crashes.fetched(page, isAll ? turn : []);
       if (this.#closed === undefined && !this.#paused)
         this.#courier.accept(this.#inFlight.admit(this.#leases.adopt(page, turn)));
       return page.length;

@@ -119,6 +119,11 @@ export class DispatchingMember implements DriverConsumer {
 
   readonly health = (): Health => worstHealth(this.#team.health(), this.#source?.health?.());
 
+  readonly checkLease = (): void => {
+    this.#source?.checkLease?.();
+    this.#worker?.checkLease();
+  };
+
   readonly stop = async (): Promise<void> => {
     this.#stopping.abort();
     this.#held.wake();

@@ -44,6 +44,11 @@ export class Worker {
     this.ping();
   }
 
+  /** Aborts the messages if the lease has run out by the clock. */
+  checkLease(): void {
+    this.#lease?.isHeld();
+  }
+
   /** Asks for a renewal of the lease. */
   ping(): void {
     if (this.#lease?.isHeld() === true)

@@ -1,0 +1,47 @@
+/** Tells a handler that got no connection from one that failed. The first is our trouble, and costs its message no attempt. */
+import { InvalidOptionError } from '@quorate/runtime';
+import {
+  type Dialect,
+  mysqlErrorNumber,
+  type SqlDatabase,
+  sqlStateOf,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { type WorkLimits, workTransaction } from '@quorate/sql/internal';
+
+const NOT_BEGUN = Symbol.for('@quorate/outbox-and-event-sync#notBegun');
+/** "Too many connections" of the server, and of one user in MySQL. */
+const POSTGRES_FULL = '53300';
+const MYSQL_FULL = new Set<unknown>([1040, 1203]);
+const MAX_CAUSES = 8;
+
+/** Runs the transaction of an inbox, and marks its error if the transaction could not be opened. */
+export async function inboxTransaction<R, D extends Dialect>(
+  db: SqlDatabase<D>,
+  limits: WorkLimits,
+  work: (tx: SqlTransaction<D>) => Promise<R>,
+): Promise<R> {
+  const progress = { hasBegun: false };
+  try {
+    return await workTransaction(db, limits, (tx) => {
+      progress.hasBegun = true;
+      return work(tx);
+    });
+  } catch (error) {
+    const isCallers = error instanceof InvalidOptionError || limits.signal?.aborted === true;
+    if (!progress.hasBegun && !isCallers && error instanceof Object)
+      Reflect.defineProperty(error, NOT_BEGUN, { value: true });
+    throw error;
+  }
+}
+
+/** Whether a handler's error, or one of its causes, says that the database gave it no connection. */
+export function neverBegan(error: unknown): boolean {
+  let cause = error;
+  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Object; depth++) {
+    if (NOT_BEGUN in cause || sqlStateOf(cause) === POSTGRES_FULL || MYSQL_FULL.has(mysqlErrorNumber(cause)))
+      return true;
+    cause = (cause as { readonly cause?: unknown }).cause;
+  }
+  return false;
+}

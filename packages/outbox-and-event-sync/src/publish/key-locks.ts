@@ -1,0 +1,38 @@
+/**
+ * The locks that keep the messages of a key in the order of their commits.
+ *
+ * Keys share 4,096 slots, which earlier releases lock exclusively. A transaction with thousands of keys would hold nearly all of
+ * them. So it only shares the slots, which still excludes those releases, and locks a row for each key. PostgreSQL has this in
+ * `outbox_lock_keys`.
+ */
+import type { Dialect, SqlTransaction } from '@quorate/sql';
+import type { MessageRow } from '../message.js';
+import { listOf } from '../plain-sql.js';
+import { LOCK_SLOTS } from '../schemas.js';
+
+/** The most rows of MySQL's `outbox_key_lock`. A multiple of the slots, so that the keys of a bucket have one slot. */
+const BUCKETS = 256 * LOCK_SLOTS;
+
+/** The slot of a key's hash. */
+export function slotOf(keyHash: number): number {
+  return (keyHash >>> 0) % LOCK_SLOTS;
+}
+
+/** The hashes of the keys to lock, in one order of slots for all transactions. */
+export function hashesToLock(rows: readonly MessageRow[]): number[] {
+  const hashes = new Set<number>();
+  for (const { ordered, keyHash } of rows) if (ordered) hashes.add(keyHash);
+  return [...hashes].sort((a, b) => slotOf(a) - slotOf(b));
+}
+
+/** Locks keys until `tx` ends: one in a single statement, and several in two. */
+export async function lockKeysInMysql(tx: SqlTransaction<Dialect>, hashes: readonly number[]): Promise<void> {
+  const buckets = [...new Set(hashes.map((hash) => (hash >>> 0) % BUCKETS))].sort((a, b) => a - b);
+  const slots = `from outbox_lock where slot in (${listOf([...new Set(hashes.map(slotOf))])})`;
+  let rows = `select ${listOf(buckets)} ${slots} lock in share mode`;
+  if (buckets.length > 1) {
+    await tx.query(`select slot ${slots} order by slot lock in share mode`);
+    rows = `values (${buckets.join('), (')})`;
+  }
+  await tx.query(`insert into outbox_key_lock (bucket) ${rows} on duplicate key update bucket = bucket`);
+}

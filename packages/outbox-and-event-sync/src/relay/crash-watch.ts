@@ -1,0 +1,106 @@
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { CrashNotes, type SharedText } from '../crashes/crash-notes.js';
+import { runPlain } from '../plain-sql.js';
+import type { RelaySettings } from './relay-options.js';
+import type { Fetched } from './relay-store.js';
+
+/**
+ * Chooses the messages whose handlers a relay notes; see `crashes/crash-notes.ts`. These are the first messages of each partition
+ * that it takes within an hour after some relay has crashed, and the suspects of earlier crashes.
+ */
+export class CrashWatch<T extends object> {
+  readonly notes: CrashNotes;
+  readonly #settings: RelaySettings<T>;
+  /** The number of messages that are still to be watched, by partition. */
+  readonly #left = new Map<number, number>();
+  readonly #watched = new WeakSet<Fetched<T>>();
+  #isOutdated = false;
+
+  constructor(settings: RelaySettings<T>) {
+    const { db, runtime, policy, failures } = settings;
+    this.#settings = settings;
+    this.notes = new CrashNotes(notesIn(db), {
+      runtime,
+      maxAttempts: policy.maxAttempts,
+      report(error) {
+        failures.error('settle', error);
+      },
+    });
+  }
+
+  /** The relay has taken partitions. A publisher of batches is not watched: its messages cannot run alone. */
+  acquired(partitions: readonly number[], isAfterCrash: boolean): void {
+    const { shape, batchSize } = this.#settings;
+    if (!isAfterCrash || shape.callOf !== 'key') {
+      this.notes.forget();
+      return;
+    }
+    this.#isOutdated = true;
+    for (const partition of partitions) this.#left.set(partition, batchSize);
+  }
+
+  /** Reads the notes, if partitions were taken since the last time. */
+  async prepare(): Promise<void> {
+    if (!this.#isOutdated) return;
+    this.#isOutdated = false;
+    await this.notes.refresh();
+  }
+
+  /** Takes a page. `exhausted` are the partitions of which it has all messages that are due. */
+  fetched(page: readonly Fetched<T>[], exhausted: readonly { readonly partition: number }[]): void {
+    if (this.#left.size === 0) return;
+    for (const fetched of page) {
+      const left = this.#left.get(fetched.partition);
+      if (left === undefined) continue;
+      this.#watched.add(fetched);
+      if (left > 1) this.#left.set(fetched.partition, left - 1);
+      else this.#left.delete(fetched.partition);
+    }
+    for (const { partition } of exhausted) this.#left.delete(partition);
+  }
+
+  /** The notes on the messages of one call. Undefined unless one of them is watched. */
+  notesOn(call: readonly Fetched<T>[]): CallNotes<T> | undefined {
+    const isWatched = call.some((fetched) => this.#watched.has(fetched) || this.isSuspect(fetched));
+    return isWatched ? new CallNotes(this.notes) : undefined;
+  }
+
+  isSuspect({ message }: Fetched<T>): boolean {
+    return this.notes.crashesOf(message) > 0;
+  }
+}
+
+/** Notes the handlers of one call, which run one after the other. */
+class CallNotes<T extends object> {
+  readonly #notes: CrashNotes;
+  #running: Fetched<T> | undefined;
+  /** Resolves when the last note has been taken back. */
+  written: Promise<void> | undefined;
+
+  constructor(notes: CrashNotes) {
+    this.#notes = notes;
+  }
+
+  begin(fetched: Fetched<T> | undefined): Promise<void> | undefined {
+    this.#running = fetched;
+    return fetched && this.#notes.begin(fetched.message);
+  }
+
+  /** Takes the note back if the message has one. A handler that `hasEnded` by itself is innocent. */
+  end(fetched: Fetched<T>, hasEnded: boolean): void {
+    if (fetched === this.#running) this.written = this.#notes.end(fetched.message, hasEnded);
+  }
+}
+
+function notesIn(db: SqlDatabase<Dialect>): SharedText {
+  return {
+    async read() {
+      const { rows } = await runPlain<{ notes: string }>(db, 'select notes from outbox_crash_notes');
+      return rows[0]?.notes ?? '';
+    },
+    async swap(expected, next) {
+      const text = 'update outbox_crash_notes set notes = ? where singleton = 1 and notes = ?';
+      return (await runPlain(db, text, [next, expected])).rowCount > 0;
+    },
+  };
+}

@@ -1,0 +1,212 @@
+// A process that dies is played by a relay or member that is cut off at once, and whose handlers never return.
+import { errorCode } from '@quorate/runtime';
+import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { cuttingRelay, freshDatabase, service } from '@quorate/testing';
+import fc from 'fast-check';
+import { Redis } from 'ioredis';
+import pg from 'pg';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { type Broker, createRelay, listDead } from '@quorate/outbox-and-event-sync';
+import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
+import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import { useRelaysOn } from './relay-fixture.js';
+import { gate, LONG_LEASE_MS } from './support.js';
+
+const WAIT = { timeout: 60_000, interval: 20 };
+const never = new Promise<never>(() => {});
+const onError = (): void => {};
+
+/** A database that refuses everything once `life` has aborted. */
+function mortal(db: SqlDatabase<Dialect>, life: AbortSignal): SqlDatabase<Dialect> {
+  const unlessDead = <R>(call: () => Promise<R>): Promise<R> =>
+    life.aborted ? Promise.reject(new Error('dead')) : call();
+  return {
+    dialect: db.dialect,
+    query: (...all) => unlessDead(() => db.query(...all)),
+    transaction: (...all) => unlessDead(() => db.transaction(...all)),
+    session: (...all) => unlessDead(() => db.session(...all)),
+  };
+}
+
+describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialect) => {
+  const fixture = useRelaysOn(dialect);
+
+  /** Runs a relay until the outbox is empty or `handle` calls `die`, and returns whether it died. */
+  async function live(
+    handle: (id: string, attempts: number, die: () => Promise<never>) => unknown,
+  ): Promise<boolean> {
+    const { db } = fixture.database;
+    const life = new AbortController();
+    const died = gate<boolean>();
+    const die = (): Promise<never> => {
+      life.abort();
+      died.open(true);
+      return never;
+    };
+    const relay = createRelay({
+      db: mortal(db, life.signal),
+      leaseMs: LONG_LEASE_MS,
+      afterDead: 'continue-key',
+      onError,
+      publish: { t: ({ id, attempts }) => (life.signal.aborted ? never : handle(id, attempts, die)) },
+    });
+    const hasDied = await Promise.race([died.opened, relay.drain().then(() => false)]);
+    await relay.close({ drainMs: 0 });
+    const past = dialect === 'postgres' ? 'now()' : String(Date.now() - 60_000);
+    for (const table of ['outbox_relay', 'outbox_partition'])
+      await db.query(`update ${table} set lease_until = ${past}`);
+    return hasDied;
+  }
+
+  it('gives up exactly the messages that end their process, and charges no other an attempt', async () => {
+    const message = fc.record({ key: fc.constantFrom(...'abcdef'), pauseMs: fc.nat(5) });
+    const cases = fc.tuple(
+      fc.array(message, { minLength: 20, maxLength: 20 }),
+      fc.uniqueArray(fc.nat(19), { minLength: 1, maxLength: 2 }),
+    );
+    let run = 0;
+    const check = fc.asyncProperty(cases, async ([messages, guilty]) => {
+      const ids = messages.map((_, n) => `${run}-${n}`);
+      const killers = guilty.map((n) => `${run}-${n}`).sort();
+      run++;
+      await fixture.database.db.query('delete from outbox_dead');
+      await fixture.publish(
+        ...messages.map(({ key }, n) => ({ id: ids[n] ?? '', topic: 't', key, payload: 0 })),
+      );
+      const handled = new Set<string>();
+      const attempts = new Set<number>();
+      let deaths = 0;
+      const handle = async (id: string, before: number, die: () => Promise<never>): Promise<void> => {
+        attempts.add(before);
+        await new Promise((resolve) => setTimeout(resolve, messages[ids.indexOf(id)]?.pauseMs));
+        if (killers.includes(id)) await die();
+        handled.add(id);
+      };
+      while (await live(handle)) expect(++deaths).toBeLessThanOrEqual(5 * killers.length);
+      const dead = await listDead(fixture.database.db);
+      expect(dead.map(({ id }) => id).sort()).toEqual(killers);
+      for (const { reason } of dead) expect(reason).toContain('HANDLER_CRASHED');
+      expect(attempts).toEqual(new Set([0]));
+      for (const key of 'abcdef') {
+        const isInnocent = (id: string): boolean =>
+          messages[ids.indexOf(id)]?.key === key && !killers.includes(id);
+        expect([...handled].filter(isInnocent)).toEqual(ids.filter(isInnocent));
+      }
+    });
+    await fc.assert(check, { numRuns: 3, endOnFailure: true });
+  });
+
+  it('counts no crash for a handler that deployments interrupt', async () => {
+    await fixture.publish({ topic: 't', key: 'k', payload: 0 });
+    await live((_id, _attempts, die) => die());
+    for (let deployments = 0; deployments < 4; deployments++) {
+      const begun = gate();
+      const t = (): Promise<never> => {
+        begun.open();
+        return never;
+      };
+      const relay = fixture.relay({ maxAttempts: 1, publish: { t } });
+      await relay.start();
+      await begun.opened;
+      await relay.close({ drainMs: 0 });
+    }
+    const handle = vi.fn();
+    await live(handle);
+    expect(handle).toHaveBeenCalledOnce();
+  });
+});
+
+interface Server {
+  readonly url: string;
+  open(url: string): Broker;
+  /** Ends the leases of the members at once. */
+  expire(): Promise<unknown>;
+}
+
+async function postgres(): Promise<Server> {
+  const database = await freshDatabase('postgres');
+  onTestFinished(() => database.drop());
+  const connect = (url: string): SqlDatabase => {
+    const pool = new pg.Pool({ connectionString: url }).on('error', onError);
+    onTestFinished(() => void pool.end());
+    return pgDatabase(pool);
+  };
+  const db = connect(database.url);
+  await migrate(db, queueSchema);
+  return {
+    url: database.url,
+    open: (url) => postgresBroker(connect(url), { leaseMs: LONG_LEASE_MS, pollMs: 10, onError }),
+    expire: () => db.query(`delete from queue_lease where name = 'g'`),
+  };
+}
+
+async function redis(): Promise<Server> {
+  const url = await service('redis');
+  const prefix = `crashes-${crypto.randomUUID()}`;
+  const connect = (address: string): Redis => {
+    const client = new Redis(address).on('error', onError);
+    onTestFinished(() => {
+      client.disconnect();
+    });
+    return client;
+  };
+  const admin = connect(url);
+  return {
+    url,
+    open: (address) => redisBroker(connect(address), { prefix, leaseMs: LONG_LEASE_MS, onError }),
+    expire: async () => admin.del(await admin.keys(`${prefix}*lease*g`)),
+  };
+}
+
+describe.each([
+  ['postgres', postgres],
+  ['redis', redis],
+] as const)('a group on %s', (_name, start) => {
+  it.each([true, false])(
+    'gives up the message that ends its members, and no other (partitioned: %s)',
+    async (partitioned) => {
+      const server = await start();
+      await using admin = server.open(server.url);
+      await admin.declare(['t'], 'g');
+      const ids = ['a', 'b', 'huge', 'c'];
+      const rest = { topic: 't', payload: 0, headers: {}, createdAt: 0, attempts: 0, partition: 0, seq: 0 };
+      await admin.publish(
+        ids.map((id) => ({ id, key: id, ...rest })),
+        new AbortController().signal,
+      );
+      const handled = new Set<string>();
+      let deaths = 0;
+      for (let hasDied = true; hasDied;) {
+        const line = await cuttingRelay(server.url);
+        const broker = server.open(line.url);
+        onTestFinished(async () => {
+          await Promise.all([broker.close({ drainMs: 0 }), line.close()]);
+        });
+        const ended = gate<boolean>();
+        const handle = async ({ id }: { readonly id: string }): Promise<void> => {
+          if (id === 'huge') {
+            await line.vanish();
+            ended.open(true);
+          }
+          // The neighbours are still running during the first two crashes.
+          if (id === 'huge' || deaths < 2) await never;
+          handled.add(id);
+        };
+        const report = (error: Error): void => {
+          if (errorCode(error.cause) === 'HANDLER_CRASHED') ended.open(false);
+        };
+        await broker.subscribe(['t'], 'g', handle, { partitioned, retry: { attempts: 2 }, onError: report });
+        hasDied = await ended.opened;
+        if (!hasDied) break;
+        expect(++deaths).toBeLessThanOrEqual(4);
+        await server.expire();
+      }
+      await vi.waitFor(async () => {
+        expect(await admin.group('g').lag(['t'])).toBe(0);
+      }, WAIT);
+      expect((await admin.group('g').listDead()).map(({ id }) => id)).toEqual(['huge']);
+      expect([...handled].sort()).toEqual(['a', 'b', 'c']);
+    },
+  );
+});

@@ -1,0 +1,114 @@
+import { createHash } from 'node:crypto';
+import { isLockTimeout, type SqlTransaction, type Dialect } from '@quorate/sql';
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+import { useRelaysOn } from './relay-fixture.js';
+import { gate } from './support.js';
+
+const slotOf = (key: string): number => createHash('sha256').update(key).digest().readUInt32BE() % 4_096;
+const keys = (name: string, count: number): string[] =>
+  Array.from({ length: count }, (_, n) => `${name}/${n}`);
+type Work = (tx: SqlTransaction<Dialect>) => Promise<unknown>;
+
+describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialect) => {
+  const fixture = useRelaysOn(dialect);
+  const publishing =
+    (...list: string[]): Work =>
+    (tx) =>
+      fixture.outbox.publish(
+        tx,
+        list.map((key) => ({ topic: 't', key, payload: 0 })),
+      );
+  /** The lock that releases up to 3 take. */
+  const lockingSlot =
+    (key: string): Work =>
+    (tx) =>
+      tx.query(
+        dialect === 'postgres'
+          ? `select pg_advisory_xact_lock(${0x514f4258}, ${slotOf(key)})`
+          : `select slot from outbox_lock where slot = ${slotOf(key)} for update`,
+      );
+
+  /** Runs `work` in a transaction that stays open until it is disposed of. */
+  async function holding(work: Work): Promise<AsyncDisposable> {
+    const [done, over] = [gate(), gate()];
+    const ended = fixture.database.db.transaction(async (tx) => {
+      await work(tx);
+      done.open();
+      await over.opened;
+    });
+    await Promise.race([done.opened, ended]);
+    return {
+      [Symbol.asyncDispose]() {
+        over.open();
+        return ended;
+      },
+    };
+  }
+
+  /** Whether `work` has to wait for a lock. The server's limit counts only that time. */
+  function waits(work: Work): Promise<boolean> {
+    const limit =
+      dialect === 'postgres' ? `set local lock_timeout = '20ms'` : 'set innodb_lock_wait_timeout = 1';
+    return fixture.database.db
+      .transaction((tx) => tx.query(limit).then(() => work(tx)), { retry: 0 })
+      .then(
+        () => false,
+        (error: unknown) => {
+          if (!isLockTimeout(error)) throw error;
+          return true;
+        },
+      );
+  }
+
+  it('an import of 5,000 keys holds up those keys and no others', async () => {
+    const products = keys('product', 5_000);
+    const slots = new Set(products.map(slotOf));
+    const orders = keys('order', 30).filter((key) => slots.has(slotOf(key)));
+    expect(orders.length).toBeGreaterThan(10);
+    await using _import = await holding(publishing(...products));
+    for (const key of orders) expect(await waits(publishing(key)), key).toBe(false);
+    expect(await waits(publishing(...keys('order', 40)))).toBe(false);
+    const waiting = [publishing('product/7'), publishing('a', 'product/8'), lockingSlot('product/9')];
+    expect(await Promise.all(waiting.map(waits))).toEqual([true, true, true]);
+  });
+
+  it('so does an import that publishes its keys one by one', async () => {
+    const products = keys('product', 100);
+    const neighbour = keys('order', 20_000).find((key) => slotOf(key) === slotOf('product/99')) ?? '';
+    await using _import = await holding(async (tx) => {
+      for (const key of products) await publishing(key)(tx);
+    });
+    expect(await waits(publishing(neighbour))).toBe(false);
+    const waiting = [publishing('product/0'), publishing('product/99')];
+    expect(await Promise.all(waiting.map(waits))).toEqual([true, true]);
+  });
+
+  it('small and large transactions wait for a publisher of release 3', async () => {
+    await using _old = await holding(lockingSlot('k'));
+    const waiting = [publishing('k'), publishing('k', ...keys('other', 50))];
+    expect(await Promise.all(waiting.map(waits))).toEqual([true, true]);
+  });
+
+  it('no two open transactions have published for one key, whatever their sizes, and single calls never deadlock', async () => {
+    const pool = keys('k', 300);
+    const sets = fc.oneof(
+      fc.shuffledSubarray(pool.slice(0, 6), { minLength: 1, maxLength: 3 }),
+      fc.shuffledSubarray(pool, { minLength: 33, maxLength: 60 }),
+    );
+    const check = fc.asyncProperty(fc.array(sets, { minLength: 12, maxLength: 12 }), async (transactions) => {
+      const open = new Set<string>();
+      const run = async (tx: SqlTransaction<Dialect>, own: string[]): Promise<void> => {
+        await publishing(...own)(tx);
+        expect(own.filter((key) => open.has(key))).toEqual([]);
+        for (const key of own) open.add(key);
+        await tx.query(dialect === 'postgres' ? 'select pg_sleep(0.003)' : 'select sleep(0.003)');
+        for (const key of own) open.delete(key);
+      };
+      await Promise.all(
+        transactions.map((own) => fixture.database.db.transaction((tx) => run(tx, own), { retry: 0 })),
+      );
+    });
+    await fc.assert(check, { numRuns: 8, endOnFailure: true });
+  });
+});
