@@ -8,6 +8,8 @@ export type Work<L extends Lease, T> = (signal: AbortSignal, lease: L) => T | Pr
 export async function runUnder<L extends Lease, T>(lease: L, work: Work<L, T>): Promise<T> {
   let result: T;
   try {
+    // Reads the clock: after a pause of the process, the lease may be over although its signal has not aborted yet.
+    lease.assertHeld();
     result = await work(lease.signal, lease);
   } catch (error) {
     await lease[Symbol.asyncDispose]();

@@ -46,10 +46,12 @@ export function boundedDatabase<D extends Dialect>(
     quorateSchema: db.quorateSchema,
     query: <Row>(text: string, values?: readonly unknown[], options: StatementOptions = {}) =>
       withSignal(options.signal, async ({ signal }): Promise<SqlResult<Row>> => {
-        const { timeoutMs = statementTimeoutMs } = options;
+        const { timeoutMs = statementTimeoutMs, urgent } = options;
         // A user's wrapper may drop the options. Ours takes at most `timeoutMs` for a connection and as much for the answer.
         using backstop = new StatementLimit(watchdog, signal, 2 * timeoutMs);
-        return await backstop.wait(db.query<Row>(text, values, { signal, timeoutMs }));
+        return await backstop.wait(
+          db.query<Row>(text, values, { signal, timeoutMs, ...(urgent === true && { urgent }) }),
+        );
       }),
     transaction: (work, options) =>
       withSignal(options?.signal, (signal) =>

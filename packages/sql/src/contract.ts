@@ -66,6 +66,11 @@ export interface TransactionOptions {
    * @defaultValue the server's setting
    */
   readonly idleTimeoutMs?: number | undefined;
+  /**
+   * Gets a connection although the pool is used up: see {@link StatementOptions.urgent}.
+   * @defaultValue false
+   */
+  readonly urgent?: boolean | undefined;
 }
 
 /**
@@ -80,6 +85,12 @@ export interface StatementOptions {
    * @defaultValue none
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * For short statements that keep a lease. If the pool has no connection within 100 ms, the statement runs on a spare one with
+   * the pool's settings. A database opens at most two spare connections, and closes them a second after their last use.
+   * @defaultValue false
+   */
+  readonly urgent?: boolean | undefined;
 }
 
 /** How long a session is waited for and kept. */

@@ -18,6 +18,7 @@ import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
 import { dropSilentConnections } from './silent-connections.js';
+import { UrgentSource } from './spare-connections.js';
 import { limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 import { runTransaction } from './transaction.js';
 
@@ -192,6 +193,7 @@ export function createDatabase<D extends Dialect>(
 class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
   readonly #connection: SqlConnection<Dialect>;
+  readonly #urgent: SessionSource;
   #isPinging = false;
 
   constructor(
@@ -207,6 +209,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
+    this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
   }
 
   get dialect(): Dialect {
@@ -214,16 +217,17 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
-    return options?.signal === undefined && options?.timeoutMs === undefined
-      ? this.#connection.query<Row>(text, values)
-      : (runStatement(this.driver, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>);
+    if (options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true)
+      return this.#connection.query<Row>(text, values);
+    const source = options.urgent === true ? this.#urgent : this.driver;
+    return runStatement(source, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>;
   }
 
   transaction<T>(
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    return runTransaction(this.driver, this.watchdog, work, options);
+    return runTransaction(options.urgent === true ? this.#urgent : this.driver, this.watchdog, work, options);
   }
 
   session<T>(

@@ -35,6 +35,14 @@ export interface SessionSource {
   acquire(signal: AbortSignal | undefined): Promise<Session>;
   /** The number of idle connections, where the pool tells. They are pinged when another connection has fallen silent. */
   idleCount?(): number;
+  /** Opens a small second pool with the same settings, for urgent calls. Undefined unless the first pool is open and full. */
+  openSpare?(): SparePool | undefined;
+}
+
+/** A few connections beside a pool that is used up. */
+export interface SparePool {
+  acquire(signal: AbortSignal): Promise<Session>;
+  close(): Promise<unknown>;
 }
 
 /**

@@ -169,7 +169,8 @@ class LeaseRows implements LockBackend {
       Math.min(Math.max((this.#longestLeaseMs ?? Infinity) / 3, MIN_TIMEOUT_MS), MAX_TIMEOUT_MS);
     this.#db = {
       dialect: db.dialect,
-      query: (text, values) => db.query(text, values, { signal, timeoutMs: timeoutMs ?? fitting() }),
+      query: (text, values) =>
+        db.query(text, values, { signal, timeoutMs: timeoutMs ?? fitting(), urgent: true }),
     };
     this.#shortcuts = shortcutsOn(this.#db);
     this.#runtime = runtime;

@@ -10,6 +10,7 @@ import {
   mysqlErrorNumber,
   type RunStatement,
   type Session,
+  type SparePool,
   type SqlConnection,
   type SqlDatabase,
   type SqlResult,
@@ -28,6 +29,7 @@ import {
   sqlConnection,
   tracedToCaller,
 } from '@quorate/sql/internal';
+import { sparePoolOf } from './mysql2-spare.js';
 
 /** A connection or pool of `mysql2/promise`, as far as statements go. */
 export interface MysqlQueryable {
@@ -90,15 +92,15 @@ export function mysqlDatabase(
 ): SqlDatabase {
   const given = withPromises(client);
   const single = !isPool(given);
+  const { runtime = systemRuntime } = options;
   return createDatabase(
     {
       dialect: 'mysql',
       single,
       run: runAlone(given),
-      acquire: single
-        ? () => Promise.resolve(session(given))
-        : (signal) => borrow(given, signal, options.runtime ?? systemRuntime),
+      acquire: single ? () => Promise.resolve(session(given)) : (signal) => borrow(given, signal, runtime),
       idleCount: () => idleCountOf(given),
+      ...(!single && { openSpare: () => openSpare(given, runtime) }),
     },
     options,
   );
@@ -271,6 +273,11 @@ async function borrow(pool: MysqlPool, signal: AbortSignal | undefined, runtime:
     },
     kill: () => killStatement(pool, connection, runtime),
   });
+}
+
+function openSpare(pool: MysqlPool, runtime: Runtime): SparePool | undefined {
+  const spare = sparePoolOf(pool);
+  return spare && { acquire: (signal) => borrow(spare, signal, runtime), close: () => spare.end() };
 }
 
 /** The pool's side of a session. */

@@ -27,11 +27,21 @@ export interface PgPool extends PgQueryable {
   on?(event: 'error', listen: (error: Error) => void): unknown;
 }
 
+/** The event by which a pool tells of each client that it is about to lend. */
+interface Lending {
+  on?(event: 'acquire', listen: (client: PgPoolClient) => void): unknown;
+}
+
 const watched = new WeakSet<PgPool>();
+/** The clients that pools have lent, each with the first error of its connection. */
+const losses = new WeakMap<object, Error | undefined>();
 
 /**
  * Listens for errors of idle connections. A pool reports them by an event `error`, and one that nobody listens to ends the
  * process: without this, a restart of the server would end every service that uses it.
+ *
+ * It also listens to each client from before the pool lends it. The server's "ready" and its goodbye may come in one packet,
+ * and the client then emits its error before the borrower's `await` has returned.
  */
 export function watchPool(pool: PgPool): void {
   if (watched.has(pool)) return;
@@ -39,4 +49,14 @@ export function watchPool(pool: PgPool): void {
   pool.on?.('error', (error) => {
     pgEvents.connectionLost.publish({ error });
   });
+  (pool as Lending).on?.('acquire', (client) => {
+    if (losses.has(client)) return;
+    losses.set(client, undefined);
+    client.on('error', (error) => losses.set(client, losses.get(client) ?? error));
+  });
+}
+
+/** The error with which a client of a watched pool has lost its connection, if it has. */
+export function lossOf(client: object): Error | undefined {
+  return losses.get(client);
 }

@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events';
 import { InvalidOptionError } from '@quorate/runtime';
 import {
   adoptTransaction,
@@ -5,6 +6,7 @@ import {
   type DatabaseOptions,
   type RunStatement,
   type Session,
+  type SparePool,
   type SqlDatabase,
   type SqlTransaction,
 } from '@quorate/sql';
@@ -16,10 +18,18 @@ import {
   driverCallOf,
   LentPgClient,
   LentPool,
+  SPARE_CONNECTIONS,
   sqlConnection,
 } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
-import { type PgClient, type PgPool, type PgPoolClient, type PgQueryable, watchPool } from './pg-client.js';
+import {
+  lossOf,
+  type PgClient,
+  type PgPool,
+  type PgPoolClient,
+  type PgQueryable,
+  watchPool,
+} from './pg-client.js';
 
 /**
  * A database over a `Pool` of `pg`, or over one connected `Client`.
@@ -39,6 +49,7 @@ export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions =
       run: runOn(client),
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
+      ...(!single && { openSpare: () => openSpare(client) }),
     },
     options,
   );
@@ -110,6 +121,37 @@ async function borrow(pool: PgPool, signal: AbortSignal | undefined): Promise<Se
   });
 }
 
+/** The members of a `Pool` that are needed to make another one like it. A pool of another library may lack them. */
+interface CopyablePool extends PgPool, Pick<EventEmitter, 'listeners' | 'addListener'> {
+  readonly options?: { readonly max?: number };
+  readonly ending?: boolean;
+  end(): Promise<void>;
+}
+
+function openSpare(given: PgPool): SparePool | undefined {
+  const pool = given as CopyablePool;
+  const { options } = pool;
+  if (options?.max === undefined || pool.totalCount < options.max || pool.ending !== false) return undefined;
+  // The password is not enumerable.
+  const settings = Object.getOwnPropertyNames(options).map((name) => [
+    name,
+    Reflect.get(options, name) as unknown,
+  ]);
+  const spare = new (pool.constructor as new (settings: object) => CopyablePool)({
+    ...(Object.fromEntries(settings) as object),
+    max: SPARE_CONNECTIONS,
+    min: 0,
+    connectionTimeoutMillis: SPARE_CONNECT_MS,
+  });
+  // Users set the search path or the role there.
+  for (const listener of pool.listeners('connect')) spare.addListener('connect', listener as () => void);
+  watchPool(spare);
+  return { acquire: (signal) => borrow(spare, signal), close: () => spare.end() };
+}
+
+/** Without a limit, connections to a silent server would fill the spare pool. */
+const SPARE_CONNECT_MS = 10_000;
+
 function endingSession(client: PgClient): Session {
   return session(client, (broken) => {
     if (broken !== undefined) client.end().catch(() => undefined);
@@ -119,7 +161,7 @@ function endingSession(client: PgClient): Session {
 function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undefined) => void): Session {
   // A client that loses its connection while nothing runs on it emits an event `error`, which
   // ends the process if nobody listens. The next statement fails on its own.
-  let lost: Error | undefined;
+  let lost = lossOf(client);
   let tell: ((error: Error) => void) | undefined;
   const hear = (error: Error): void => {
     // A server that ends a session says why, and then the socket closes: the first counts.

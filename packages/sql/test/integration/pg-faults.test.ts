@@ -144,3 +144,15 @@ test('an index is made concurrently while other processes migrate, and a failed 
   const { rows } = await db.query(`select indisvalid from pg_index where indexrelid = 'big_n'::regclass`);
   expect(rows).toEqual([{ indisvalid: true }]);
 });
+
+test('a connection that fails while the pool lends it fails the transaction, and not the process', async () => {
+  const lending = open();
+  const other = pgDatabase(lending);
+  const goodbye = new Error('terminating connection due to administrator command');
+  // The driver reads the server's goodbye from the packet that made the client ready, before any promise settles.
+  lending.once('acquire', (client) => {
+    queueMicrotask(() => client.emit('error', goodbye));
+  });
+  await expect(other.transaction((tx) => tx.query('select 1'))).rejects.toBe(goodbye);
+  expect((await other.query('select 1 as n')).rows).toEqual([{ n: 1 }]);
+});
