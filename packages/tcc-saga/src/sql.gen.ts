@@ -248,6 +248,18 @@ select u.id, (renewed.id is not null)::int as renewed,
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id`,
+  'reopen': `-- See \`Store.reopen\`. A claim that the database has lost is counted now, so that its steps are known to be in doubt.
+update saga_instance
+set attempts = attempts + (fence < $2::bigint)::int,
+  fence = $2::bigint,
+  lease_owner = null,
+  next_run_at = clock_timestamp(),
+  deadline_at = case when deadline_at is not null
+    then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end
+-- See store.sql for the coalesce.
+where id = $1 and coalesce(ended_at is null, false)
+  and (lease_owner = $3 and fence <= $2::bigint or lease_owner is null and fence < $2::bigint)
+returning id`,
   'saga-1-earlier.postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.
 create table saga_instance (
   id text primary key,
@@ -466,8 +478,12 @@ with given as (
   select *
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-    $10::integer[], $11::text[], $12::integer[], $13::text[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps, at)
+    $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
+    $19::text[], $20::text[]
+  ) with ordinality as u (
+    id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps,
+    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, at
+  )
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -491,6 +507,17 @@ with given as (
   -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
+    -- The database still has all that the writer remembers: see \`Basis\`. The coalesce keeps these out of the join's keys.
+    and coalesce(
+      s.lease_owner = u.owner
+      and (s.status, s.state::text) in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
+      and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
+      and (u.ended is null or not exists (
+        select from json_array_elements_text(u.ended::json) as child (id)
+        where (select c.ended_at is null from saga_instance c where c.id = child.id)
+      )),
+      false
+    )
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
   returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
 ), paged as (

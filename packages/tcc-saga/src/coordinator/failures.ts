@@ -53,6 +53,12 @@ export class Failures {
     this.#report(error, `${describeValue(branch)} of ${describeValue(definition)} is not repeated`);
   }
 
+  /** The database has lost what a run remembers. */
+  historyLost(id: string, error: unknown): void {
+    this.#publish('store', error, id);
+    this.#report(error, 'the database went back while a saga was running');
+  }
+
   /** An error left the function of a saga. Refusals are ordinary, and failed steps were reported at their attempts. */
   thrown(definition: string, error: unknown): void {
     if (error instanceof TccSagaError && ['BRANCH_REFUSED', 'STEP_FAILED'].includes(error.code)) return;

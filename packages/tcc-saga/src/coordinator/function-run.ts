@@ -302,6 +302,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
           const message = `the child saga ${describeValue(child)} was pruned before its parent saw its end; skip the step ${describeValue(name)}`;
           this.#problem = new TccSagaError('CHILD_MISSING', message);
         } else if (found.endedMs !== undefined) {
+          this.dependOnEnd(found.id);
           table.returned(name, 'run', resultOfChild(found), this.#requestOf(name), this.nowMs());
         } else if (table.reason !== undefined || this.#replay.asked.get(name)?.isAbandoned === true) {
           if (!(await cancelChild(store, found, this.id, runtime.now())))

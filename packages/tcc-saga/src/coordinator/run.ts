@@ -11,16 +11,18 @@ import {
   withSpan,
 } from '@quorate/runtime';
 import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
+import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import type { Failures } from './failures.js';
+import { History } from './history.js';
 import type {
   BeginRow,
+  CheckedRow,
   ClaimedInstance,
   EndHook,
-  RowWork,
   Store,
   Stored,
   StoreRow,
@@ -80,7 +82,10 @@ export abstract class Run {
   /** The write that is under way, or was last. */
   protected writing: Promise<unknown> | undefined;
   readonly #claimedAt: number;
+  readonly #history: History;
   #storing = false;
+  /** Whether the write under way has a hook, and so waits for a connection like any other work. */
+  #hooking = false;
   /** Whether it invokes nothing more. It may still be handing the instance over. */
   #halted = false;
   #lease: Lease;
@@ -94,6 +99,7 @@ export abstract class Run {
     this.id = instance.id;
     this.fence = instance.fence;
     this.#claimedAt = claimedAt;
+    this.#history = new History(instance, host.owner);
     this.#lease = this.#hold(claimedAt);
     this.finished = this.#outcome.promise;
   }
@@ -109,6 +115,11 @@ export abstract class Run {
   /** Whether a renewal makes sense: a write under way renews the lease itself. */
   get renewable(): boolean {
     return !this.#storing && !this.#halted;
+  }
+
+  /** Whether its lease depends on renewals at the moment. */
+  get needsRenewal(): boolean {
+    return this.renewable || (this.#hooking && !this.#halted);
   }
 
   /** The number of messages that this run knows. */
@@ -131,7 +142,7 @@ export abstract class Run {
     try {
       // A renewal may hold the row for a moment.
       for (let tries = 1; row !== undefined && tries <= 5; tries++) {
-        if ((await this.host.store.store(row))?.locked !== true) return;
+        if ((await this.host.store.store(this.#checked(row)))?.locked !== true) return;
         await sleep(this.host.runtime, 10 * tries);
       }
     } catch (error) {
@@ -146,6 +157,32 @@ export abstract class Run {
     if (tccSagaEvents.leaseLost.active)
       tccSagaEvents.leaseLost.publish({ id: this.id, owner: this.host.owner });
     this.#stop(new LeaseLostError(this.id));
+  }
+
+  /** Stops because the store has refused a write or a renewal. If the database has gone back, the instance resumes from it. */
+  async refused(): Promise<void> {
+    if (this.#stopped.signal.aborted) return;
+    this.lose();
+    const { store, leaseMs, runtime } = this.host;
+    try {
+      const loss = await this.#history.resume(store, leaseMs, runtime.now());
+      if (loss === undefined) return;
+      this.host.failures.historyLost(this.id, loss);
+      this.host.wake();
+    } catch (error) {
+      // The lease runs out by itself.
+      this.report('release', error);
+    }
+  }
+
+  /** The next write takes effect only if this other instance has still ended. */
+  protected dependOnEnd(id: string): void {
+    this.#history.dependOnEnd(id);
+  }
+
+  /** Marks the last message that this run knows: see `markOfLast`. */
+  protected lastMessage(): string {
+    return '';
   }
 
   /** Whether this run was stopped. A call, because that can change during every await. */
@@ -175,35 +212,52 @@ export abstract class Run {
   /** Writes the state, in one transaction with `hook` if there is one. A run whose fence has moved on is lost. */
   protected async save(row: StoreRow, hook: EndHook | undefined): Promise<Saved> {
     this.#storing = true;
+    this.#hooking = hook !== undefined;
     const result = hook === undefined ? await this.#saveAlone(row) : await this.#saveWith(row, hook);
-    this.#storing = false;
+    this.#storing = this.#hooking = false;
     if (result !== undefined) return result;
-    this.lose();
+    await this.refused();
     return 'stopped';
   }
 
   /**
    * Commits `work` with the row that it returns. Rejects if the transaction fails before there is a row. After a later failure the
    * commit may have happened, so the run stops, and the next claim reads the answer.
+   *
+   * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
-  protected async saveAfter(work: RowWork): Promise<Stored | 'stopped'> {
-    let sentAt: number | undefined;
-    let stored: Stored | undefined;
-    try {
-      stored = await this.host.store.storeAfter(this, async (tx) => {
-        this.#stopped.signal.throwIfAborted();
-        const row = await work(tx);
+  protected async saveAfter(work: (tx: SqlTransaction) => Promise<StoreRow>): Promise<Stored | 'stopped'> {
+    const { runtime, store } = this.host;
+    const { signal } = this.#stopped;
+    const progress: { hasBegun?: true; sent?: { readonly row: CheckedRow; readonly atMs: number } } = {};
+    const transact = (): Promise<Stored | undefined> =>
+      store.storeAfter(this, async (tx) => {
+        signal.throwIfAborted();
+        progress.hasBegun = true;
+        const row = this.#checked(await work(tx));
         this.#storing = true;
-        sentAt = this.host.runtime.monotonic();
+        progress.sent = { row, atMs: runtime.monotonic() };
         return row;
       });
+    let stored: Stored | undefined;
+    try {
+      stored = await retry(runtime, transact, {
+        ...AFTER_FAILURE,
+        attempts: Infinity,
+        signal,
+        retryable: () => progress.hasBegun !== true && !signal.aborted,
+        onRetry: (error) => {
+          this.report('store', error);
+        },
+      });
     } catch (error) {
-      if (sentAt === undefined) throw error;
+      if (progress.sent === undefined) throw error;
       this.report('store', error);
+      this.lose();
     }
     this.#storing = false;
-    if (stored === undefined) this.lose();
-    else if (sentAt !== undefined) this.#prolong(sentAt);
+    if (stored === undefined) await this.refused();
+    else if (progress.sent !== undefined) this.#confirmed(progress.sent.row, progress.sent.atMs);
     return stored ?? 'stopped';
   }
 
@@ -232,6 +286,9 @@ export abstract class Run {
     timeoutMs: number,
     call: (signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
+    // After a pause of the process, the lease may be over although its timer has not run yet.
+    if (!this.#lease.isHeld()) this.lose();
+    this.#stopped.signal.throwIfAborted();
     const controller = new AbortController();
     const answer = deferred<T>();
     const abandon = (reason: Error): void => {
@@ -295,8 +352,13 @@ export abstract class Run {
     return lease;
   }
 
-  /** A write that was sent at `sentAt` has renewed the lease. */
-  #prolong(sentAt: number): void {
+  #checked(row: StoreRow): CheckedRow {
+    return this.#history.check(row, this.lastMessage());
+  }
+
+  /** A write that was sent at `sentAt` is durable, and has renewed the lease. */
+  #confirmed(row: CheckedRow, sentAt: number): void {
+    this.#history.confirmed(row);
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);
@@ -322,7 +384,7 @@ export abstract class Run {
    */
   async #saveAlone(row: StoreRow): Promise<Saved | undefined> {
     const { runtime, store } = this.host;
-    const write = (one: StoreRow) => this.#whenUnlocked(() => store.store(one));
+    const write = (one: StoreRow) => this.#whenUnlocked(one, store.store);
     try {
       return await write(row);
     } catch (error) {
@@ -355,8 +417,8 @@ export abstract class Run {
    */
   async #saveWith(row: StoreRow, hook: EndHook): Promise<Saved | undefined> {
     try {
-      return await this.#whenUnlocked(() =>
-        this.host.store.storeWith(row, async (tx) => {
+      return await this.#whenUnlocked(row, (checked) =>
+        this.host.store.storeWith(checked, async (tx) => {
           await hook(tx);
           this.point('hooked');
         }),
@@ -370,13 +432,17 @@ export abstract class Run {
   }
 
   /** Repeats a write while another transaction has locked the row. It holds no connection meanwhile. */
-  async #whenUnlocked(write: () => Promise<Stored | undefined>): Promise<Stored | undefined> {
+  async #whenUnlocked(row: StoreRow, write: Store['store']): Promise<Stored | undefined> {
     const { runtime } = this.host;
+    const checked = this.#checked(row);
     for (let tries = 1; ; tries++) {
       const sentAt = runtime.monotonic();
-      const stored = await write();
+      const stored = await write(checked).catch((error: unknown) => {
+        this.#history.unanswered(checked);
+        throw error;
+      });
       if (stored?.locked !== true) {
-        if (stored !== undefined) this.#prolong(sentAt);
+        if (stored !== undefined) this.#confirmed(checked, sentAt);
         return stored;
       }
       await sleep(runtime, this.retryMs(tries, WHILE_LOCKED), { signal: this.#stopped.signal });

@@ -12,7 +12,7 @@ import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import type { AnySaga } from '../definition/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
-import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
+import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
 import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
@@ -63,6 +63,10 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (news.length === 0) return;
     this.mail.push(...news);
     this.onMail(news.flatMap((message) => message.order ?? []));
+  }
+
+  protected override lastMessage(): string {
+    return markOfLast(this.mail);
   }
 
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */

@@ -294,6 +294,8 @@ export class Worker {
       if (isLimited(definition) && (end.how === 'ended' || instance.queued === undefined)) this.wake();
       slot.leave();
     });
+    // A claim that had to wait, as for a connection, has used up a part of its lease.
+    if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
     run.start();
   }
 
@@ -309,7 +311,7 @@ export class Worker {
       },
       turn: async () => {
         const dueAt = runtime.monotonic() + leaseMs / 3;
-        await this.#renew([...this.#runs.values()].filter((run) => run.renewable));
+        await this.#renew([...this.#runs.values()].filter((run) => run.needsRenewal));
         return dueAt - runtime.monotonic();
       },
     });
@@ -332,7 +334,7 @@ export class Worker {
       if (renewed) run?.renewed(sentAt);
       if (mail !== undefined && run?.renewable === true) run.receive(mail);
       // A run that ended meanwhile did not lose its lease.
-      else if (lost && run?.renewable === true) run.lose();
+      else if (lost && run?.renewable === true) void run.refused();
     }
   }
 }

@@ -4,8 +4,12 @@ with given as (
   select *
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-    $10::integer[], $11::text[], $12::integer[], $13::text[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps, at)
+    $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
+    $19::text[], $20::text[]
+  ) with ordinality as u (
+    id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps,
+    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, at
+  )
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -29,6 +33,17 @@ with given as (
   -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
+    -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
+    and coalesce(
+      s.lease_owner = u.owner
+      and (s.status, s.state::text) in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
+      and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
+      and (u.ended is null or not exists (
+        select from json_array_elements_text(u.ended::json) as child (id)
+        where (select c.ended_at is null from saga_instance c where c.id = child.id)
+      )),
+      false
+    )
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
   returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
 ), paged as (

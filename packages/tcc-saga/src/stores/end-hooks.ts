@@ -6,15 +6,15 @@ import { sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { ours, type WorkLimits, workTransaction } from '@quorate/sql/internal';
-import type { EndHook, Store, Stored, StoreOptions, StoreRow } from './store.js';
+import type { CheckedRow, EndHook, Store, Stored, StoreOptions } from './store.js';
 
 interface End {
-  readonly row: StoreRow;
+  readonly row: CheckedRow;
   readonly hook: EndHook;
 }
 
 type Written = Promise<(Stored | undefined)[]>;
-type Write = (tx: SqlTransaction<Dialect>, rows: readonly StoreRow[]) => Written;
+type Write = (tx: SqlTransaction<Dialect>, rows: readonly CheckedRow[]) => Written;
 
 /** Makes `Store.storeWith` from a store's way to write rows in a transaction. */
 export function storeWithHooks(

@@ -36,3 +36,9 @@ export function messageOf(stored: StoredMessage): SagaMessage {
   const { name, payload, types } = stored.signal;
   return { ...stored, signal: { name, payload: codec.decode(payload, types) } };
 }
+
+/** A short text by which a store finds the last of these messages in the mail; empty if there is none. */
+export function markOfLast(mail: readonly StoredMessage[]): string {
+  const last = mail.at(-1);
+  return last === undefined ? '' : `"atMs":${JSON.stringify(last.atMs)}`;
+}

@@ -3,6 +3,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type EndHook,
   type HeldInstance,
@@ -17,7 +18,6 @@ import {
   type Store,
   type Stored,
   type StoredInstance,
-  type StoreRow,
 } from './store.js';
 
 interface Row {
@@ -121,11 +121,11 @@ export class MemoryStore implements Store {
     return this.begin(row);
   }
 
-  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
+  storeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
     return this.#access('store', () => this.#writeWith(row, hook));
   }
 
-  async #writeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
+  async #writeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
     const known = this.#rows.get(row.id);
     if (known === undefined) return undefined;
     const before = { ...known };
@@ -262,6 +262,11 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
+  /** Memory never goes back. */
+  reopen(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   post(_connection: unknown, id: string, message: string): Promise<boolean> {
     const row = this.#rows.get(id);
     if (row === undefined || row.endedMs !== undefined || row.mailCount >= MAX_MESSAGES)
@@ -302,14 +307,19 @@ export class MemoryStore implements Store {
     return this.#rows.get(id) ?? [...this.#rows.values()].find(same);
   }
 
-  #write(change: StoreRow): Stored | undefined {
+  #write(change: CheckedRow): Stored | undefined {
     const row = this.#rows.get(change.id);
     if (row?.fence !== change.fence || row.endedMs !== undefined) return undefined;
+    const { owner, confirmed, unanswered, lastMessage } = change.basis;
+    const isKnown = [confirmed, unanswered].some(
+      (one) => one?.status === row.status && one.state === row.state,
+    );
+    if (!isKnown || row.owner !== owner || !row.mail.includes(lastMessage)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
-    row.state = stateOf(change.record);
+    row.state = change.state;
     row.error = change.error;
     row.attempts = change.attempts;
     row.nextRunMs = nowMs + (change.why === 'retry' && (news || row.nudged === true) ? 0 : change.delayMs);

@@ -1,10 +1,17 @@
 import { coalesce } from '@quorate/runtime/internal';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import {
+  type Dialect,
+  isDataError,
+  type SqlConnection,
+  type SqlDatabase,
+  type TransactionOptions,
+} from '@quorate/sql';
 import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
@@ -19,7 +26,6 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
   UNSTORABLE,
   versionAndTurn,
   versionColumn,
@@ -27,6 +33,9 @@ import {
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
+
+/** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
+const URGENT = { urgent: true };
 
 /** The differences between the dialects. */
 const DIALECTS = {
@@ -95,7 +104,7 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
+    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows), URGENT), BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
@@ -163,6 +172,7 @@ export class PortableStore implements Store {
         const nowMs = Number(row.now_ms);
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
         const claim = {
+          state: row.state,
           fence: Number(row.fence) + 1,
           attempts: Number(row.attempts) + 1,
           nowMs,
@@ -170,7 +180,7 @@ export class PortableStore implements Store {
         };
         return { ...instanceOf(row), ...claim };
       });
-    });
+    }, URGENT);
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
@@ -205,7 +215,7 @@ export class PortableStore implements Store {
           );
         return renewals;
       },
-      renewalTimeoutMs(this.#options, leaseMs),
+      { ...URGENT, statementTimeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
     );
   }
 
@@ -219,6 +229,19 @@ export class PortableStore implements Store {
           [id, fence],
         );
     });
+  }
+
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    const { now } = this.#sql;
+    const { id, fence } = held;
+    // See reopen.sql.
+    const { rowCount } = await this.#db.query(
+      `update saga_instance set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
+       deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
+       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
+      [fence, fence, graceMs, graceMs, id, owner, fence, fence],
+    );
+    return rowCount > 0;
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
@@ -343,7 +366,7 @@ export class PortableStore implements Store {
     return Number(rows[0]?.now_ms);
   }
 
-  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly StoreRow[]): Promise<(Stored | undefined)[]> {
+  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> {
     const locked = await this.#lockedByOthers(tx, rows);
     return inOrder(rows, async (row) =>
       locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
@@ -370,21 +393,22 @@ export class PortableStore implements Store {
     return others.length === 0 ? new Set() : select(others, '');
   }
 
-  async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
+  async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
+    const basis = basisCondition(row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null`,
+       where id = ? and fence = ? and ended_ms is null and ${basis.text}`,
       [
-        ...[record.status, record.reason ?? null, stateOf(record), row.error ?? null, row.attempts],
+        ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
         Math.ceil(row.delayMs),
         ...(queueKey === undefined ? [] : [queueKey]),
-        ...[row.id, row.fence],
+        ...[row.id, row.fence, ...basis.values],
       ],
     );
     if (rowCount === 0) return undefined;
@@ -407,11 +431,15 @@ export class PortableStore implements Store {
 
   #transaction<T>(
     work: (tx: SqlConnection<Dialect>) => Promise<T>,
-    statementTimeoutMs = this.#options.timeoutMs,
+    options: TransactionOptions = {},
   ): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
     const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
-    return this.#db.transaction(work, { statementTimeoutMs, ...isolation });
+    return this.#db.transaction(work, {
+      statementTimeoutMs: this.#options.timeoutMs,
+      ...isolation,
+      ...options,
+    });
   }
 }
 
@@ -433,6 +461,23 @@ async function inOrder<Row extends { readonly id: string }, Result>(
   const results: Result[] = [];
   for (const { row, at } of order) results[at] = await work(row);
   return results;
+}
+
+/** The condition that the database still has all that the writer remembers. */
+function basisCondition({ basis, mailCount }: CheckedRow): { text: string; values: unknown[] } {
+  const { owner, confirmed, unanswered, lastMessage, ended } = basis;
+  const known = unanswered === undefined ? [confirmed] : [confirmed, unanswered];
+  const conditions = [
+    `lease_owner = ? and (${known.map(() => 'status = ? and state = ?').join(' or ')})`,
+    'mail_count >= ? and instr(mail, ?) > 0',
+  ];
+  // MySQL reads the table that it updates only through a derived table.
+  if (ended.length > 0)
+    conditions.push(
+      `0 = (select n from (select count(*) as n from saga_instance where id in (${marks(ended)}) and ended_ms is null) as c)`,
+    );
+  const columns = known.flatMap(({ status, state }) => [status, state]);
+  return { text: conditions.join(' and '), values: [owner, ...columns, mailCount, lastMessage, ...ended] };
 }
 
 function marks(values: readonly unknown[]): string {

@@ -6,6 +6,7 @@ import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
@@ -20,7 +21,6 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
   versionAndTurn,
   versionColumn,
 } from './store.js';
@@ -60,7 +60,12 @@ export class PostgresStore implements Store {
     this.#options = options;
     this.#db = db;
     this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
-    this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
+    // A write renews the lease.
+    const urgent: SqlConnection = {
+      dialect: db.dialect,
+      query: (text, values) => db.query(text, values, { urgent: true }),
+    };
+    this.store = coalesce((rows) => storeRows(urgent, rows), BATCHES);
     this.storeWith = storeWithHooks(db, options, storeRows);
     this.storeAfter = storeAfterWork(db, options, storeRows);
   }
@@ -96,17 +101,15 @@ export class PostgresStore implements Store {
           readonly now_ms: Numeric;
           readonly remaining_ms: Numeric;
         }
-      >(sql.claim, [
-        owner,
-        wanted.map((one) => one.name),
-        wanted.map((one) => one.version),
-        limit,
-        leaseMs,
-        retries,
-      ]),
+      >(
+        sql.claim,
+        [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs, retries],
+        { urgent: true },
+      ),
     );
     return rows.map((row) => ({
       ...instanceOf(row),
+      state: row.state,
       fence: Number(row.fence),
       nowMs: Number(row.now_ms),
       remainingMs: Number(row.remaining_ms),
@@ -122,7 +125,7 @@ export class PostgresStore implements Store {
     }>(
       sql.renew,
       [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
-      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
+      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs), urgent: true },
     );
     return rows.map(({ id, renewed, lost, mail }) => ({
       id,
@@ -134,6 +137,10 @@ export class PostgresStore implements Store {
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
     await this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]);
+  }
+
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    return (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs])).rows.length > 0;
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
@@ -242,7 +249,7 @@ async function insertRows(
 
 async function storeRows(
   connection: SqlConnection<Dialect>,
-  rows: readonly StoreRow[],
+  rows: readonly CheckedRow[],
 ): Promise<(Stored | undefined)[]> {
   const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(sql.store, [
     rows.map((row) => row.id),
@@ -250,7 +257,7 @@ async function storeRows(
     rows.map((row) => row.why),
     rows.map((row) => row.record.status),
     rows.map((row) => row.record.reason ?? null),
-    rows.map((row) => stateOf(row.record)),
+    rows.map((row) => row.state),
     rows.map((row) => row.error ?? null),
     rows.map((row) => row.attempts),
     rows.map((row) => row.delayMs),
@@ -258,6 +265,13 @@ async function storeRows(
     rows.map((row) => row.queueKey ?? null),
     rows.map((row) => row.page?.at ?? null),
     rows.map((row) => row.page?.text ?? null),
+    rows.map(({ basis }) => basis.owner),
+    rows.map(({ basis }) => basis.confirmed.status),
+    rows.map(({ basis }) => basis.confirmed.state),
+    rows.map(({ basis }) => basis.unanswered?.status ?? null),
+    rows.map(({ basis }) => basis.unanswered?.state ?? null),
+    rows.map(({ basis }) => basis.lastMessage),
+    rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
   ]);
   const stored = new Map(
     result.rows.map((row) => [

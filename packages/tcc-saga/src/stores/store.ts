@@ -42,6 +42,8 @@ export interface ClaimedInstance {
   readonly attempts: number;
   readonly input: unknown;
   readonly record: InstanceRecord;
+  /** The column `state` as it was read, where that may differ from `stateOf(record)`. */
+  readonly state?: string;
   /** The time of the claim, in the database's clock. */
   readonly nowMs: number;
   /** Milliseconds until the deadline, by the database's clock; negative once it has passed. */
@@ -77,8 +79,37 @@ export interface StoreRow {
   readonly queueKey?: string;
 }
 
+/**
+ * The facts that a run remembers from earlier transactions. An asynchronous fail-over can take them back while the run lives
+ * on, and can give the same fence to another owner. So each write checks that they still hold.
+ */
+export interface Basis {
+  readonly owner: string;
+  /** The columns `status` and `state` after the claim, or after the last write that was confirmed. */
+  readonly confirmed: Columns;
+  /** The same after a later write that got no answer, and may have taken effect. */
+  readonly unanswered: Columns | undefined;
+  /** A text that the mail contains if it still has the last message that the run knows. */
+  readonly lastMessage: string;
+  /** The instances whose end the run has read since the last write that was confirmed. */
+  readonly ended: readonly string[];
+}
+
+/** A record as the table holds it. */
+export interface Columns {
+  readonly status: string;
+  readonly state: string;
+}
+
+/** A write that takes effect only if its fence and its basis hold. */
+export interface CheckedRow extends StoreRow {
+  /** `stateOf(record)`. */
+  readonly state: string;
+  readonly basis: Basis;
+}
+
 /** Work in a transaction, and the write that commits with it. */
-export type RowWork = (tx: SqlTransaction) => Promise<StoreRow>;
+export type RowWork = (tx: SqlTransaction) => Promise<CheckedRow>;
 
 /** The effect of a write. */
 export interface Stored {
@@ -107,7 +138,7 @@ export function renewalTimeoutMs({ timeoutMs }: StoreOptions, leaseMs: number): 
 export type EndHook = (tx: SqlTransaction) => unknown;
 
 /** An instance as it stands in the database. */
-export interface StoredInstance extends Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+export interface StoredInstance extends Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs' | 'state'> {
   readonly error: string | undefined;
   readonly owner: string | undefined;
   readonly dedupeKey: string | undefined;
@@ -160,10 +191,10 @@ export interface Store {
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
   /** Like `begin`, but alone: in a transaction of the caller's, or without one in a statement of its own. */
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined>;
-  /** Writes an instance's state; undefined when the fence has moved on. */
-  readonly store: (row: StoreRow) => Promise<Stored | undefined>;
+  /** Writes an instance's state; undefined when the fence has moved on, or the basis is gone. */
+  readonly store: (row: CheckedRow) => Promise<Stored | undefined>;
   /** Like `store`, in one transaction with `hook`, which runs after the write. Rejects if the hook does. */
-  readonly storeWith: (row: StoreRow, hook: EndHook) => Promise<Stored | undefined>;
+  readonly storeWith: (row: CheckedRow, hook: EndHook) => Promise<Stored | undefined>;
   /**
    * Runs `work`, then writes its row, in one transaction. Undefined, and rolled back, when the fence has moved on. The row is
    * not locked meanwhile, so signals and renewals get through.
@@ -195,6 +226,11 @@ export interface Store {
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]>;
   /** Undoes claims of which nothing has run, so that others may claim at once. */
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;
+  /**
+   * For a run that was refused: if nobody else has claimed the instance, the database has gone back. Then this makes the
+   * instance due, as after the death of its owner, leaves it at least `graceMs` until its deadline, and returns true.
+   */
+  reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean>;
   /**
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
    * too many.
