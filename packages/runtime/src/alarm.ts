@@ -20,6 +20,11 @@ export class Alarm {
     this.#keepAlive = keepAlive;
   }
 
+  /** Whether the next wait will end at once. */
+  get hasRung(): boolean {
+    return this.#rung;
+  }
+
   /** Resolves after `delayMs` (by default never), or as soon as it rings. */
   async wait(delayMs: number = Number.POSITIVE_INFINITY): Promise<void> {
     if (!this.#rung) {

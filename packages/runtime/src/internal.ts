@@ -14,6 +14,7 @@ export {
 } from './held-lease.js';
 export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
+export { TimeSlice } from './time-slice.js';
 export { SortedKeys } from './sorted-keys.js';
 export {
   describeIssues,

@@ -11,6 +11,7 @@ import { settleWithin } from './bounded-waits.js';
 import { DeadlineError, QuorateError } from './errors.js';
 import { type Health, type HealthSource, HealthTracker, type HealthTrackerOptions } from './health.js';
 import type { Runtime, Timer } from './runtime.js';
+import { TimeSlice } from './time-slice.js';
 
 /** One turn of a loop. */
 export interface Turn {
@@ -30,7 +31,10 @@ export interface LoopOptions extends HealthTrackerOptions {
   readonly runtime: Runtime;
   /** The subject of errors, such as `fetching messages`. */
   readonly what: string;
-  /** Does the work. Resolves with the milliseconds until the next turn: 0 for at once, `Infinity` for the next `wake`. */
+  /**
+   * Does the work. Resolves with the milliseconds until the next turn: 0 for at once, `Infinity` for the next `wake`. Turns
+   * that follow each other at once still leave room for timers and I/O.
+   */
   readonly turn: (turn: Turn) => Promise<number>;
   /** The deadline of a turn, in milliseconds since it began or last made progress. */
   readonly turnTimeoutMs: number;
@@ -72,6 +76,7 @@ export function startLoop(options: LoopOptions): Loop {
 class BackgroundLoop implements Loop {
   readonly #options: LoopOptions;
   readonly #alarm: Alarm;
+  readonly #slice: TimeSlice;
   readonly #pauses: Backoff;
   readonly #health: HealthTracker;
   readonly #stopping = new AbortController();
@@ -83,6 +88,7 @@ class BackgroundLoop implements Loop {
     const { runtime } = options;
     this.#options = options;
     this.#alarm = new Alarm(runtime, { keepAlive: options.keepAlive });
+    this.#slice = new TimeSlice(runtime, { keepAlive: options.keepAlive });
     this.#pauses = backoff(runtime, options.backoff ?? { minMs: 50, maxMs: 2_000 });
     this.#health = new HealthTracker(runtime, options);
     this.#finished = this.#run();
@@ -99,6 +105,7 @@ class BackgroundLoop implements Loop {
 
   async stop(drainMs: number): Promise<void> {
     this.#stopping.abort();
+    this.#slice.end();
     this.#alarm.ring();
     const { runtime, what } = this.#options;
     const isDrained =
@@ -116,6 +123,8 @@ class BackgroundLoop implements Loop {
       try {
         const delayMs = await this.#turn();
         this.#succeeded();
+        const pause = delayMs <= 0 || this.#alarm.hasRung ? this.#slice.pauseIfDue() : undefined;
+        if (pause !== undefined) await pause;
         if (delayMs > 0 && !this.#isStopping()) await this.#alarm.wait(delayMs);
       } catch (error) {
         if (this.#isStopping()) break;
@@ -124,6 +133,7 @@ class BackgroundLoop implements Loop {
         await sleep(runtime, this.#pauses.nextMs(), { signal, keepAlive }).catch(() => undefined);
       }
     }
+    this.#slice.end();
     this.#health.stopped();
   }
 

@@ -1,4 +1,4 @@
-import { deferred, sleep } from '@quorate/runtime';
+import { deferred, sleep, systemRuntime } from '@quorate/runtime';
 import { type LoopOptions, settleWithin, startLoop, withDeadline } from '@quorate/runtime/internal';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { describe, expect, it } from 'vitest';
@@ -22,6 +22,26 @@ function setUp(turn: LoopOptions['turn'], more: Partial<LoopOptions> = {}) {
 }
 
 describe('the background loop', () => {
+  it.each(['returns 0', 'wakes itself'])('lets timers run while each turn %s', async (how) => {
+    const MOST = 2_000_000;
+    const ended = deferred<number>();
+    let turns = 0;
+    const loop = startLoop({
+      runtime: systemRuntime,
+      what: 'working without I/O',
+      turnTimeoutMs: 60_000,
+      report: ended.reject,
+      turn() {
+        if (++turns === MOST) return Promise.resolve(Infinity);
+        if (how === 'wakes itself') loop.wake();
+        return Promise.resolve(how === 'returns 0' ? 0 : Infinity);
+      },
+    });
+    systemRuntime.setTimer(0, () => ended.resolve(turns), { keepAlive: true });
+    expect(await ended.promise).toBeLessThan(MOST);
+    await loop.stop(0);
+  });
+
   it('waits as long as a turn says, and less when it is woken', async () => {
     const { runtime, loop, turns } = setUp(() => Promise.resolve(500));
     await runtime.advance(700);

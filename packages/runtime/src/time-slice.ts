@@ -1,0 +1,38 @@
+import { type Deferred, deferred } from './deferred.js';
+import type { Runtime, Timer } from './runtime.js';
+
+/** How long work may keep the event loop to itself, in milliseconds. */
+const SLICE_MS = 10;
+
+/**
+ * Keeps repeated work from starving timers and sockets. Promises that resolve without I/O, as those of SQLite do, never
+ * give the event loop a turn. A timer that is overdue shows this, so work that waits for I/O anyway is not slowed down.
+ */
+export class TimeSlice {
+  readonly #runtime: Runtime;
+  readonly #keepAlive: boolean;
+  #current: { readonly endsAt: number; readonly timer: Timer; readonly ended: Deferred<void> } | undefined;
+
+  /** A pause keeps the process alive unless `keepAlive` is false. */
+  constructor(runtime: Runtime, { keepAlive = true }: { readonly keepAlive?: boolean | undefined } = {}) {
+    this.#runtime = runtime;
+    this.#keepAlive = keepAlive;
+  }
+
+  /** Call it between two steps. Returns a promise to wait for if the event loop is due a turn. */
+  pauseIfDue(): Promise<void> | undefined {
+    const nowMs = this.#runtime.monotonic();
+    if (this.#current !== undefined)
+      return nowMs > this.#current.endsAt ? this.#current.ended.promise : undefined;
+    const timer = this.#runtime.setTimer(SLICE_MS, this.end, { keepAlive: this.#keepAlive });
+    this.#current = { endsAt: nowMs + SLICE_MS, timer, ended: deferred() };
+    return undefined;
+  }
+
+  /** Ends the present slice and its pause, and leaves no timer behind. */
+  readonly end = (): void => {
+    this.#current?.timer.cancel();
+    this.#current?.ended.resolve();
+    this.#current = undefined;
+  };
+}
