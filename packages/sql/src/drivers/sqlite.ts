@@ -1,4 +1,5 @@
 import {
+  booleanOption,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -44,9 +45,15 @@ export interface SqliteOptions extends DatabaseOptions {
    * @defaultValue 5_000
    */
   readonly busyTimeoutMs?: number;
+  /**
+   * Raises `pragma synchronous` from `normal` to `full`, so that a commit survives a loss of power. With a write-ahead log,
+   * `better-sqlite3` would otherwise not sync commits. `false` leaves the setting alone; `off` and `extra` always stay.
+   * @defaultValue true
+   */
+  readonly syncCommits?: boolean;
 }
 
-const OPTIONS = { runtime: true, schema: true, busyTimeoutMs: true } as const;
+const OPTIONS = { runtime: true, schema: true, busyTimeoutMs: true, syncCommits: true } as const;
 /** Pauses while another connection writes. */
 const BUSY = { minMs: 1, maxMs: 50 };
 
@@ -75,16 +82,29 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
       client,
       'a Database of better-sqlite3, or a DatabaseSync of node:sqlite in Node 22.16 or newer',
     );
-  const { runtime = systemRuntime, busyTimeoutMs = 5_000 } = optionNames('options', options, OPTIONS);
+  const {
+    runtime = systemRuntime,
+    busyTimeoutMs = 5_000,
+    syncCommits = true,
+  } = optionNames('options', options, OPTIONS);
   numberOption('busyTimeoutMs', busyTimeoutMs);
   client.exec('pragma busy_timeout = 0');
   const wait = { runtime, busyTimeoutMs };
+  let isSetUp = !booleanOption('syncCommits', syncCommits);
+  // Done before the first statement, because it may have to wait for another connection.
+  const setUp = (): void => void (isSetUp ||= raiseSynchronous(client));
   return createDatabase(
     {
       dialect: 'sqlite',
       single: true,
-      run: (text, values) => tracedToCaller(whenFree(wait, () => runOn(client, text, values))),
-      acquire: () => Promise.resolve(session(client, wait)),
+      run: (text, values) =>
+        tracedToCaller(
+          whenFree(wait, () => {
+            setUp();
+            return runOn(client, text, values);
+          }),
+        ),
+      acquire: () => Promise.resolve(session(client, wait, setUp)),
     },
     { runtime, schema: options.schema },
   );
@@ -92,6 +112,18 @@ export function sqliteDatabase(client: SqliteClient, options: SqliteOptions = {}
 
 function isInTransaction(client: SqliteClient): boolean | undefined {
   return client.inTransaction ?? client.isTransaction;
+}
+
+/**
+ * Has SQLite sync each commit. `full` is set even where it holds already: as a mere default, it would fall to `normal` with a
+ * later change to a write-ahead log. Returns false inside a transaction, where SQLite refuses the setting.
+ */
+function raiseSynchronous(client: SqliteClient): boolean {
+  if (isInTransaction(client) === true) return false;
+  const [row] = (client.prepare('pragma synchronous') as SqliteStatement).all() as { synchronous: unknown }[];
+  const [NORMAL, FULL] = [1, 2];
+  if ([NORMAL, FULL].includes(Number(row?.synchronous))) client.exec('pragma synchronous = full');
+  return true;
 }
 
 interface Wait {
@@ -134,7 +166,7 @@ function bindable(value: unknown): unknown {
   return Number.isSafeInteger(value) ? BigInt(value as number) : value;
 }
 
-function session(client: SqliteClient, wait: Wait): Session {
+function session(client: SqliteClient, wait: Wait, setUp: () => void): Session {
   const connection = sqlConnection('sqlite', (text, values) =>
     tracedToCaller(Promise.resolve().then(() => runOn(client, text, values))),
   );
@@ -149,9 +181,10 @@ function session(client: SqliteClient, wait: Wait): Session {
     query: (text, values) => connection.query(text, values),
     async begin(options) {
       ({ readOnly = false } = options);
-      await whenFree({ ...wait, signal: options.signal }, () =>
-        client.exec(readOnly ? 'begin' : 'begin immediate'),
-      );
+      await whenFree({ ...wait, signal: options.signal }, () => {
+        setUp();
+        client.exec(readOnly ? 'begin' : 'begin immediate');
+      });
       if (readOnly) client.exec('pragma query_only = on');
     },
     async commit() {

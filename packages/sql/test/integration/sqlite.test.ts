@@ -38,6 +38,26 @@ describe.each(drivers)('%s', (name, connect) => {
   migrationSuite(open);
   stackSuite(() => db);
 
+  it.each([
+    ['pragma journal_mode = wal', {}, 2],
+    ['pragma synchronous = normal', {}, 2],
+    ['pragma synchronous = normal', { syncCommits: false }, 1],
+    ['pragma synchronous = off', {}, 0],
+    ['pragma synchronous = extra', {}, 3],
+  ])('after %s and with %o, commits with synchronous = %i', async (pragma, options, synchronous) => {
+    for (const first of ['statement', 'transaction']) {
+      const client = connect(join(folder, `synced-${String(clients.length)}.db`));
+      clients.push(client);
+      client.exec(pragma);
+      const synced = sqliteDatabase(client, options);
+      if (first === 'transaction') await synced.transaction((tx) => tx.query('create table t (n)'));
+      else await synced.query('pragma journal_mode = wal').then(() => synced.query('create table t (n)'));
+      expect(client.prepare('pragma synchronous')).toSatisfy(
+        (statement: { get(): { synchronous: number } }) => statement.get().synchronous === synchronous,
+      );
+    }
+  });
+
   test('binds whole numbers as integers, and booleans and nothing as SQLite knows them', async () => {
     const { rows } = await db.query('select typeof(?) a, typeof(?) b, ? c, ? d, typeof(?) e', [
       7,
