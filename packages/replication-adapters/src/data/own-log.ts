@@ -10,8 +10,6 @@ import type { ReplicaLog } from '../log/replica-log.js';
 import type { KeyRange } from '../store.js';
 import { type Changes, noChanges, WATCH_WAIT_MS } from './source.js';
 
-const PAGE_BYTES = 256 * 1024;
-
 /** The names of a group's history. */
 export const historiesOf = ({ lineage: { origin } }: ReplicaLog): string[] =>
   origin === undefined ? [] : [origin.id];
@@ -33,13 +31,13 @@ export async function changesIn<T>(
   }: { readonly range: KeyRange; readonly after: Place; readonly signal: AbortSignal | undefined },
   itemOf: (key: string, stored: Uint8Array) => Item<T> | undefined | null,
 ): Promise<Changes<T> | undefined> {
-  const isOwn = after.history === writer || (await log.at(after.seq))?.hash === after.text;
+  const isOwn = after.history === writer || (await log.watched.at(after.seq))?.hash === after.text;
   if (!isOwn || after.seq > log.last.seq) return undefined;
   if (after.seq === log.last.seq) {
     await log.grown.wait(WATCH_WAIT_MS, signal);
     return noChanges({ ...after, history: writer });
   }
-  const entries = (await log.read(after.seq, PAGE_BYTES)).filter(({ seq }) => seq <= log.last.seq);
+  const entries = (await log.watched.pageAfter(after.seq)).filter(({ seq }) => seq <= log.last.seq);
   if (after.seq < (log.notes.forgotten ?? 0)) return undefined;
   let place = after;
   const changes = entries.flatMap(({ key, value, seq, hash }) => {

@@ -8,6 +8,7 @@ import { randomName } from '../support/random-name.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
 import { storeChanged, storeReplaced } from '../history/complaints.js';
 import { corrupt, EXTENDED_FORMAT, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
+import { SharedReads } from './shared-reads.js';
 import { sharedCall } from '../support/shared-call.js';
 import type { Entry, KeyRange, ReplicaStore, StoredHead, StoredLog } from '../store.js';
 
@@ -50,6 +51,8 @@ export class ReplicaLog {
   #index: KeyIndex | undefined;
   /** Notified when entries were appended. */
   readonly grown: Condition;
+  /** The reads of watches. */
+  readonly watched: SharedReads = new SharedReads(this);
   /** Reads that end together share one check of the head. */
   readonly #verify = sharedCall(async () => {
     const confirmed = this.#confirmed;

@@ -2,13 +2,17 @@
 import type { Change } from '../core/messages.js';
 import { type Attributes, expiryOf } from '../core/position.js';
 import { expiryTime, isDue, type Step, type Transaction } from '../core/transactions.js';
-import { versionConflict } from '../data/source.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import type { Entry } from '../store.js';
 
 interface Write {
   readonly steps: readonly Step[];
-  readonly reject: (error: unknown) => void;
+}
+
+/** A write whose condition on `key` does not hold. */
+export interface Conflict<W> {
+  readonly write: W;
+  readonly key: string;
 }
 
 /** A plain write is a transaction of one step. */
@@ -16,17 +20,17 @@ export const stepsOf = (change: Change | Transaction): readonly Step[] =>
   'steps' in change ? change.steps : [change];
 
 /**
- * Refuses writes with a key that does not have the version that they expect, counting earlier writes of the same batch.
+ * Sorts out writes with a key that does not have the version that they expect, counting earlier writes of the same batch.
  * A key that is due has none. Its deletion goes first, made a write by `ownWrite`, so that no other clock finds it again.
  */
-export async function withoutConflicts<W extends Write>(
+export async function checkConditions<W extends Write>(
   log: ReplicaLog,
   batch: readonly W[],
   clock: { now(): number },
   ownWrite: (step: Step) => W,
-): Promise<readonly W[]> {
+): Promise<{ readonly writes: readonly W[]; readonly conflicts: readonly Conflict<W>[] }> {
   const asked = batch.flatMap(({ steps }) => steps.filter(({ ifVersion }) => ifVersion !== undefined));
-  if (asked.length === 0) return batch;
+  if (asked.length === 0) return { writes: batch, conflicts: [] };
   const found = new Map(await Promise.all(asked.map(async ({ key }) => [key, await log.get(key)] as const)));
   const deletions: W[] = [];
   for (const [key, entry] of found) {
@@ -43,13 +47,15 @@ export async function withoutConflicts<W extends Write>(
     if (ifVersion === null) return entry?.value !== undefined;
     return entry?.seq !== ifVersion.seq || entry.epoch !== ifVersion.epoch;
   };
-  const accepted = batch.filter(({ steps, reject }) => {
+  const conflicts: Conflict<W>[] = [];
+  const accepted = batch.filter((write) => {
+    const { steps } = write;
     const failed = steps.find(fails);
-    if (failed !== undefined) reject(versionConflict(failed.key));
+    if (failed !== undefined) conflicts.push({ write, key: failed.key });
     else for (const { key, checks } of steps) if (checks !== true) written.add(key);
     return failed === undefined;
   });
-  return [...deletions, ...accepted];
+  return { writes: [...deletions, ...accepted], conflicts };
 }
 
 /** The content of the entries for writes, and for each write the index of its last entry. */

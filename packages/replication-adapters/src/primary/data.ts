@@ -40,8 +40,6 @@ import type { Entry, KeyRange } from '../store.js';
 import type { Group } from './group.js';
 import type { PrimaryNode } from './node.js';
 
-const WATCH_PAGE_BYTES = 256 * 1024;
-
 /** The settings of a node, and the steps of its calls on one key. */
 export interface PrimaryCalls<T> {
   readonly codec: Codec<T>;
@@ -217,7 +215,7 @@ export class PrimaryData<T> implements DataSource<T> {
       await this.node.moved(WATCH_WAIT_MS, signal);
       return noChanges(after);
     }
-    const [base, page] = await Promise.all([log.at(after.seq), log.read(after.seq, WATCH_PAGE_BYTES)]);
+    const [base, page] = await Promise.all([log.watched.at(after.seq), log.watched.pageAfter(after.seq)]);
     // A new copy may have begun meanwhile.
     if (!this.node.log.complete) return noChanges(after);
     if (base?.epoch !== epoch || after.seq < log.notes.compacted) return undefined;

@@ -1,4 +1,4 @@
-import { errorCode } from '@quorate/runtime';
+import { errorCode, sleep } from '@quorate/runtime';
 import type { Loop, Turn } from '@quorate/runtime/internal';
 import { inBackground } from '../support/background.js';
 import { expiryOf } from '../core/position.js';
@@ -71,6 +71,8 @@ export class PrimaryExpiry {
       }
       after = page.at(-1)?.seq ?? end;
       progress();
+      // A store that answers without I/O would keep the heartbeats waiting.
+      if (after < end) await sleep(this.group.runtime, 0, { keepAlive: false });
     }
     for (const [key, atMs] of times) this.#queue.checkBy(key, atMs);
     return Infinity;

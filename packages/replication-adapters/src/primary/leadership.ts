@@ -1,4 +1,4 @@
-import { DeadlineEntry, Deadlines } from '@quorate/runtime/internal';
+import { DeadlineEntry, Deadlines, settleWithin } from '@quorate/runtime/internal';
 import { Condition } from '../support/condition.js';
 import {
   type Ack,
@@ -11,10 +11,11 @@ import {
 } from '../core/messages.js';
 import { type Lag, Progress } from '../core/progress.js';
 import { sizeOf, type Step, type Transaction } from '../core/transactions.js';
+import { versionConflict } from '../data/source.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
 import { replicationEvents } from '../events.js';
 import type { Entry } from '../store.js';
-import { changesOf, stepsOf, withoutConflicts } from './batch.js';
+import { changesOf, checkConditions, type Conflict, stepsOf } from './batch.js';
 import { confirmPrimary } from './confirmation.js';
 import { PrimaryExpiry } from './expiry.js';
 import type { Group } from './group.js';
@@ -247,8 +248,47 @@ export class Leadership {
   }
 
   async #store(batch: readonly QueuedWrite[]): Promise<void> {
-    const writes = await withoutConflicts(this.log, batch, this.group.runtime, unawaited);
-    if (writes.length === 0) return;
+    const { writes, conflicts } = await checkConditions(this.log, batch, this.group.runtime, unawaited);
+    if (writes.length > 0) await this.#append(writes);
+    if (conflicts.length > 0) this.#refuse(conflicts, { isAppended: writes.length > 0 });
+  }
+
+  /**
+   * Answers writes whose conditions failed. A failed condition is a read, so its caller is told only once the state that it
+   * saw is as safe as the write would have been. Entries that were appended since prove by their commit that this node leads.
+   */
+  #refuse(
+    conflicts: readonly Conflict<QueuedWrite>[],
+    { isAppended }: { readonly isAppended: boolean },
+  ): void {
+    const { runtime, degradeAfterMs } = this.group;
+    const { seq } = this.log.last;
+    const confirm = async (): Promise<void> => {
+      if (!isAppended) await this.#confirm();
+      await this.#committed(seq);
+    };
+    let confirmed: Promise<void> | undefined;
+    for (const { write, key } of conflicts) {
+      const refuse = (): void => {
+        write.reject(this.stopped.aborted ? this.stopped.reason : versionConflict(key));
+      };
+      if (write.ack === 'sync') (confirmed ??= confirm()).then(refuse, write.reject);
+      else if (write.ack === 'async' || this.degraded) refuse();
+      else void settleWithin(runtime, degradeAfterMs, (confirmed ??= confirm())).then(refuse);
+    }
+  }
+
+  /** Resolves when no fail-over can take back the entries up to `seq`. Rejects if this leadership ends first. */
+  async #committed(seq: number, signal?: AbortSignal): Promise<void> {
+    while (seq > this.#progress.commit) {
+      signal?.throwIfAborted();
+      this.stopped.throwIfAborted();
+      await this.#moved.wait(this.group.heartbeatMs, signal);
+    }
+    this.stopped.throwIfAborted();
+  }
+
+  async #append(writes: readonly QueuedWrite[]): Promise<void> {
     const { changes, ends } = changesOf(writes, this.group.runtime.now());
     const entries = await this.log.extend(this.epoch, changes, { commit: this.#progress.commit });
     this.#expiry.stored(entries);
@@ -348,12 +388,7 @@ export class Leadership {
     await this.#confirm();
     let entry = await this.log.get(key);
     while (this.#expiry.isDue(entry) && (await this.#expiry.expire(entry))) entry = await this.log.get(key);
-    while (entry !== undefined && entry.seq > this.#progress.commit) {
-      signal.throwIfAborted();
-      this.stopped.throwIfAborted();
-      await this.#moved.wait(this.group.heartbeatMs, signal);
-    }
-    this.stopped.throwIfAborted();
+    await this.#committed(entry?.seq ?? 0, signal);
     return { entry, position: this.log.last };
   }
 

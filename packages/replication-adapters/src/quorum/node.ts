@@ -44,7 +44,7 @@ import { AntiEntropy } from './anti-entropy.js';
 import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
-import { atQuorums, type QuorumSize } from './quorums.js';
+import { atQuorums, isConnectingTo, pauseToConnect, type QuorumSize } from './quorums.js';
 import { Refill } from './refill.js';
 
 /** The pause before owners that are being refilled are asked again, in milliseconds. */
@@ -218,6 +218,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       'context' in change
         ? ['write-in-context', encodeContextWrite(key, change)]
         : ['write', new ByteWriter().string(key).bytes(encodeVersion(change)).finish()];
+    const isConnecting = isConnectingTo(this.parts, nodes);
     for (const owner of nodes) {
       try {
         const answer = await transport.request(owner, channel, question, {
@@ -232,6 +233,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       }
     }
     if (layout.substitutes(key).length > 0) return this.#writeHere(key, change, limit);
+    if (isConnecting && (await pauseToConnect(this.parts, limit.signal)))
+      return this.#writeAtOwner(key, change, limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
   }
 

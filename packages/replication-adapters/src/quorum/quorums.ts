@@ -1,7 +1,10 @@
 /** Runs an operation at the owners of a key until enough of them have answered. */
-import { asError } from '@quorate/runtime';
+import { asError, sleep } from '@quorate/runtime';
 import { ANSWER_MS, type QuorumParts } from './group.js';
 import type { Layout, QuorumSet } from './layout.js';
+
+/** The pause before owners that have not connected yet are asked again, in milliseconds. */
+const CONNECT_POLL_MS = 50;
 
 /** How many owners of a set must answer. */
 export type QuorumSize = (set: QuorumSet) => number;
@@ -9,7 +12,7 @@ export type QuorumSize = (set: QuorumSet) => number;
 /**
  * Resolves with the results once each deciding set has given `size` of them; rejects as soon as one no longer can. If
  * the members change meanwhile, the answers count for nothing and `work` runs again. So it does after answers that were
- * late rather than refusals, until the signal aborts.
+ * late rather than refusals, and while owners have not connected yet, until the signal aborts.
  */
 export async function atQuorums<T, R>(
   parts: QuorumParts<T>,
@@ -22,6 +25,7 @@ export async function atQuorums<T, R>(
   const beganMs = runtime.monotonic();
   for (let askedMs = beganMs; ; askedMs = runtime.monotonic()) {
     const { layout } = parts;
+    const isConnecting = isConnectingTo(parts, layout.owners(key));
     try {
       const results = await gather(layout, parts.transport.self, key, size, work);
       if (layout === parts.layout) return results;
@@ -29,9 +33,29 @@ export async function atQuorums<T, R>(
       const nowMs = runtime.monotonic();
       // A value that is sent after a later deletion was forgotten would come back.
       const mayRepeat = !signal.aborted && nowMs - beganMs < keepDeletionsMs / 2;
-      if (layout === parts.layout && !(mayRepeat && nowMs - askedMs > ANSWER_MS / 2)) throw error;
+      if (layout !== parts.layout || (mayRepeat && nowMs - askedMs > ANSWER_MS / 2)) continue;
+      if (!mayRepeat || !isConnecting || !(await pauseToConnect(parts, signal))) throw error;
     }
   }
+}
+
+/** Whether this node has yet to meet one of these members since its start. A call waits for that, instead of failing at once. */
+export function isConnectingTo<T>(
+  { membership, transport }: QuorumParts<T>,
+  members: readonly string[],
+): boolean {
+  return members.some(
+    (id) =>
+      id !== transport.self && membership.cardOf(id) === undefined && !membership.runsEarlierRelease(id),
+  );
+}
+
+/** Gives members a moment to connect. Returns false if the signal aborts first. */
+export function pauseToConnect<T>({ runtime }: QuorumParts<T>, signal: AbortSignal): Promise<boolean> {
+  return sleep(runtime, CONNECT_POLL_MS, { signal }).then(
+    () => true,
+    () => false,
+  );
 }
 
 function gather<R>(
