@@ -6,17 +6,10 @@
  * statements that do so compare the server's name themselves. On another server the message is read again.
  */
 import type { Dialect, SqlConnection } from '@quorate/sql';
+import { HISTORY_SQL } from '@quorate/sql/internal';
 import { OutboxError } from './errors.js';
 
-/**
- * An expression for the name of the server's history. In PostgreSQL it also changes with a restart. In MySQL and MariaDB it
- * differs between a primary and its replicas, or they could not replicate.
- */
-export const HISTORY_SQL: Readonly<Record<Dialect, string>> = {
-  postgres: 'extract(epoch from pg_postmaster_start_time())::text',
-  mysql: '@@global.server_id',
-  sqlite: '0',
-};
+export { HISTORY_SQL };
 
 /** Asks a server for the name of its history. */
 export async function readHistory(connection: SqlConnection<Dialect>): Promise<string> {

@@ -1,7 +1,7 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export * from './plumbing.js';
 export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
-export { DIALECTS, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
+export { DIALECTS, HISTORY_SQL, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { SPARE_CONNECTIONS } from './spare-connections.js';
 export { parentsFirst } from './core/parents-first.js';

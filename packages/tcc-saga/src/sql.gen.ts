@@ -141,7 +141,7 @@ from unnest(
   $10::float8[], $11::text[], $12::boolean[]
 ) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred)
 on conflict do nothing
-returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms`,
+returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
 with due as materialized (
   select s.id
@@ -164,7 +164,7 @@ set lease_owner = $1,
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail, s.mail_count, s.queued,
+  s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
   'find-begun': `select id, definition
@@ -253,6 +253,8 @@ update saga_instance
 set attempts = attempts + (fence < $2::bigint)::int,
   fence = $2::bigint,
   lease_owner = null,
+  -- As text, because JSON functions refuse \\u0000.
+  state = case when shape = '' then state else ('{"spared":true,' || substr(state::text, 2))::json end,
   next_run_at = clock_timestamp(),
   deadline_at = case when deadline_at is not null
     then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end
@@ -479,10 +481,10 @@ with given as (
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
     $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
-    $19::text[], $20::text[]
+    $19::text[], $20::text[], $21::text[]
   ) with ordinality as u (
     id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps,
-    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, at
+    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, server, at
   )
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
@@ -509,7 +511,7 @@ with given as (
     and coalesce(s.ended_at is null, false)
     -- The database still has all that the writer remembers: see \`Basis\`. The coalesce keeps these out of the join's keys.
     and coalesce(
-      s.lease_owner = u.owner
+      s.lease_owner = u.owner and (u.server is null or u.server = {history})
       and (s.status, s.state::text) in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
       and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
       and (u.ended is null or not exists (

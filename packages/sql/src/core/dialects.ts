@@ -21,3 +21,13 @@ export function withPlaceholders(dialect: Dialect, text: string): string {
 export function textOf(value: string | Uint8Array): string {
   return typeof value === 'string' ? value : Buffer.from(value).toString();
 }
+
+/**
+ * An expression for the name of the server's history. In PostgreSQL it also changes with a restart. In MySQL and MariaDB it
+ * differs between a primary and its replicas, or they could not replicate.
+ */
+export const HISTORY_SQL: Readonly<Record<Dialect, string>> = {
+  postgres: 'extract(epoch from pg_postmaster_start_time())::text',
+  mysql: '@@global.server_id',
+  sqlite: '0',
+};

@@ -49,7 +49,7 @@ export function watchPool(pool: PgPool): void {
   pool.on?.('error', (error) => {
     pgEvents.connectionLost.publish({ error });
   });
-  (pool as Lending).on?.('acquire', (client) => {
+  (pool as unknown as Lending).on?.('acquire', (client) => {
     if (losses.has(client)) return;
     losses.set(client, undefined);
     client.on('error', (error) => losses.set(client, losses.get(client) ?? error));

@@ -396,7 +396,8 @@ class TccCoordinator implements Coordinator {
       if (nowMs !== undefined) this.#begun(row);
       return nowMs !== undefined;
     } finally {
-      const claimed = nowMs === undefined ? undefined : claimedBy(row, nowMs);
+      const claimed =
+        nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server: this.#store.server };
       if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
       else if (claimed !== undefined && startsHere) this.wake();
     }

@@ -56,7 +56,7 @@ export class Failures {
   /** The database has lost what a run remembers. */
   historyLost(id: string, error: unknown): void {
     this.#publish('store', error, id);
-    this.#report(error, 'the database went back while a saga was running');
+    this.#report(error, 'the database changed under a running saga');
   }
 
   /** An error left the function of a saga. Refusals are ordinary, and failed steps were reported at their attempts. */

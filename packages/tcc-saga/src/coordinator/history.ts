@@ -6,6 +6,8 @@
  * it unless the basis holds.
  */
 import { describeValue } from '@quorate/runtime/internal';
+import type { SagaRecord, StepRecord } from '../core/saga.js';
+import { isWait } from '../core/step-table.js';
 import { TccSagaError } from '../errors.js';
 import type { StoredMessage } from '../stores/mail.js';
 import {
@@ -43,7 +45,13 @@ export class History {
   /** The row with its basis. `lastMessage` is from `markOfLast`. */
   check(row: StoreRow, lastMessage: string): CheckedRow {
     const known = { confirmed: this.#confirmed, unanswered: this.#unanswered };
-    const basis = { ...known, owner: this.#owner, lastMessage, ended: this.#ended };
+    const basis = {
+      ...known,
+      owner: this.#owner,
+      server: this.#instance.server,
+      lastMessage,
+      ended: this.#ended,
+    };
     return { ...row, state: stateOf(row.record), basis };
   }
 
@@ -67,13 +75,11 @@ export class History {
    */
   async resume(store: Store, graceMs: number, nowMs: number): Promise<Error | undefined> {
     const { id } = this.#instance;
-    const name = `saga ${describeValue(id)}`;
-    const cause = 'as after a fail-over to a standby that lagged';
     const [found] = await store.find({ ids: [id], limit: 1 });
     if (found === undefined)
       return new TccSagaError(
         'SAGA_HISTORY_LOST',
-        `the database no longer has ${name}, ${cause}; undo by hand what its steps did in other services, unless it has ended and was pruned`,
+        `the database no longer has saga ${describeValue(id)}, as after a fail-over to a standby that lagged; undo by hand what its steps did in other services, unless it has ended and was pruned`,
       );
     if (found.endedMs !== undefined) return undefined;
     if (this.#hasTurned && found.record.reason === undefined) {
@@ -83,7 +89,24 @@ export class History {
     if (!(await store.reopen(this.#instance, this.#owner, graceMs))) return undefined;
     return new TccSagaError(
       'SAGA_HISTORY_LOST',
-      `the database has lost the latest writes of ${name}, ${cause}; the saga goes on from what the database has, and may repeat steps`,
+      'the database has restarted or failed over, and may have lost its last commits; sagas go on from what it has, and repeat the steps that were in flight',
     );
   }
+}
+
+/**
+ * Reads the mark that `Store.reopen` leaves on a saga. Its last owner did not die, so the steps that were in flight lose no
+ * attempt. They may have had their effect, as after a hand-over.
+ */
+export function afterReopening({ spared, ...record }: SagaRecord & { readonly spared?: true }): {
+  readonly record: SagaRecord;
+  readonly sparedDeaths: number;
+} {
+  if (spared !== true) return { record, sparedDeaths: 0 };
+  const steps = Object.entries(record.steps).map(([name, step]): [string, StepRecord] => {
+    const isCall = step.via === undefined && step.untilMs === undefined && !isWait(step);
+    const wasInFlight = isCall && step.state === 'running' && step.unstorable !== true;
+    return [name, wasInFlight ? { ...step, unsure: true, handOvers: (step.handOvers ?? 0) + 1 } : step];
+  });
+  return { record: { ...record, steps: Object.fromEntries(steps) }, sparedDeaths: 1 };
 }

@@ -16,6 +16,7 @@ import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/m
 import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
+import { afterReopening } from './history.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
 /** An attempt at a step. */
@@ -190,13 +191,14 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     const { record: stored, remainingMs, attempts } = this.instance;
     if (isPaged(stored)) this.#pager = new Pager(stored, whole);
     const { name, version, shape } = this.definition;
-    const { claims = 0, ...record } = whole;
+    const { record: found, sparedDeaths } = afterReopening(whole);
+    const { claims = 0, ...record } = found;
     if (this.instance.shape !== shape) {
       const error = new DefinitionMismatchError(this.id, name, version, this.instance.shape);
       this.report('load', error);
       this.instanceError = describeError(error);
       // Deaths that were not dealt with are left to the right definition.
-      const unchanged = { ...record, claims: claims + 1 };
+      const unchanged = { ...record, claims: claims + 1 + sparedDeaths };
       this.writing = this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
       return;
     }
@@ -207,7 +209,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     }
     this.resume(record, {
       nowMs: this.nowMs(),
-      deaths: attempts - 1 - claims,
+      deaths: Math.max(0, attempts - 1 - claims - sparedDeaths),
       late: remainingMs <= 0,
       orders: this.mail.slice(record.read ?? 0).flatMap((message) => message.order ?? []),
       read: this.mail.length,

@@ -13,4 +13,4 @@ from unnest(
   $10::float8[], $11::text[], $12::boolean[]
 ) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred)
 on conflict do nothing
-returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms
+returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server

@@ -5,10 +5,10 @@ with given as (
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
     $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
-    $19::text[], $20::text[]
+    $19::text[], $20::text[], $21::text[]
   ) with ordinality as u (
     id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps,
-    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, at
+    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, server, at
   )
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
@@ -35,7 +35,7 @@ with given as (
     and coalesce(s.ended_at is null, false)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
     and coalesce(
-      s.lease_owner = u.owner
+      s.lease_owner = u.owner and (u.server is null or u.server = {history})
       and (s.status, s.state::text) in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
       and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
       and (u.ended is null or not exists (

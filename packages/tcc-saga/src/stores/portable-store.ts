@@ -6,9 +6,10 @@ import {
   type SqlDatabase,
   type TransactionOptions,
 } from '@quorate/sql';
-import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { basisCondition } from './portable-basis.js';
 import {
   type BeginRow,
   type CheckedRow,
@@ -43,6 +44,7 @@ const DIALECTS = {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
+    spared: `concat('{"spared":true,', substr(state, 2))`,
     replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
@@ -53,6 +55,7 @@ const DIALECTS = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
+    spared: `'{"spared":true,' || substr(state, 2)`,
     replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
     latest: '',
@@ -87,6 +90,7 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -153,10 +157,11 @@ export class PortableStore implements Store {
             readonly limit_ms: Big;
             readonly deadline_ms: Big | null;
             readonly now_ms: Big;
+            readonly server: Big;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from saga_instance
-           where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
+           from saga_instance where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
            order by next_run_ms limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
@@ -173,6 +178,7 @@ export class PortableStore implements Store {
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
         const claim = {
           state: row.state,
+          server: String(row.server),
           fence: Number(row.fence) + 1,
           attempts: Number(row.attempts) + 1,
           nowMs,
@@ -232,11 +238,12 @@ export class PortableStore implements Store {
   }
 
   async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
-    const { now } = this.#sql;
+    const { now, spared } = this.#sql;
     const { id, fence } = held;
     // See reopen.sql.
     const { rowCount } = await this.#db.query(
       `update saga_instance set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
+       state = case when shape = '' then state else ${spared} end,
        deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
        where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
       [fence, fence, graceMs, graceMs, id, owner, fence, fence],
@@ -362,7 +369,10 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number }>(`select ${now} as now_ms`);
+    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
+      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+    );
+    this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }
 
@@ -397,7 +407,7 @@ export class PortableStore implements Store {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
-    const basis = basisCondition(row);
+    const basis = basisCondition(this.#db.dialect, row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
@@ -461,23 +471,6 @@ async function inOrder<Row extends { readonly id: string }, Result>(
   const results: Result[] = [];
   for (const { row, at } of order) results[at] = await work(row);
   return results;
-}
-
-/** The condition that the database still has all that the writer remembers. */
-function basisCondition({ basis, mailCount }: CheckedRow): { text: string; values: unknown[] } {
-  const { owner, confirmed, unanswered, lastMessage, ended } = basis;
-  const known = unanswered === undefined ? [confirmed] : [confirmed, unanswered];
-  const conditions = [
-    `lease_owner = ? and (${known.map(() => 'status = ? and state = ?').join(' or ')})`,
-    'mail_count >= ? and instr(mail, ?) > 0',
-  ];
-  // MySQL reads the table that it updates only through a derived table.
-  if (ended.length > 0)
-    conditions.push(
-      `0 = (select n from (select count(*) as n from saga_instance where id in (${marks(ended)}) and ended_ms is null) as c)`,
-    );
-  const columns = known.flatMap(({ status, state }) => [status, state]);
-  return { text: conditions.join(' and '), values: [owner, ...columns, mailCount, lastMessage, ...ended] };
 }
 
 function marks(values: readonly unknown[]): string {

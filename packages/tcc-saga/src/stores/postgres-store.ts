@@ -1,6 +1,6 @@
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { ours, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
@@ -28,6 +28,11 @@ import {
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
+const withHistory = (text: string): string => text.replace('{history}', HISTORY_SQL.postgres);
+const BEGIN = withHistory(sql.begin);
+const CLAIM = withHistory(sql.claim);
+const STORE = withHistory(sql.store);
+
 /** A number, as text if the user's pool does not parse it. */
 type Numeric = number | string;
 
@@ -53,13 +58,14 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
 
   constructor(db: SqlDatabase, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
-    this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
+    this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows), BATCHES);
     // A write renews the lease.
     const urgent: SqlConnection = {
       dialect: db.dialect,
@@ -71,7 +77,7 @@ export class PostgresStore implements Store {
   }
 
   async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await insertRows(ours(connection ?? this.#db, this.#db), [row]);
+    const [inserted] = await this.#insert(ours(connection ?? this.#db, this.#db), [row]);
     return inserted;
   }
 
@@ -100,9 +106,10 @@ export class PostgresStore implements Store {
           readonly fence: number | string;
           readonly now_ms: Numeric;
           readonly remaining_ms: Numeric;
+          readonly server: string;
         }
       >(
-        sql.claim,
+        CLAIM,
         [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs, retries],
         { urgent: true },
       ),
@@ -110,6 +117,7 @@ export class PostgresStore implements Store {
     return rows.map((row) => ({
       ...instanceOf(row),
       state: row.state,
+      server: row.server,
       fence: Number(row.fence),
       nowMs: Number(row.now_ms),
       remainingMs: Number(row.remaining_ms),
@@ -207,6 +215,10 @@ export class PostgresStore implements Store {
   async prune(olderThanMs: number, limit: number): Promise<number> {
     return (await this.#db.query(sql.prune, [olderThanMs, limit])).rowCount;
   }
+
+  #insert(connection: SqlConnection<Dialect>, rows: readonly BeginRow[]): Promise<(number | undefined)[]> {
+    return insertRows(connection, rows, (server) => (this.server = server));
+  }
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
@@ -220,6 +232,7 @@ function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' |
 async function insertRows(
   connection: SqlConnection<Dialect>,
   rows: readonly BeginRow[],
+  onServer: (server: string) => void,
 ): Promise<(number | undefined)[]> {
   const values = [
     rows.map((row) => row.id),
@@ -236,8 +249,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
   ];
   const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: Numeric }>(sql.begin, values),
+    connection.query<{ id: string; now_ms: Numeric; server: string }>(BEGIN, values),
   );
+  if (result.rows[0] !== undefined) onServer(result.rows[0].server);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => {
     const nowMs = inserted.get(id);
@@ -251,7 +265,7 @@ async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly CheckedRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(sql.store, [
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(STORE, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
@@ -272,6 +286,7 @@ async function storeRows(
     rows.map(({ basis }) => basis.unanswered?.state ?? null),
     rows.map(({ basis }) => basis.lastMessage),
     rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
+    rows.map(({ basis }) => basis.server ?? null),
   ]);
   const stored = new Map(
     result.rows.map((row) => [

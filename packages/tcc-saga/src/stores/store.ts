@@ -44,6 +44,8 @@ export interface ClaimedInstance {
   readonly record: InstanceRecord;
   /** The column `state` as it was read, where that may differ from `stateOf(record)`. */
   readonly state?: string;
+  /** The server that granted the claim: see `HISTORY_SQL`. */
+  readonly server?: string | undefined;
   /** The time of the claim, in the database's clock. */
   readonly nowMs: number;
   /** Milliseconds until the deadline, by the database's clock; negative once it has passed. */
@@ -85,6 +87,11 @@ export interface StoreRow {
  */
 export interface Basis {
   readonly owner: string;
+  /**
+   * The server on which the run began. A step may have committed to this database by itself, which leaves no trace in the row.
+   * So its outcome counts only on that server.
+   */
+  readonly server: string | undefined;
   /** The columns `status` and `state` after the claim, or after the last write that was confirmed. */
   readonly confirmed: Columns;
   /** The same after a later write that got no answer, and may have taken effect. */
@@ -138,7 +145,10 @@ export function renewalTimeoutMs({ timeoutMs }: StoreOptions, leaseMs: number): 
 export type EndHook = (tx: SqlTransaction) => unknown;
 
 /** An instance as it stands in the database. */
-export interface StoredInstance extends Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs' | 'state'> {
+export interface StoredInstance extends Omit<
+  ClaimedInstance,
+  'fence' | 'nowMs' | 'remainingMs' | 'state' | 'server'
+> {
   readonly error: string | undefined;
   readonly owner: string | undefined;
   readonly dedupeKey: string | undefined;
@@ -187,6 +197,8 @@ export interface InstanceFilter {
 export interface Store {
   /** The dialects of the transactions that it takes. */
   readonly dialects: readonly Dialect[];
+  /** The server that answered the last insert. */
+  readonly server?: string | undefined;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
   /** Like `begin`, but alone: in a transaction of the caller's, or without one in a statement of its own. */
@@ -227,8 +239,8 @@ export interface Store {
   /** Undoes claims of which nothing has run, so that others may claim at once. */
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;
   /**
-   * For a run that was refused: if nobody else has claimed the instance, the database has gone back. Then this makes the
-   * instance due, as after the death of its owner, leaves it at least `graceMs` until its deadline, and returns true.
+   * For a run that was refused: if nobody else has claimed the instance, the database may have gone back. Then this makes the
+   * instance due, leaves it at least `graceMs` until its deadline, marks a saga as `spared`, and returns true.
    */
   reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean>;
   /**

@@ -1,7 +1,9 @@
 // The database goes back while a run lives on, as in a fail-over to a standby that lagged.
 import { deferred, errorCode } from '@quorate/runtime';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
+import { HISTORY_SQL } from '@quorate/sql/internal';
 import {
+  type AnyDefinition,
   BranchRefused,
   type Coordinator,
   createCoordinator,
@@ -25,7 +27,7 @@ function gate() {
   return { pass, reached: reached.promise, open: opened.resolve };
 }
 
-describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in %s', (_, connect) => {
+describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in %s', (name, connect) => {
   let store: OpenStore;
   let db: SqlDatabase;
   let reported: unknown[];
@@ -60,9 +62,11 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
     await tx.query(`update account set balance = balance + ${String(amount)} where id = ${String(id)}`);
   };
 
-  function coordinate(...definitions: Parameters<Coordinator['register']>[0][]): Coordinator {
+  const coordinate = (definition: AnyDefinition) => coordinateOn(db, definition);
+
+  function coordinateOn(database: SqlDatabase, ...definitions: AnyDefinition[]): Coordinator {
     const coordinator = createCoordinator({
-      db,
+      db: database,
       definitions,
       // No lease runs out, and none is renewed.
       leaseMs: 900_000,
@@ -99,6 +103,44 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
     expect(await balances()).toEqual([70, 130]);
     await expect.poll(() => reported).toEqual(['SAGA_HISTORY_LOST']);
   });
+
+  // SQLite has no server.
+  if (name !== 'sqlite')
+    it('a step that wrote to the database by itself is repeated on another server, and loses no attempt', async () => {
+      const booked = gate();
+      const booking = saga('booking').step('debit', {
+        run: () => db.transaction(move(1, -30)).then(booked.pass),
+        compensate: 'none',
+        retry: { attempts: 1 },
+        ...LONG,
+      });
+      let server = HISTORY_SQL[db.dialect];
+      // The promoted standby answers with another name.
+      const renamed = (text: string) => text.replaceAll(HISTORY_SQL[db.dialect], server);
+      const promoted: SqlDatabase = {
+        dialect: db.dialect,
+        session: (...call) => db.session(...call),
+        query: (text, ...rest) => db.query(renamed(text), ...rest),
+        transaction: (work, options) =>
+          db.transaction(
+            (tx) =>
+              work({
+                dialect: tx.dialect,
+                query: (text, values) => tx.query(renamed(text), values),
+                savepoint: (inner) => tx.savepoint(inner),
+              }),
+            options,
+          ),
+      };
+      const coordinator = coordinateOn(promoted, booking);
+      const { id } = await coordinator.begin(booking, { input: null });
+      await booked.reached;
+      await db.query('update account set balance = 100');
+      server = `'77'`;
+      booked.open();
+      expect((await coordinator.wait(id)).status).toBe('completed');
+      expect(await balances()).toEqual([70, 100]);
+    });
 
   it('of two owners with the same fence and the same state, only the one in the table writes', async () => {
     const [first, second] = [gate(), gate()];
@@ -172,16 +214,7 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
         return result;
       },
     };
-    const coordinator = createCoordinator({
-      db: failing,
-      definitions: [parent, child],
-      leaseMs: 900_000,
-      timeoutMs: 120_000,
-      pollMs: 20,
-      onError: ({ cause }) => reported.push(errorCode(cause)),
-    });
-    open.push(coordinator);
-    void coordinator.start();
+    const coordinator = coordinateOn(failing, parent, child);
     await coordinator.begin(parent, { input: undefined });
     await work.reached;
     work.open();
