@@ -1,10 +1,18 @@
 import { coalesce } from '@quorate/runtime/internal';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  isDataError,
+  type SqlConnection,
+  type SqlDatabase,
+  type TransactionOptions,
+} from '@quorate/sql';
+import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { basisCondition } from './portable-basis.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
@@ -19,7 +27,6 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
   UNSTORABLE,
   versionAndTurn,
   versionColumn,
@@ -28,12 +35,16 @@ import {
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
 
+/** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
+const URGENT = { urgent: true };
+
 /** The differences between the dialects. */
 const DIALECTS = {
   mysql: {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
+    spared: `concat('{"spared":true,', substr(state, 2))`,
     replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
@@ -44,6 +55,7 @@ const DIALECTS = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
+    spared: `'{"spared":true,' || substr(state, 2)`,
     replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
     latest: '',
@@ -78,6 +90,7 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -95,7 +108,7 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
+    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows), URGENT), BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
@@ -144,10 +157,11 @@ export class PortableStore implements Store {
             readonly limit_ms: Big;
             readonly deadline_ms: Big | null;
             readonly now_ms: Big;
+            readonly server: Big;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from saga_instance
-           where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
+           from saga_instance where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
            order by next_run_ms limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
@@ -163,6 +177,8 @@ export class PortableStore implements Store {
         const nowMs = Number(row.now_ms);
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
         const claim = {
+          state: row.state,
+          server: String(row.server),
           fence: Number(row.fence) + 1,
           attempts: Number(row.attempts) + 1,
           nowMs,
@@ -170,7 +186,7 @@ export class PortableStore implements Store {
         };
         return { ...instanceOf(row), ...claim };
       });
-    });
+    }, URGENT);
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
@@ -205,7 +221,7 @@ export class PortableStore implements Store {
           );
         return renewals;
       },
-      renewalTimeoutMs(this.#options, leaseMs),
+      { ...URGENT, statementTimeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
     );
   }
 
@@ -219,6 +235,20 @@ export class PortableStore implements Store {
           [id, fence],
         );
     });
+  }
+
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    const { now, spared } = this.#sql;
+    const { id, fence } = held;
+    // See reopen.sql.
+    const { rowCount } = await this.#db.query(
+      `update saga_instance set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
+       state = case when shape = '' then state else ${spared} end,
+       deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
+       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
+      [fence, fence, graceMs, graceMs, id, owner, fence, fence],
+    );
+    return rowCount > 0;
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
@@ -339,11 +369,14 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number }>(`select ${now} as now_ms`);
+    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
+      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+    );
+    this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }
 
-  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly StoreRow[]): Promise<(Stored | undefined)[]> {
+  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> {
     const locked = await this.#lockedByOthers(tx, rows);
     return inOrder(rows, async (row) =>
       locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
@@ -370,21 +403,22 @@ export class PortableStore implements Store {
     return others.length === 0 ? new Set() : select(others, '');
   }
 
-  async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
+  async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
+    const basis = basisCondition(this.#db.dialect, row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null`,
+       where id = ? and fence = ? and ended_ms is null and ${basis.text}`,
       [
-        ...[record.status, record.reason ?? null, stateOf(record), row.error ?? null, row.attempts],
+        ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
         Math.ceil(row.delayMs),
         ...(queueKey === undefined ? [] : [queueKey]),
-        ...[row.id, row.fence],
+        ...[row.id, row.fence, ...basis.values],
       ],
     );
     if (rowCount === 0) return undefined;
@@ -407,11 +441,15 @@ export class PortableStore implements Store {
 
   #transaction<T>(
     work: (tx: SqlConnection<Dialect>) => Promise<T>,
-    statementTimeoutMs = this.#options.timeoutMs,
+    options: TransactionOptions = {},
   ): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
     const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
-    return this.#db.transaction(work, { statementTimeoutMs, ...isolation });
+    return this.#db.transaction(work, {
+      statementTimeoutMs: this.#options.timeoutMs,
+      ...isolation,
+      ...options,
+    });
   }
 }
 
