@@ -25,6 +25,12 @@ create table outbox_claim (
   primary key (partition_number, owner)
 ) engine = InnoDB;
 
+create table outbox_crash_notes (
+  singleton int not null,
+  notes mediumtext character set ascii not null,
+  primary key (singleton)
+) engine = InnoDB;
+
 create table outbox_dead (
   partition int not null,
   seq bigint not null,
@@ -58,6 +64,11 @@ create table outbox_key_block (
   reason text character set utf8mb4 not null,
   key outbox_key_block_until (partition, until),
   primary key (partition, topic, key)
+) engine = InnoDB;
+
+create table outbox_key_lock (
+  bucket int not null,
+  primary key (bucket)
 ) engine = InnoDB;
 
 create table outbox_lock (

@@ -51,6 +51,12 @@ create table outbox_claim (
   constraint outbox_claim_pkey PRIMARY KEY (partition_number, owner)
 );
 
+create table outbox_crash_notes (
+  singleton integer not null,
+  notes text not null,
+  constraint outbox_crash_notes_pkey PRIMARY KEY (singleton)
+);
+
 create table outbox_dead (
   partition integer not null,
   seq bigint not null,
@@ -85,6 +91,11 @@ create table outbox_key_block (
   constraint outbox_key_block_pkey PRIMARY KEY (partition, topic, key)
 );
 CREATE INDEX outbox_key_block_until ON outbox_key_block USING btree (partition, until);
+
+create table outbox_key_lock (
+  key_hash integer not null,
+  constraint outbox_key_lock_pkey PRIMARY KEY (key_hash)
+) /* unlogged */;
 
 create table outbox_message (
   partition integer not null,
@@ -190,6 +201,7 @@ create table queue_message (
   holder text,
   until timestamp with time zone,
   lane text collate "C" not null default ''::text,
+  deliveries smallint not null default 0,
   constraint queue_message_pkey PRIMARY KEY (group_name, seq)
 );
 CREATE INDEX queue_message_lane ON queue_message USING btree (((group_name || chr(1)) || topic) COLLATE "C", lane, (seq + 0));
@@ -654,6 +666,88 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION outbox_has_bulk_writer()
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+begin
+  if pg_try_advisory_xact_lock(1364148824, -1) then
+    -- Only a rollback gives the lock back.
+    raise sqlstate 'QR001';
+  end if;
+  return true;
+exception when sqlstate 'QR001' then
+  return false;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_lock_keys(hashes integer[])
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+declare
+  total integer := coalesce(nullif(current_setting('quorate.locked_keys', true), '')::integer, 0) + cardinality(hashes);
+  is_bulk boolean := total > 32;
+  by_row integer[];
+  hash integer;
+  slot integer;
+  ignored boolean;
+begin
+  ignored := set_config('quorate.locked_keys', total::text, true) is null;
+  if is_bulk then
+    is_bulk := outbox_may_lock_rows();
+  end if;
+  if is_bulk then
+    ignored := pg_advisory_xact_lock_shared(1364148824, -1) is null;
+  end if;
+  foreach hash in array hashes loop
+    slot := hash & (4096 - 1);
+    if not is_bulk then
+      continue when pg_try_advisory_xact_lock(1364148824, slot);
+      -- Two transactions that share a slot must not both wait to have it alone.
+      if current_setting('quorate.shares_slots', true) is distinct from 'on'
+        and not (outbox_has_bulk_writer() and outbox_may_lock_rows()) then
+        ignored := pg_advisory_xact_lock(1364148824, slot) is null;
+        continue;
+      end if;
+      ignored := set_config('quorate.shares_slots', 'on', true) is null;
+    end if;
+    ignored := pg_advisory_xact_lock_shared(1364148824, slot) is null;
+    by_row := by_row || hash;
+  end loop;
+  if by_row is not null then
+    perform outbox_lock_rows(by_row);
+  end if;
+  return total;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_lock_rows(hashes integer[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+declare
+  places tid[];
+begin
+  with locked as (insert into outbox_key_lock select distinct unnest(hashes) order by 1 returning ctid as place)
+  select array_agg(place) into places from locked;
+  delete from outbox_key_lock where ctid = any (places);
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_may_lock_rows()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+begin
+  return has_table_privilege('outbox_key_lock', 'insert') and has_table_privilege('outbox_key_lock', 'select')
+    and has_table_privilege('outbox_key_lock', 'delete');
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION outbox_move_start(wanted integer[], decided bigint, decided_under text)
  RETURNS void
  LANGUAGE plpgsql
@@ -705,22 +799,20 @@ CREATE OR REPLACE FUNCTION outbox_publish(topic text, key text, payload json, he
  LANGUAGE plpgsql
 AS $function$
 declare
-  -- The first four bytes of SHA-256, with a sign and without one.
+  -- The first four bytes of SHA-256.
   hash integer := ('x' || left(encode(sha256(convert_to(coalesce(key, id), 'UTF8')), 'hex'), 8))::bit(32)::integer;
-  unsigned_hash bigint := hash::bigint & 4294967295;
   settings outbox_settings;
 begin
-  -- Held until the transaction ends, and taken before the row draws its number: so numbers of one key rise in the order in
-  -- which transactions commit.
+  -- Taken before the row draws its number: so numbers of one key rise in the order in which transactions commit.
   if in_commit_order and key is not null then
-    perform pg_advisory_xact_lock(1364148824, (unsigned_hash % 4096)::integer);
+    perform outbox_lock_keys(array[hash]);
   end if;
   select * into strict settings from outbox_settings;
   if settings.notify_until > statement_timestamp() then
     perform pg_notify('quorate_outbox', '');
   end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
-  values (unsigned_hash % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
+  values ((hash::bigint & 4294967295) % settings.partitions, hash, id, topic, coalesce(key, id), payload, headers, priority);
   return id;
 end
 $function$;
@@ -843,7 +935,7 @@ begin
   end if;
   return query
   update queue_message
-  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms'
+  set holder = member, until = clock_timestamp() + lease_ms * interval '1 ms', deliveries = least(deliveries, 32766) + 1
   where ctid = any (places)
   returning *;
 end
@@ -961,9 +1053,11 @@ CREATE OR REPLACE PROCEDURE outbox_publish_hashed(IN topic text, IN key text, IN
  LANGUAGE plpgsql
 AS $procedure$
 declare
-  ignored boolean;
+  ignored integer;
 begin
-  ignored := pg_advisory_xact_lock(1364148824, slot) is null;
+  if slot is not null then
+    ignored := outbox_lock_keys(array[hash]);
+  end if;
   insert into outbox_message (partition, key_hash, id, topic, key, payload, headers, priority)
   values ((hash::bigint & 4294967295) % 16, hash, id, topic, key, payload::json, headers::json, priority);
   perform pg_notify('quorate_outbox', '') from outbox_settings where notify_until > statement_timestamp();

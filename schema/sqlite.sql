@@ -26,6 +26,8 @@ CREATE TABLE outbox_claim (
   primary key (partition_number, owner)
 );
 
+CREATE TABLE outbox_crash_notes (singleton integer primary key, notes text not null);
+
 CREATE TABLE outbox_dead (
   partition integer not null,
   seq integer not null,

@@ -5,11 +5,16 @@
  * it. So a message is acknowledged, and an inbox lets it take effect, only on the server from which it was read. The
  * statements that do so compare the server's name themselves. On another server the message is read again.
  */
-import type { Dialect, SqlConnection } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { HISTORY_SQL } from '@quorate/sql/internal';
 import { OutboxError } from './errors.js';
 
 export { HISTORY_SQL };
+
+/** The database for short statements that must get through although handlers hold all connections of its pool. */
+export function urgently(db: SqlDatabase<Dialect>): SqlConnection<Dialect> {
+  return { dialect: db.dialect, query: (text, values) => db.query(text, values, { urgent: true }) };
+}
 
 /** Asks a server for the name of its history. */
 export async function readHistory(connection: SqlConnection<Dialect>): Promise<string> {
@@ -20,11 +25,11 @@ export async function readHistory(connection: SqlConnection<Dialect>): Promise<s
 /** One server's time as the source of messages. */
 export class History {
   readonly name: string;
-  readonly #source: SqlConnection<Dialect>;
+  readonly #source: SqlDatabase<Dialect>;
   readonly #accepted: Set<string>;
   readonly #ended = new AbortController();
 
-  constructor(name: string, source: SqlConnection<Dialect>) {
+  constructor(name: string, source: SqlDatabase<Dialect>) {
     this.name = name;
     this.#source = source;
     this.#accepted = new Set([name]);
@@ -55,7 +60,8 @@ export class History {
 
   /** Throws unless a message may take effect on the named server. A new name is the source's successor, or another database. */
   async accept(name: string): Promise<void> {
-    if (!this.#accepted.has(name) && this.check(await readHistory(this.#source))) this.#accepted.add(name);
+    if (!this.#accepted.has(name) && this.check(await readHistory(urgently(this.#source))))
+      this.#accepted.add(name);
     this.signal.throwIfAborted();
   }
 }

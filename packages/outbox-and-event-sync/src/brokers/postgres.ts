@@ -235,12 +235,15 @@ export function postgresBroker<T extends object = Topics>(
         const { rows } = await db.query<{ holder: string }>(
           'select holder from queue_lease where name = $1 and until > clock_timestamp()',
           [name],
-          { signal },
+          { signal, urgent: true },
         );
         return rows[0]?.holder ?? '';
       },
       async swap(expected, next, forMs, signal) {
-        const { rows } = await db.query(sql['queue-lease'], [name, expected, next, forMs], { signal });
+        const { rows } = await db.query(sql['queue-lease'], [name, expected, next, forMs], {
+          signal,
+          urgent: true,
+        });
         return rows.length > 0;
       },
     };
@@ -356,7 +359,7 @@ export function postgresBroker<T extends object = Topics>(
         await db.query(
           `update queue_message set until = clock_timestamp() + $4 * interval '1 ms' where ${HELD_ROWS}`,
           [group, [...held], holder, leaseMs],
-          { signal },
+          { signal, urgent: true },
         );
       },
       release: () => free(topics, [], holder),

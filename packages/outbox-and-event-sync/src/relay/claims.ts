@@ -161,7 +161,10 @@ export class ClaimStore {
     signal: AbortSignal | undefined,
     work: (tx: Tx, locked: readonly Locked[]) => Promise<R>,
   ): Promise<R> {
-    return this.#db.transaction(async (tx) => work(tx, await lock(tx, partitions)), signal && { signal });
+    return this.#db.transaction(
+      async (tx) => work(tx, await lock(tx, partitions)),
+      signal && { signal, urgent: true },
+    );
   }
 }
 

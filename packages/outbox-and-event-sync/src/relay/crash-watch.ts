@@ -1,5 +1,6 @@
-import type { Dialect, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlConnection } from '@quorate/sql';
 import { CrashNotes, type SharedText } from '../crashes/crash-notes.js';
+import { urgently } from '../history.js';
 import { runPlain } from '../plain-sql.js';
 import type { RelaySettings } from './relay-options.js';
 import type { Fetched } from './relay-store.js';
@@ -19,7 +20,7 @@ export class CrashWatch<T extends object> {
   constructor(settings: RelaySettings<T>) {
     const { db, runtime, policy, failures } = settings;
     this.#settings = settings;
-    this.notes = new CrashNotes(notesIn(db), {
+    this.notes = new CrashNotes(notesIn(urgently(db)), {
       runtime,
       maxAttempts: policy.maxAttempts,
       report(error) {
@@ -92,7 +93,7 @@ class CallNotes<T extends object> {
   }
 }
 
-function notesIn(db: SqlDatabase<Dialect>): SharedText {
+function notesIn(db: SqlConnection<Dialect>): SharedText {
   return {
     async read() {
       const { rows } = await runPlain<{ notes: string }>(db, 'select notes from outbox_crash_notes');

@@ -1,6 +1,6 @@
 import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
-import type { Dialect, SqlConnection } from '@quorate/sql';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type Claim, type ClaimStore, SHARED } from './claims.js';
 import { planLeases } from '../core/assignment.js';
 import { planClaims, type TopicSet } from '../core/topics.js';
@@ -37,7 +37,7 @@ const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
   readonly #claims: ClaimStore;
-  readonly #db: SqlConnection<Dialect>;
+  readonly #db: SqlDatabase<Dialect>;
   readonly #topics: () => readonly string[] | null;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
@@ -63,7 +63,7 @@ export class LeaseKeeper<T extends object> {
     store: RelayStore<T>,
     claims: ClaimStore,
     options: {
-      readonly db: SqlConnection<Dialect>;
+      readonly db: SqlDatabase<Dialect>;
       readonly topics: () => readonly string[] | null;
       readonly runtime: Runtime;
       readonly failures: Failures;

@@ -308,8 +308,9 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     return runPlain<Row>(this.#options.db, text, values);
   }
 
+  /** The transactions with a `signal` are those that keep the leases, and must get through a full pool. */
   #transaction<R>(work: (tx: SqlTransaction<Dialect>) => Promise<R>, signal?: AbortSignal): Promise<R> {
-    return this.#options.db.transaction(work, signal && { signal });
+    return this.#options.db.transaction(work, signal && { signal, urgent: true });
   }
 }
 

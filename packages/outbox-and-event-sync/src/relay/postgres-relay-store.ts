@@ -179,8 +179,9 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     return new QueueStart((text, values) => this.#query(text, values), this.#options.runtime);
   }
 
+  /** The statements with a `signal` are those that keep the leases, and must get through a full pool. */
   #query<Row>(text: string, values?: readonly unknown[], signal?: AbortSignal): Promise<SqlResult<Row>> {
-    return this.#options.db.query<Row>(text, values, { signal });
+    return this.#options.db.query<Row>(text, values, { signal, urgent: signal !== undefined });
   }
 
   #places(messages: readonly Fetched<T>[]): unknown[] {

@@ -4,10 +4,10 @@ import { migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
-import { type Broker, createInbox, type InboxMessage } from '@quorate/outbox-and-event-sync';
+import { type Broker, createInbox, createRelay, type InboxMessage } from '@quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { useRelays } from './relay-fixture.js';
-import { Collector, gate, LONG_LEASE_MS } from './support.js';
+import { Collector, gate, LONG_LEASE_MS, QUICK_HEARTBEATS } from './support.js';
 
 const fixture = useRelays();
 const onError = (): void => {};
@@ -79,6 +79,32 @@ describe('a handler that gets no connection for its inbox costs no attempt', () 
     await fixture.relay({ maxAttempts: 1, onError, publish: { t } }).drain();
     expect(await fixture.outbox.status(db)).toMatchObject({ pending: 0, dead: 1 });
   });
+});
+
+it('a relay renews its leases while its handlers hold every connection of the pool', async () => {
+  const pool = new pg.Pool({ connectionString: fixture.database.url, max: 1 }).on('error', onError);
+  fixture.cleanup(() => pool.end());
+  const db = pgDatabase(pool);
+  const [holding, over] = [gate(), gate()];
+  const t = (): Promise<void> =>
+    db.transaction(() => {
+      holding.open();
+      return over.opened;
+    });
+  await fixture.publish({ topic: 't', key: 'k', payload: 0 });
+  await using relay = createRelay({
+    db,
+    ...QUICK_HEARTBEATS,
+    publishTimeoutMs: LONG_LEASE_MS,
+    publish: { t },
+  });
+  await relay.start();
+  await holding.opened;
+  const until = async (): Promise<unknown> =>
+    (await fixture.database.db.query('select lease_until::text from outbox_relay')).rows;
+  const before = await until();
+  await expect.poll(until, { timeout: 60_000 }).not.toEqual(before);
+  over.open();
 });
 
 describe('after a pause beyond its lease, no further handler begins under that lease', () => {
