@@ -70,7 +70,9 @@ export class SqlDecisions implements DecisionLog {
   }
 
   async unfinished(prefix: string, options?: CallOptions): Promise<readonly Decision[]> {
-    const open = 'select id, receipts from tx_decision where completed_at is null and';
+    // As text, because a client may rename the keys of JSON, which are the names of participants.
+    const receipts = this.#db.dialect === 'postgres' ? 'receipts::text as receipts' : 'receipts';
+    const open = `select id, ${receipts} from tx_decision where completed_at is null and`;
     // No byte of UTF-8 is as high as 0xff.
     const rows = await (this.#db.dialect === 'postgres'
       ? rowsOf(this.#db, `${open} starts_with(id, $1)`, [prefix], options)

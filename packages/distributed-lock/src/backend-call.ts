@@ -132,6 +132,8 @@ class Attempt implements BackendCall {
   readonly controller = new AbortController();
   aborted = false;
 
+  constructor(readonly report: Settings['report']) {}
+
   get signal(): AbortSignal {
     return this.controller.signal;
   }
@@ -139,13 +141,13 @@ class Attempt implements BackendCall {
 
 /** Waits for one answer, within its limit. If the wait is given up, the signal of the call aborts. */
 function answerOf<T>(
-  { deadlines }: Shared,
+  { deadlines, settings }: Shared,
   name: string,
   { leaseMs }: LeasedClaim,
   call: (call: BackendCall) => Promise<T>,
   { stop, unanswered }: CallOptions,
 ): Promise<T> {
-  const attempt = new Attempt();
+  const attempt = new Attempt(settings.report);
   const answer = call(attempt);
   return new Promise<T>((resolve, reject) => {
     const giveUp = (reason: Error): void => {

@@ -97,6 +97,8 @@ export interface BackendCall {
   readonly signal: AbortSignal;
   /** Where it is set, the same as `signal.aborted`, without the cost of making the signal. */
   readonly aborted?: boolean;
+  /** Tells the `onError` or `logger` of the locks about trouble that does not fail the call. */
+  readonly report?: (cause: unknown, what: string) => void;
 }
 
 /** The promises of a backend. The core refuses anything else before it sends a request. */

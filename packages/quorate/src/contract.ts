@@ -49,6 +49,12 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    */
   readonly start?: boolean;
   /**
+   * Whether the call waits for a database that cannot be reached, however long, instead of rejecting. Other errors, such as a
+   * wrong password, still reject.
+   * @defaultValue false
+   */
+  readonly waitForDatabase?: boolean;
+  /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`
    */

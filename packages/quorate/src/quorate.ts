@@ -19,10 +19,11 @@ import {
   numberOption,
   optionNames,
   QuorateError,
+  retry,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { withDeadline, worstHealth } from '@quorate/runtime/internal';
+import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
@@ -43,6 +44,7 @@ const OPTIONS = {
   retention: true,
   migrate: true,
   start: true,
+  waitForDatabase: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -68,9 +70,21 @@ export async function quorate<Events extends object = Topics>(
   booleanOption('start', start);
   booleanOption('migrate', migrates);
   const q = join(inSchema(databaseOf(db), options.schema), options);
+  const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
+  const report = errorReporter(runtime, options);
+  const prepare = async (): Promise<void> => {
+    if (!migrates) return checkTables(q.db, runtime);
+    for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
+  };
   try {
-    if (migrates) for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, set);
-    else await checkTables(q.db, options.runtime ?? systemRuntime);
+    await retry(runtime, prepare, {
+      attempts: booleanOption('waitForDatabase', waitForDatabase) ? Infinity : 1,
+      maxMs: 5_000,
+      retryable: isOutage,
+      onRetry: (error) => {
+        report(error, 'the start waits for the database');
+      },
+    });
     if (start) await q.start();
     return q;
   } catch (error) {

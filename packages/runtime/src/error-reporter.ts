@@ -1,6 +1,7 @@
 import { platform } from '#platform';
 import { InvalidOptionError, QuorateError } from './errors.js';
 import { functionOption } from './options.js';
+import { withoutRepeats } from './repeats.js';
 import type { Runtime } from './runtime.js';
 import { describeError } from './thrown-values.js';
 
@@ -17,21 +18,17 @@ export interface ErrorReportOptions {
    * @defaultValue without `onError` and `logger`, failures go to `process.emitWarning`
    */
   readonly onError?: ((error: QuorateError) => void) | undefined;
-  /** Logs each such failure with `logger.error(error)`. */
+  /** Logs such failures with `logger.error(error)`: the first at once, and its repeats as a count, once a minute. */
   readonly logger?: ErrorLogger | undefined;
 }
 
 /** Reports an error, and what failed with it, such as `renewing "report" failed`. Never throws. */
 export type ErrorReporter = (cause: unknown, what: string) => void;
 
-/** The same warning is repeated once a minute, however often a loop fails. */
-const REPEAT_WARNING_MS = 60_000;
-/** Bounds the memory for warnings whose texts all differ. */
-const REMEMBERED_WARNINGS = 100;
-
 /**
  * Reports failures that no caller sees to `onError` and `logger`. Without either they become warnings of the process
- * (`process.emitWarning`, which Node prints), the same one at most once a minute.
+ * (`process.emitWarning`, which Node prints). `onError` gets every failure. The logger and the warnings get each
+ * one once a minute, with a count of its repeats.
  */
 export function errorReporter(
   runtime: Pick<Runtime, 'monotonic'>,
@@ -41,14 +38,8 @@ export function errorReporter(
   if (logger !== undefined && typeof (logger as Partial<ErrorLogger> | null)?.error !== 'function')
     throw new InvalidOptionError('logger', logger, 'a logger with a method error, such as console');
 
-  const warnedAtMs = new Map<string, number>();
-  const warn = (error: QuorateError): void => {
-    const nowMs = runtime.monotonic();
-    if (nowMs - (warnedAtMs.get(error.message) ?? -Infinity) < REPEAT_WARNING_MS) return;
-    if (warnedAtMs.size >= REMEMBERED_WARNINGS) warnedAtMs.clear();
-    warnedAtMs.set(error.message, nowMs);
-    platform.warn(error);
-  };
+  const warn = withoutRepeats(runtime, platform.warn);
+  const log = withoutRepeats(runtime, (error) => void call(() => logger?.error(error)));
   /** An async function catches what a handler throws and what its promise rejects with. */
   const call = async (handle: () => unknown): Promise<void> => {
     try {
@@ -61,7 +52,7 @@ export function errorReporter(
     const error = failure(cause, what);
     if (onError === undefined && logger === undefined) warn(error);
     void call(() => onError?.(error));
-    void call(() => logger?.error(error));
+    if (logger !== undefined) log(error);
   };
 }
 

@@ -1,6 +1,7 @@
 import { InvalidOptionError } from './errors.js';
 import type { Health, HealthSource } from './health.js';
 import { numberOption, optionNames } from './options.js';
+import { isOutage } from './outage.js';
 import type { Runtime } from './runtime.js';
 import { systemRuntime } from './system.js';
 import { errorCode } from './thrown-values.js';
@@ -8,9 +9,8 @@ import { errorCode } from './thrown-values.js';
 /** Options of {@link healthHandler}. */
 export interface HealthHandlerOptions {
   /**
-   * Liveness fails once a part has been stalled for this many milliseconds. A restart does not bring a database back, so
-   * keep it well above the time of a fail-over.
-   * @defaultValue 300_000
+   * Liveness fails once a part has been stalled for this many milliseconds, whatever the cause.
+   * @defaultValue 300_000, and never for a part that cannot reach its server: a restart does not bring a database back
    */
   readonly restartAfterMs?: number;
   /** @defaultValue systemRuntime */
@@ -43,11 +43,14 @@ export function healthHandler(
   const { restartAfterMs = 300_000, runtime = systemRuntime } = optionNames('options', options, OPTIONS);
   numberOption('restartAfterMs', restartAfterMs);
   checkParts(parts);
+  const needsRestart = ({ sinceMs, lastError }: Health): boolean =>
+    runtime.now() - sinceMs >= restartAfterMs &&
+    (options.restartAfterMs !== undefined || !isOutage(lastError));
   return (request, response) => {
     const all = Object.entries(parts).map(([name, part]) => [name, part.health()] as const);
     const isLiveness = LIVENESS.test(request.originalUrl ?? request.url ?? '');
-    const fails = ({ status, sinceMs }: Health): boolean =>
-      status === 'stalled' && (!isLiveness || runtime.now() - sinceMs >= restartAfterMs);
+    const fails = (health: Health): boolean =>
+      health.status === 'stalled' && (!isLiveness || needsRestart(health));
     const ok = !all.some(([, health]) => fails(health));
     const body = { ok, parts: Object.fromEntries(all.map(([name, health]) => [name, shown(health)])) };
     response.writeHead(ok ? 200 : 503, { 'content-type': 'application/json', 'cache-control': 'no-store' });

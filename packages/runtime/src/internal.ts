@@ -25,3 +25,4 @@ export {
 } from './standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
 export { compareUtf8, countBelow, SortedSet } from './sorted-set.js';
+export { isOutage } from './outage.js';

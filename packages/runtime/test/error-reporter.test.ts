@@ -46,7 +46,7 @@ it('warns without a handler, once a minute for the same failure', async () => {
   });
   expect(warnings).toEqual([
     'BACKGROUND_FAILURE: polling failed: refused',
-    'BACKGROUND_FAILURE: polling failed: refused',
+    'BACKGROUND_FAILURE: polling failed: refused (and 59 more like it since the last report)',
     'BACKGROUND_FAILURE: polling failed: timed out',
   ]);
 });
@@ -78,4 +78,21 @@ it('refuses handlers that cannot be called', () => {
     errorReporter(createVirtualRuntime(), options as ErrorReportOptions);
   expect(make({ onError: 'log it' })).toThrow(InvalidOptionError);
   expect(make({ logger: { warn: () => undefined } })).toThrow(/logger must be a logger with a method error/);
+});
+
+it('logs a flood of one kind as ten lines and a count, and gives onError all of it', async () => {
+  const runtime = createVirtualRuntime();
+  const lines: string[] = [];
+  let calls = 0;
+  const report = errorReporter(runtime, {
+    onError: () => calls++,
+    logger: { error: ({ message }) => lines.push(message) },
+  });
+  for (let key = 0; key < 1_000; key++) report('refused', `renewing "key-${String(key)}" failed`);
+  await runtime.advance(60_000);
+  report('refused', 'renewing "last" failed');
+  expect(calls).toBe(1_001);
+  expect(lines.slice(10)).toEqual([
+    'BACKGROUND_FAILURE: renewing "last" failed: refused (and 990 more like it since the last report)',
+  ]);
 });

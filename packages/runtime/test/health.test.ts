@@ -49,3 +49,20 @@ it('a whole is as healthy as its worst piece, since that began, with the error o
   expect(worstHealth(working, degraded(5), undefined, degraded(3))).toEqual({ ...degraded(3), lastError });
   expect(worstHealth({ status: 'working', sinceMs: 1 }, working)).toEqual(working);
 });
+
+it('by default an unreachable server never fails liveness, and another stall does', async () => {
+  const runtime = createVirtualRuntime();
+  const part = new HealthTracker(runtime);
+  const handle = healthHandler({ part }, { runtime });
+  const probe = (url: string, answer = { status: 0 }) => {
+    handle({ url }, { writeHead: (status) => (answer.status = status), end: () => undefined });
+    return answer.status;
+  };
+  part.failed(
+    new Error('polling failed', { cause: Object.assign(new Error('no'), { code: 'ECONNREFUSED' }) }),
+  );
+  await runtime.advance(86_400_000);
+  expect([probe('/ready'), probe('/live')]).toEqual([503, 200]);
+  part.failed(new TypeError('a bug'));
+  expect(probe('/live')).toBe(503);
+});

@@ -1,6 +1,7 @@
-import { linkSignals, type Runtime, systemRuntime } from '@quorate/runtime';
+import { linkSignals, retry, type Runtime, systemRuntime } from '@quorate/runtime';
 import { Deadlines } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlResult, StatementOptions } from './contract.js';
+import { isRetryable } from './core/classify.js';
 import { ours, theirs } from './in-schema.js';
 import { StatementLimit } from './statement-limit.js';
 
@@ -18,6 +19,8 @@ export interface DatabaseLimits {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime | undefined;
 }
+
+const CONFLICTS = { attempts: 8, minMs: 10, maxMs: 200 };
 
 /**
  * The same database with `limits` as the defaults of every call. A part wraps the user's database once, and its stores need
@@ -49,9 +52,10 @@ export function boundedDatabase<D extends Dialect>(
         const { timeoutMs = statementTimeoutMs, urgent } = options;
         // A user's wrapper may drop the options. Ours takes at most `timeoutMs` for a connection and as much for the answer.
         using backstop = new StatementLimit(watchdog, signal, 2 * timeoutMs);
-        return await backstop.wait(
-          db.query<Row>(text, values, { signal, timeoutMs, ...(urgent === true && { urgent }) }),
-        );
+        const send = (): Promise<SqlResult<Row>> =>
+          db.query<Row>(text, values, { signal, timeoutMs, ...(urgent === true && { urgent }) });
+        // Where the default isolation is serializable, the server may roll back even a single statement.
+        return await backstop.wait(retry(runtime, send, { ...CONFLICTS, retryable: isRetryable, signal }));
       }),
     transaction: (work, options) =>
       withSignal(options?.signal, (signal) =>

@@ -12,6 +12,7 @@ import type {
   StatementOptions,
   TransactionOptions,
 } from './contract.js';
+import { withOwnNames } from './core/column-names.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
 import { runSession, runStatement } from './run-session.js';
@@ -126,8 +127,11 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return this.#adapter.dialect;
   }
 
-  query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    return this.#connection.query<Row>(text, values);
+  async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    const result = await this.#connection.query<Row>(text, values);
+    // Any client may be set up to rename columns, also under an ORM.
+    withOwnNames(result.rows);
+    return result;
   }
 
   async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {

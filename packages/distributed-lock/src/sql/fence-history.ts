@@ -1,4 +1,6 @@
 /** Keeps fences rising when the tables go back to an earlier state, as after a restore. */
+import type { BackendCall } from '@quorate/distributed-lock';
+import { QuorateError } from '@quorate/runtime';
 import type { SqlConnection, SqlDatabase } from '@quorate/sql';
 import { databaseOption, ours } from '@quorate/sql/internal';
 
@@ -34,10 +36,12 @@ export async function raiseSequence(db: SqlConnection, seen: number): Promise<vo
 }
 
 /** Tells the operator that fences were lifted. */
-export function warnOfSetback(found: number, seen: number): void {
-  process.emitWarning(
+export function warnOfSetback(found: number, seen: number, report?: BackendCall['report']): void {
+  const setback = new QuorateError(
+    'QUORATE_LOCK_SETBACK',
     `the tables of locks went back to an earlier state: a fence is at ${String(found)}, and was at ${String(seen)}. ` +
       'Locks that were held may have been granted again; later fences continue from the time in microseconds',
-    { code: 'QUORATE_LOCK_SETBACK' },
   );
+  if (report === undefined) process.emitWarning(setback);
+  else report(setback, 'fences were lifted');
 }

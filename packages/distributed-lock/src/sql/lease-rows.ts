@@ -328,7 +328,7 @@ class LeaseRows implements LockBackend {
     const found = Math.max(read.row?.fence ?? 0, read.floor);
     if (found >= seen) return read;
     await raiseFloor(this.#db, seen);
-    warnOfSetback(found, seen);
+    warnOfSetback(found, seen, taken[0]?.call.report);
     return 'unwritten';
   }
 

@@ -16,6 +16,7 @@ import {
   type SqlResult,
   type SqlTransaction,
   type StatementResult,
+  type TransactionOptions,
 } from '@quorate/sql';
 import {
   beginStatements,
@@ -310,16 +311,14 @@ function session(client: MysqlConnection, lender?: Lender): Session {
     // The driver would only say that the connection is closed.
     lost === undefined ? send(text, values).catch(failed) : Promise.reject(lost),
   );
-  let hasIdleTimeout = false;
+  let restore: string | undefined;
   return {
     query: (text, values) => connection.query(text, values),
     async begin(options) {
-      if (options.idleTimeoutMs !== undefined) {
-        const seconds = String(Math.ceil(options.idleTimeoutMs / 1_000));
-        await connection.query(
-          `set @quorate_wait_timeout = @@session.wait_timeout, session wait_timeout = ${seconds}`,
-        );
-        hasIdleTimeout = true;
+      const limits = serverLimits(options);
+      if (limits !== undefined) {
+        await connection.query(limits.set);
+        restore = limits.restore;
       }
       for (const statement of beginStatements('mysql', options)) await connection.query(statement);
     },
@@ -354,8 +353,7 @@ function session(client: MysqlConnection, lender?: Lender): Session {
     release(broken) {
       if (broken === undefined && lost === undefined) {
         // The driver runs statements in order, so the next user's come after this one, and nobody has to wait for it.
-        if (hasIdleTimeout)
-          send('set session wait_timeout = @quorate_wait_timeout', undefined).catch(() => undefined);
+        if (restore !== undefined) send(restore, undefined).catch(() => undefined);
         client.removeListener('error', hear);
         lender?.giveBack();
       } else {
@@ -365,6 +363,29 @@ function session(client: MysqlConnection, lender?: Lender): Session {
       }
     },
   };
+}
+
+/**
+ * The limits of a transaction that the server enforces by itself. Behind a proxy no KILL reaches a statement that waits for a
+ * row, so the server ends that wait a second after our own deadline.
+ */
+function serverLimits({
+  idleTimeoutMs,
+  statementTimeoutMs,
+}: TransactionOptions): { set: string; restore: string } | undefined {
+  const seconds = (ms: number): string => String(Math.ceil(ms / 1_000));
+  const limits: [name: string, value: string][] = [];
+  if (idleTimeoutMs !== undefined) limits.push(['wait_timeout', seconds(idleTimeoutMs)]);
+  if (statementTimeoutMs !== undefined) {
+    const least = `least(@@session.innodb_lock_wait_timeout, ${seconds(statementTimeoutMs + 1_000)})`;
+    limits.push(['innodb_lock_wait_timeout', `cast(${least} as unsigned)`]);
+  }
+  if (limits.length === 0) return undefined;
+  const set = limits.map(
+    ([name, value]) => `@quorate_${name} = @@session.${name}, session ${name} = ${value}`,
+  );
+  const restore = limits.map(([name]) => `session ${name} = @quorate_${name}`);
+  return { set: `set ${set.join(', ')}`, restore: `set ${restore.join(', ')}` };
 }
 
 /**

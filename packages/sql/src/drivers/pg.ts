@@ -1,5 +1,5 @@
 import type { EventEmitter } from 'node:events';
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import {
   adoptTransaction,
   createDatabase,
@@ -159,9 +159,12 @@ function endingSession(client: PgClient): Session {
 }
 
 function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undefined) => void): Session {
+  // A single client must end at once, before the next transaction takes its turn on it.
+  const isPooled = 'release' in client;
   // A client that loses its connection while nothing runs on it emits an event `error`, which
   // ends the process if nobody listens. The next statement fails on its own.
   let lost = lossOf(client);
+  let cancelling: Promise<void> | undefined;
   let tell: ((error: Error) => void) | undefined;
   const hear = (error: Error): void => {
     // A server that ends a session says why, and then the socket closes: the first counts.
@@ -191,17 +194,22 @@ function session(client: Omit<PgClient, 'end'>, giveBack: (broken: Error | undef
     canChain: true,
     undoneBy: () => false,
     cancel() {
-      cancelStatement(client);
+      // The request travels over a real socket, whatever clock the database has.
+      cancelling = cancelStatement(client, systemRuntime);
     },
     onLost(listen) {
       tell = listen;
       if (lost !== undefined) listen(lost);
     },
     release(broken) {
-      giveBack(broken ?? lost);
-      // A client that was given up may still have to say so.
-      if ((broken ?? lost) === undefined) client.removeListener('error', hear);
-      else destroySocketSoon(client);
+      const end = (): void => {
+        giveBack(broken ?? lost);
+        // A client that was given up may still have to say so.
+        if ((broken ?? lost) === undefined) client.removeListener('error', hear);
+        else destroySocketSoon(client);
+      };
+      if (cancelling === undefined || !isPooled) end();
+      else cancelling.then(end, end);
     },
   };
 }

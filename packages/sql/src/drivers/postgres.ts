@@ -14,7 +14,9 @@ import {
   beginStatements,
   borrowConnection,
   PING_TIMEOUT_MS,
+  snakeCase,
   sqlConnection,
+  withOwnNames,
 } from '@quorate/sql/internal';
 
 /** The `sql` of `postgres` (Porsager's), as far as statements go. */
@@ -48,6 +50,7 @@ export interface PostgresReserved extends PostgresQueryable {
 export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions = {}): SqlDatabase {
   if (typeof (sql as Partial<PostgresClient> | undefined)?.reserve !== 'function')
     throw new InvalidOptionError('sql', sql, 'the client that postgres(url) returns');
+  checkTransform(sql);
   return createDatabase(
     {
       dialect: 'postgres',
@@ -75,6 +78,28 @@ export function postgresTransaction(sql: PostgresTransaction): SqlTransaction {
   });
 }
 
+/** The option `transform`, as the driver keeps it. */
+interface Transform {
+  readonly column?: { readonly from?: (name: string) => string };
+  readonly value?: { readonly from?: (value: unknown, column: object) => unknown };
+}
+
+/** Refuses a transform that we cannot undo: other names than the usual cases, or changes to plain values. */
+function checkTransform(sql: PostgresClient): void {
+  const { column, value } =
+    (sql as { readonly options?: { readonly transform?: Transform } }).options?.transform ?? {};
+  const name = 'lease_owner';
+  const keepsName = snakeCase(column?.from?.(name) ?? name) === name;
+  const keeps = (plain: unknown): boolean =>
+    value?.from === undefined || value.from(plain, { name, type: 25 }) === plain;
+  if (!keepsName || ![null, '', 'a_b', '1'].every(keeps))
+    throw new InvalidOptionError(
+      'sql.options.transform',
+      keepsName ? 'value.from' : 'column.from',
+      'postgres.camel, postgres.pascal, postgres.kebab or none; pass a second client without your transform',
+    );
+}
+
 /** A statement that was sent. From version 4 on, the driver shows its connection there. */
 interface SentQuery {
   cancel(): void;
@@ -90,12 +115,13 @@ function runOn(sql: PostgresQueryable, onSent?: (query: SentQuery) => void): Run
     // Several statements have a list of results, and the last one counts.
     const last =
       Array.isArray(result[0]) && result.count === undefined ? (result.at(-1) as PostgresResult) : result;
-    return { rows: [...last], rowCount: last.count, command: last.command };
+    return { rows: withOwnNames([...last]), rowCount: last.count, command: last.command };
   };
 }
 
 function session(reserved: PostgresReserved, runtime: Runtime): Session {
   let sent: SentQuery | undefined;
+  let hasBegun = false;
   const connection = sqlConnection(
     'postgres',
     runOn(reserved, (query) => (sent = query)),
@@ -103,6 +129,7 @@ function session(reserved: PostgresReserved, runtime: Runtime): Session {
   return {
     query: (text, values) => connection.query(text, values),
     async begin(options) {
+      hasBegun = true;
       for (const statement of beginStatements('postgres', options)) await connection.query(statement);
     },
     commit: async () => (await connection.query('commit')).command,
@@ -125,7 +152,8 @@ function session(reserved: PostgresReserved, runtime: Runtime): Session {
       };
       const last = sent;
       const ended = connection
-        .query('select pg_terminate_backend(pg_backend_pid())')
+        // An aborted transaction refuses every statement but ROLLBACK.
+        .query(`${hasBegun ? 'rollback; ' : ''}select pg_terminate_backend(pg_backend_pid())`)
         .then(released, released);
       void settleWithin(runtime, PING_TIMEOUT_MS, ended).then((isEnded) => {
         if (!isEnded) last?.connection?.destroy?.(broken);

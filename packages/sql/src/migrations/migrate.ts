@@ -1,4 +1,14 @@
-import { backoff, booleanOption, numberOption, type Runtime, sleep, systemRuntime } from '@quorate/runtime';
+import {
+  backoff,
+  booleanOption,
+  type ErrorReporter,
+  errorReporter,
+  type ErrorReportOptions,
+  numberOption,
+  type Runtime,
+  sleep,
+  systemRuntime,
+} from '@quorate/runtime';
 import { boundedDatabase } from '../bounded-database.js';
 import { type ClusterLease, takeClusterLease } from '../cluster-lease.js';
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult, SqlTransaction } from '../contract.js';
@@ -10,13 +20,14 @@ import { type AppliedMigration, pendingMigrations, type PreparedMigration } from
 import { checkEngine, engineNamed, engineOf } from '../engines.js';
 import { SqlError } from '../errors.js';
 import { theirs } from '../in-schema.js';
+import { inShortAttempts, MYSQL_LIMITS, POSTGRES_LIMITS, runOnLiveTables } from './live-tables.js';
 import { checkSameWay, checkSearchPath } from './migration-place.js';
 import { type MigrationSet, type PreparedSet, prepareSet } from './migration-set.js';
 import { type MigrationLimits, watched } from './migration-watch.js';
 import { checkOwnSession } from '../own-session.js';
 
 /** The migrations to run, and how. */
-export interface MigrateOptions extends MigrationSet {
+export interface MigrateOptions extends MigrationSet, ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /** Ends the wait for another process that migrates, and gives up a migration under way. */
@@ -58,6 +69,9 @@ const GET_LOCK_SECONDS = 10;
  * or it did not; SQLite does the same. MySQL and MariaDB commit at every DDL statement: progress is noted statement by statement, and
  * the next call goes on where a failed one stopped; only the statement during which a process died may run twice.
  *
+ * The toolkit's own migrations wait for a table's lock in short attempts, so that a dump does not hold up other writers. The
+ * first such wait is reported to `onError` or `logger`.
+ *
  * @throws MigrationError `MIGRATION_CHANGED` when one that ran was changed since; `MIGRATION_OUT_OF_ORDER` when
  * one was inserted before one that ran; `MIGRATION_UNSUPPORTED` when one has no SQL for this dialect. `MIGRATION_ELSEWHERE` when
  * the toolkit's tables that it finds may be another application's. UnsupportedEngineError. Errors of statements are the driver's own.
@@ -66,7 +80,14 @@ export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions)
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   const { runtime = systemRuntime, signal } = options;
   const timeoutMs = numberOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 86_400_000 });
-  const set: Run = { ...prepareSet(db.dialect, options, db.quorateSchema), runtime, signal, timeoutMs };
+  const report = errorReporter(runtime, options);
+  const set: Run = {
+    ...prepareSet(db.dialect, options, db.quorateSchema),
+    runtime,
+    signal,
+    timeoutMs,
+    report,
+  };
   signal?.throwIfAborted();
   const limits = { runtime, signal, statementTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs };
   const bounded = db.dialect === 'sqlite' ? db : theirs(boundedDatabase(db, limits));
@@ -76,11 +97,14 @@ export async function migrate(db: SqlDatabase<Dialect>, options: MigrateOptions)
   });
   if (set.isOurs) await checkPlace(bounded, set, notes, options);
   if (pendingMigrations(set.name, set.migrations, notes.map(appliedOf)).length === 0) return { applied: [] };
-  const ran = db.dialect === 'mysql' ? await migrateMysql(db, set) : await migrateInTransactions(db, set);
+  const ran: number[] = [];
+  const attempt = (): Promise<void> =>
+    (db.dialect === 'mysql' ? migrateMysql : migrateInTransactions)(db, set, ran);
+  await (set.isOurs && db.dialect !== 'sqlite' ? inShortAttempts(set, attempt) : attempt());
   return { applied: [...new Set(ran.map((id) => Math.abs(id)))] };
 }
 
-type Run = PreparedSet & MigrationLimits;
+type Run = PreparedSet & MigrationLimits & { readonly report: ErrorReporter };
 
 interface AppliedRow {
   readonly id: unknown;
@@ -152,22 +176,21 @@ const BUSY = { minMs: 20, maxMs: 500 };
 /** The server ends the transaction of a process that has vanished, but not that of one that is merely busy. */
 const MIN_IDLE_MS = 10_000;
 
-/** Each migration has a transaction of its own, which holds the lock on migrations. */
-async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
-  const ran: number[] = [];
+/** Each migration has a transaction of its own, which holds the lock on migrations. Adds their ids to `ran`. */
+async function migrateInTransactions(db: SqlDatabase<Dialect>, set: Run, ran: number[]): Promise<void> {
   const pauses = backoff(set.runtime, BUSY);
   for (;;) {
     const next = await watched(db, set, ({ signal, follow }) =>
       db.transaction(
         async (tx) => {
           await follow(tx);
-          return migrateNext(tx, set);
+          return migrateNext(db, tx, { ...set, signal });
         },
         // Commits of another process that happened during the wait for the lock must be visible.
         { isolation: 'read committed', signal, idleTimeoutMs: Math.max(set.timeoutMs, MIN_IDLE_MS) },
       ),
     );
-    if (next === undefined) return ran;
+    if (next === undefined) return;
     if (next === 'busy') {
       await sleep(set.runtime, pauses.nextMs(), { signal: set.signal });
       continue;
@@ -182,15 +205,20 @@ const POSTGRES_LOCK = `hashtextextended('quorate_migration', 0)`;
 
 /** Runs the first migration that is pending, if any, and returns it; one that cannot run in a transaction is only returned. */
 async function migrateNext(
+  db: SqlDatabase<Dialect>,
   tx: SqlTransaction<Dialect>,
-  set: PreparedSet,
+  set: Run,
 ): Promise<PreparedMigration | 'busy' | undefined> {
   // A transaction of SQLite that writes is alone from its beginning.
   if (tx.dialect === 'sqlite') await tx.query(set.createTable);
   else if (!(await preparePostgres(tx, set))) return 'busy';
   const [next] = pendingMigrations(set.name, set.migrations, await readApplied(tx, set));
   if (next?.transaction !== true) return next;
-  for (const statement of next.statements) await tx.query(statement);
+  const isLive = set.isOurs && tx.dialect === 'postgres';
+  if (isLive) await tx.query(POSTGRES_LIMITS);
+  // A second connection would lack the search path.
+  if (isLive && set.searchPath === undefined) await runOnLiveTables(db, tx, next, set);
+  else for (const statement of next.statements) await tx.query(statement);
   await run(tx, `insert into ${set.table} (name, id, title, checksum, done) values (?, ?, ?, ?, ?)`, [
     set.name,
     next.id,
@@ -271,7 +299,7 @@ function migrateInSteps(
 }
 
 /** The lock and the progress belong to one connection; should it be lost or given up, the lock goes with it. */
-function migrateMysql(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
+function migrateMysql(db: SqlDatabase<Dialect>, set: Run, ran: number[]): Promise<void> {
   return watched(db, set, ({ signal, follow }) =>
     databaseOption('db', db, 'mysql').session(
       async (connection) => {
@@ -281,10 +309,14 @@ function migrateMysql(db: SqlDatabase<Dialect>, set: Run): Promise<number[]> {
         const lease = await takeClusterLease(connection, set.table, set.runtime, signal);
         const applied = await readApplied(connection, set);
         const pending = pendingMigrations(set.name, set.migrations, applied);
-        for (const migration of pending) await runSteps(connection, set, migration, applied, lease);
+        if (set.isOurs) await connection.query(MYSQL_LIMITS.set);
+        for (const migration of pending) {
+          await runSteps(connection, set, migration, applied, lease);
+          ran.push(migration.id);
+        }
+        if (set.isOurs) await connection.query(MYSQL_LIMITS.restore);
         await lease?.release();
         await connection.query(`select release_lock(${MYSQL_LOCK_NAME})`);
-        return pending.map(({ id }) => id);
       },
       { signal },
     ),

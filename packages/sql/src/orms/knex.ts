@@ -56,6 +56,21 @@ export async function knexOn<Trx, T>(
   }
 }
 
+/** The members of a raw query of Knex that our types leave out. */
+interface RawQuery extends PromiseLike<unknown> {
+  client?: object;
+  options?(options: object): unknown;
+}
+
+/** Runs a statement without the user's `postProcessResponse`, and with rows as objects. */
+function plainRaw(trx: KnexTransaction, text: string, bindings: readonly unknown[]): PromiseLike<unknown> {
+  const query: RawQuery = trx.raw(text, bindings as never);
+  const unchanged = (response: unknown): unknown => response;
+  query.client = Object.create(query.client ?? null, { postProcessResponse: { value: unchanged } }) as object;
+  query.options?.({ rowsAsArray: false, nestTables: false });
+  return query;
+}
+
 function runOnPostgres(trx: KnexTransaction): RunStatement {
   return async (text, values) => {
     const given = arraysAsText(values);
@@ -65,14 +80,14 @@ function runOnPostgres(trx: KnexTransaction): RunStatement {
       bindings.push(given[Number(place) - 1] ?? null);
       return '?';
     });
-    return (await trx.raw(numbered, bindings as never)) as StatementResult;
+    return (await plainRaw(trx, numbered, bindings)) as StatementResult;
   };
 }
 
 function runOnMysql(trx: KnexTransaction): RunStatement {
   return async (text, values = []) => {
-    const bindings = values.map((value) => value ?? null) as never;
-    const [result] = (await trx.raw(text, bindings)) as [unknown];
+    const bindings = values.map((value) => value ?? null);
+    const [result] = (await plainRaw(trx, text, bindings)) as [unknown];
     if (Array.isArray(result)) return { rows: result, rowCount: result.length };
     return { rows: [], rowCount: (result as { readonly affectedRows: number }).affectedRows };
   };

@@ -20,11 +20,13 @@ export function kyselyTransaction<Tables>(
       'a transaction of Kysely, as in db.transaction().execute((trx) => ...)',
     );
   }
+  // Plugins rename columns and parse values.
+  const plain = trx.withoutPlugins();
   return adoptTransaction(trx, {
     dialect,
     async run(_, text, values) {
       const parameters = dialect === 'postgres' ? arraysAsText(values) : [...(values ?? [])];
-      const { rows, numAffectedRows } = await trx.executeQuery(rawQuery(text, parameters));
+      const { rows, numAffectedRows } = await plain.executeQuery(rawQuery(text, parameters));
       // Kysely leaves the number out for statements that change nothing.
       return { rows, rowCount: numAffectedRows === undefined ? rows.length : Number(numAffectedRows) };
     },

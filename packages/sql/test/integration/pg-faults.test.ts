@@ -156,3 +156,33 @@ test('a connection that fails while the pool lends it fails the transaction, and
   await expect(other.transaction((tx) => tx.query('select 1'))).rejects.toBe(goodbye);
   expect((await other.query('select 1 as n')).rows).toEqual([{ n: 1 }]);
 });
+
+test('a migration of the toolkit lets writers pass a dump, and builds a large index concurrently', async () => {
+  const first = {
+    id: 1,
+    name: 'table',
+    sql: { postgres: 'create table big as select generate_series(1, 300000) as n' },
+  };
+  const second = {
+    id: 2,
+    name: 'index',
+    sql: { postgres: 'create index big_n on big (n); alter table big add m int' },
+  };
+  await migrate(db, { name: 'quorate_big', migrations: [first] });
+  const dump = await open().connect();
+  await dump.query('begin; lock table big in access share mode');
+  const waits: Error[] = [];
+  const migrated = migrate(db, {
+    name: 'quorate_big',
+    migrations: [first, second],
+    onError: (error) => waits.push(error),
+  });
+  await expect.poll(() => waits.length).toBe(1);
+  await db.query('insert into big values (0)');
+  const indexes = async () =>
+    (await db.query(`select indexname from pg_indexes where tablename = 'big'`)).rows;
+  expect(await indexes()).toEqual([{ indexname: 'big_n_draft_2' }]);
+  dump.release(true);
+  expect(await migrated).toEqual({ applied: [2] });
+  expect(await indexes()).toEqual([{ indexname: 'big_n' }]);
+});

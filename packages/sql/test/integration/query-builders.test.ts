@@ -11,7 +11,7 @@ import { freshDatabase } from '@quorate/testing';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/postgres-js';
 import knex from 'knex';
-import { Kysely, PostgresDialect } from 'kysely';
+import { CamelCasePlugin, Kysely, PostgresDialect } from 'kysely';
 import pg from 'pg';
 import postgres from 'postgres';
 import { DataSource } from 'typeorm';
@@ -205,4 +205,24 @@ test('the database over postgres runs transactions again, and survives an abort 
   );
   await expect(stopped).rejects.toThrow('enough');
   expect((await other.query('select id from orders')).rows).toEqual([{ id: 1 }]);
+});
+
+test('columns keep their names with clients that rename them', async () => {
+  const camel = postgres(database.url, { transform: postgres.camel });
+  const wrapping = knex({ client: 'pg', connection: database.url, postProcessResponse: () => [] });
+  const text = 'select 7 as message_id';
+  const read = async (tx: SqlTransaction) => (await tx.query(text)).rows[0]?.['message_id'];
+  const results = [
+    await postgresDatabase(camel).transaction(read),
+    await camel.begin((trx) => read(postgresTransaction(trx))),
+    await drizzleOnPostgres(camel).transaction((tx) => read(drizzleTransaction(tx))),
+    await kysely
+      .withPlugin(new CamelCasePlugin())
+      .transaction()
+      .execute((trx) => read(kyselyTransaction(trx))),
+    await wrapping.transaction((trx) => read(knexTransaction(trx))),
+  ];
+  expect(results).toEqual([7, 7, 7, 7, 7]);
+  expect((await postgresDatabase(camel).query(text)).rows).toEqual([{ messageId: 7 }]);
+  await Promise.all([camel.end(), wrapping.destroy()]);
 });

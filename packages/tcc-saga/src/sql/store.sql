@@ -36,7 +36,8 @@ with given as (
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
     and coalesce(
       s.lease_owner = u.owner and (u.server is null or u.server = {history})
-      and (s.status, s.state::text) in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
+      and (s.status, encode(sha256(convert_to(s.state::text, 'UTF8')), 'hex'))
+        in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
       and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
       and (u.ended is null or not exists (
         select from json_array_elements_text(u.ended::json) as child (id)

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
@@ -261,6 +262,11 @@ async function insertRows(
   });
 }
 
+/** Stands for a state that the server has already, so that it is not sent again. */
+function digestOf(state: string): string {
+  return createHash('sha256').update(state).digest('hex');
+}
+
 async function storeRows(
   connection: SqlConnection<Dialect>,
   rows: readonly CheckedRow[],
@@ -281,9 +287,9 @@ async function storeRows(
     rows.map((row) => row.page?.text ?? null),
     rows.map(({ basis }) => basis.owner),
     rows.map(({ basis }) => basis.confirmed.status),
-    rows.map(({ basis }) => basis.confirmed.state),
+    rows.map(({ basis }) => digestOf(basis.confirmed.state)),
     rows.map(({ basis }) => basis.unanswered?.status ?? null),
-    rows.map(({ basis }) => basis.unanswered?.state ?? null),
+    rows.map(({ basis }) => (basis.unanswered === undefined ? null : digestOf(basis.unanswered.state))),
     rows.map(({ basis }) => basis.lastMessage),
     rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
     rows.map(({ basis }) => basis.server ?? null),

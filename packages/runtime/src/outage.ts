@@ -1,0 +1,21 @@
+import { errorCode } from './thrown-values.js';
+
+/**
+ * Codes of sockets, of deadlines and of clients; and the SQLSTATEs for a lost connection, a lack of resources, and a server that
+ * is shutting down or starting up.
+ */
+const CODES =
+  /^(?:E(?:CONN(?:REFUSED|RESET|ABORTED)|TIMEDOUT|PIPE|NOTFOUND|AI_AGAIN|(?:HOST|NET)(?:UNREACH|DOWN))|DEADLINE_EXCEEDED|REDIS_SILENT|CONNECT(?:ION_CLOSED|_TIMEOUT)|PROTOCOL_CONNECTION_LOST|ER_(?:CON_COUNT_ERROR|SERVER_SHUTDOWN)|08\w{3}|53\d{3}|57P0[123])$/;
+/** `pg` has no codes for these. */
+const MESSAGES = /^(?:Connection terminated|timeout exceeded when trying to connect)/;
+const MAX_CAUSES = 8;
+
+/** Whether an error, or one of its causes, says that a server cannot be reached at the moment. */
+export function isOutage(error: unknown): boolean {
+  let cause = error;
+  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
+    if (CODES.test(errorCode(cause) ?? '') || MESSAGES.test(cause.message)) return true;
+    cause = cause.cause;
+  }
+  return false;
+}

@@ -1,0 +1,111 @@
+/**
+ * Migrates the toolkit's tables while an earlier release writes to them.
+ *
+ * A statement that waits for a table's lock, as behind a dump, makes every later writer wait too. So it waits briefly, and is
+ * tried again. A large index is built before the migration's statements run, without blocking writers.
+ */
+import { describeError, type ErrorReporter, retry, type Runtime } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
+import type { Dialect, SqlConnection, SqlDatabase } from '../contract.js';
+import { isLockTimeout, sqlStateOf } from '../core/classify.js';
+import type { PreparedMigration } from '../core/migrations.js';
+import { SqlError } from '../errors.js';
+
+/** One call of `migrate`. */
+interface Call {
+  readonly name: string;
+  readonly runtime: Runtime;
+  readonly signal: AbortSignal | undefined;
+  readonly report: ErrorReporter;
+}
+
+/**
+ * The limits of a migration in PostgreSQL. The wait is longer than the second after which an autovacuum gives way. A role's
+ * `statement_timeout` is meant for requests, and an index may take longer.
+ */
+export const POSTGRES_LIMITS = `set local lock_timeout = '1500ms'; set local statement_timeout = 0`;
+
+/** The same for a session of MySQL. */
+export const MYSQL_LIMITS = {
+  set: 'set @quorate_lock_wait_timeout = @@session.lock_wait_timeout, session lock_wait_timeout = 2',
+  restore: 'set session lock_wait_timeout = @quorate_lock_wait_timeout',
+};
+
+/** Repeats `attempt` for as long as it gets no lock. Writers catch up during the pauses. */
+export function inShortAttempts<T>(
+  { name, runtime, signal, report }: Call,
+  attempt: () => Promise<T>,
+): Promise<T> {
+  return retry(runtime, attempt, {
+    attempts: Infinity,
+    minMs: 1_000,
+    maxMs: 5_000,
+    jitter: 'none',
+    signal,
+    retryable: isLockTimeout,
+    onRetry(error, count) {
+      if (count === 1)
+        report(error, `migrating ${name} waits for a long transaction, such as a dump, to end`);
+    },
+  }).catch((cause: unknown) => {
+    // 57014 and 70100: the server ended the statement.
+    if (!['57014', '70100'].includes(sqlStateOf(cause) ?? '')) throw cause;
+    const advice = 'run `quorate migrate` with a role that has no time limit for statements';
+    throw new SqlError(
+      'MIGRATION_INTERRUPTED',
+      `migrating ${name} failed: ${describeError(cause)}; ${advice}`,
+      { cause },
+    );
+  });
+}
+
+const CREATE_INDEX = /^(?:\s*--.*\n)*\s*create index (\w+) on (("\w+"\.)?\w+)([\s(][^]*)$/;
+/** Smaller tables are indexed within a fraction of a second. */
+const LARGE_BYTES = 8 * 2 ** 20;
+const PING_MS = 2_000;
+const IS_LARGE = `select 1 as yes where pg_relation_size(to_regclass($1)) > ${String(LARGE_BYTES)}`;
+const IS_VALID = 'select 1 as yes from pg_index where indexrelid = to_regclass($1) and indisvalid';
+
+/**
+ * Runs a migration of PostgreSQL in `tx`, which holds the lock on migrations. Indexes on large tables are first built
+ * concurrently under another name, over a second connection, and `tx` only renames them. So the migration still takes effect
+ * as a whole. An index that cannot be built that way, such as one on a new column, is built by `tx`.
+ */
+export async function runOnLiveTables(
+  db: SqlDatabase<Dialect>,
+  tx: SqlConnection<Dialect>,
+  { id, statements }: PreparedMigration,
+  { runtime, signal }: Pick<Call, 'runtime' | 'signal'>,
+): Promise<void> {
+  const holds = async (text: string, name: string): Promise<boolean> =>
+    (await tx.query(text, [name])).rows.length > 0;
+  const built = new Map<string, { readonly draft: string; readonly name: string }>();
+  for (const statement of statements) {
+    const [, name, table = '', schema = '', rest = ''] = CREATE_INDEX.exec(statement) ?? [];
+    if (name === undefined || !(await holds(IS_LARGE, table))) continue;
+    const bare = `${name}_draft_${String(Math.abs(id))}`;
+    const draft = `${schema}${bare}`;
+    built.set(statement, { draft, name });
+    if (await holds(IS_VALID, draft)) continue;
+    const build = async (): Promise<void> => {
+      await db.query(`drop index concurrently if exists ${draft}`, undefined, { signal, urgent: true });
+      await db.query(`create index concurrently ${bare} on ${table}${rest}`, undefined, {
+        signal,
+        urgent: true,
+      });
+    };
+    const building = build().catch(() => undefined);
+    // A statement without values ends the snapshot of the one before, for which the build would wait. It also keeps `tx` alive.
+    do await tx.query('select 1');
+    while (!(await settleWithin(runtime, PING_MS, building)));
+  }
+  for (const statement of statements) {
+    const index = built.get(statement);
+    if (index !== undefined && (await holds(IS_VALID, index.draft))) {
+      await tx.query(`alter index ${index.draft} rename to ${index.name}`);
+      continue;
+    }
+    await tx.query(statement);
+    if (index !== undefined) await tx.query(`drop index if exists ${index.draft}`);
+  }
+}
