@@ -161,28 +161,28 @@ test('a migration of the toolkit lets writers pass a dump, and builds a large in
   const first = {
     id: 1,
     name: 'table',
-    sql: { postgres: 'create table big as select generate_series(1, 300000) as n' },
+    sql: { postgres: 'create table wide as select generate_series(1, 300000) as n' },
   };
   const second = {
     id: 2,
     name: 'index',
-    sql: { postgres: 'create index big_n on big (n); alter table big add m int' },
+    sql: { postgres: 'create index wide_n on wide (n); alter table wide add m int' },
   };
-  await migrate(db, { name: 'quorate_big', migrations: [first] });
+  await migrate(db, { name: 'quorate_wide', migrations: [first] });
   const dump = await open().connect();
-  await dump.query('begin; lock table big in access share mode');
+  await dump.query('begin; lock table wide in access share mode');
   const waits: Error[] = [];
   const migrated = migrate(db, {
-    name: 'quorate_big',
+    name: 'quorate_wide',
     migrations: [first, second],
     onError: (error) => waits.push(error),
   });
   await expect.poll(() => waits.length).toBe(1);
-  await db.query('insert into big values (0)');
+  await db.query('insert into wide values (0)');
   const indexes = async () =>
-    (await db.query(`select indexname from pg_indexes where tablename = 'big'`)).rows;
-  expect(await indexes()).toEqual([{ indexname: 'big_n_draft_2' }]);
+    (await db.query(`select indexname from pg_indexes where tablename = 'wide'`)).rows;
+  expect(await indexes()).toEqual([{ indexname: 'wide_n_draft_2' }]);
   dump.release(true);
   expect(await migrated).toEqual({ applied: [2] });
-  expect(await indexes()).toEqual([{ indexname: 'big_n' }]);
+  expect(await indexes()).toEqual([{ indexname: 'wide_n' }]);
 });
