@@ -94,7 +94,16 @@ describe.concurrent.each([
 
 it.concurrent('a lock inside a transaction says how large the pool must be', async ({ expect }) => {
   const { db } = await database('postgres', 1);
-  await using locks = createLocks(postgres.leaseRowBackend(db), { ...quiet, leaseMs: 600, attempts: 1 });
+  await using spared = createLocks(postgres.leaseRowBackend(db));
+  expect(await db.transaction(() => spared.using('other', () => 'taken'))).toBe('taken');
+  // Not every driver has spare connections.
+  const plain: typeof db = {
+    dialect: db.dialect,
+    query: (text, values, options) => db.query(text, values, { ...options, urgent: false }),
+    transaction: (...call) => db.transaction(...call),
+    session: (...call) => db.session(...call),
+  };
+  await using locks = createLocks(postgres.leaseRowBackend(plain), { ...quiet, leaseMs: 600, attempts: 1 });
   await expect(db.transaction(() => locks.acquire('k'))).rejects.toThrow('need a pool of n + 1');
 });
 
