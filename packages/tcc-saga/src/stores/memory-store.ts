@@ -12,12 +12,12 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
-  type RowWork,
   shownStatus,
   stateOf,
   type Store,
   type Stored,
   type StoredInstance,
+  type StoreRow,
 } from './store.js';
 
 interface Row {
@@ -85,7 +85,8 @@ export class MemoryStore implements Store {
 
   readonly begin: Store['begin'] = (row) => this.#access('begin', () => Promise.resolve(this.#insert(row)));
 
-  readonly store: Store['store'] = (row) => this.#access('store', () => Promise.resolve(this.#write(row)));
+  readonly store: (row: StoreRow) => Promise<Stored | undefined> = (row) =>
+    this.#access('store', () => Promise.resolve(this.#write(row)));
 
   #insert(row: BeginRow): number | undefined {
     const nowMs = this.#runtime.now();
@@ -121,11 +122,11 @@ export class MemoryStore implements Store {
     return this.begin(row);
   }
 
-  storeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
+  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
     return this.#access('store', () => this.#writeWith(row, hook));
   }
 
-  async #writeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
+  async #writeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
     const known = this.#rows.get(row.id);
     if (known === undefined) return undefined;
     const before = { ...known };
@@ -139,7 +140,10 @@ export class MemoryStore implements Store {
     }
   }
 
-  storeAfter(held: Pick<HeldInstance, 'id' | 'fence'>, work: RowWork): Promise<Stored | undefined> {
+  storeAfter(
+    held: Pick<HeldInstance, 'id' | 'fence'>,
+    work: (tx: SqlTransaction) => Promise<StoreRow>,
+  ): Promise<Stored | undefined> {
     // Nothing can be rolled back here, so the fence is checked first.
     return this.#access('store', async () =>
       this.#rows.get(held.id)?.fence === held.fence ? this.#write(await work(NO_TRANSACTION)) : undefined,
@@ -307,19 +311,15 @@ export class MemoryStore implements Store {
     return this.#rows.get(id) ?? [...this.#rows.values()].find(same);
   }
 
-  #write(change: CheckedRow): Stored | undefined {
+  #write(change: StoreRow & Partial<CheckedRow>): Stored | undefined {
     const row = this.#rows.get(change.id);
     if (row?.fence !== change.fence || row.endedMs !== undefined) return undefined;
-    const { owner, confirmed, unanswered, lastMessage } = change.basis;
-    const isKnown = [confirmed, unanswered].some(
-      (one) => one?.status === row.status && one.state === row.state,
-    );
-    if (!isKnown || row.owner !== owner || !row.mail.includes(lastMessage)) return undefined;
+    if (change.basis !== undefined && !holds(change.basis, row)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
-    row.state = change.state;
+    row.state = stateOf(change.record);
     row.error = change.error;
     row.attempts = change.attempts;
     row.nextRunMs = nowMs + (change.why === 'retry' && (news || row.nudged === true) ? 0 : change.delayMs);
@@ -329,6 +329,13 @@ export class MemoryStore implements Store {
     if (change.why === 'end') row.endedMs = nowMs;
     return { mail: news ? row.mail : undefined };
   }
+}
+
+function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow['basis'], row: Row): boolean {
+  const isKnown = [confirmed, unanswered].some(
+    (one) => one?.status === row.status && one.state === row.state,
+  );
+  return isKnown && row.owner === owner && row.mail.includes(lastMessage);
 }
 
 function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
