@@ -5,13 +5,16 @@
  * them. So it only shares the slots, which still excludes those releases, and locks a row for each key. PostgreSQL has this in
  * `outbox_lock_keys`.
  */
-import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { type Dialect, isUndefinedTable, mysqlErrorNumber, type SqlTransaction } from '@quorate/sql';
 import type { MessageRow } from '../message.js';
 import { listOf } from '../plain-sql.js';
 import { LOCK_SLOTS } from '../schemas.js';
 
 /** The most rows of MySQL's `outbox_key_lock`. A multiple of the slots, so that the keys of a bucket have one slot. */
 const BUCKETS = 256 * LOCK_SLOTS;
+
+/** MySQL's error for a table on which the role has no right. */
+const TABLE_ACCESS_DENIED = 1142;
 
 /** The slot of a key's hash. */
 export function slotOf(keyHash: number): number {
@@ -25,14 +28,25 @@ export function hashesToLock(rows: readonly MessageRow[]): number[] {
   return [...hashes].sort((a, b) => slotOf(a) - slotOf(b));
 }
 
-/** Locks keys until `tx` ends: one in a single statement, and several in two. */
+/**
+ * Locks keys until `tx` ends: one in a single statement, and several in two. Before the migration, or without rights on its table,
+ * it takes the slots exclusively. A statement that fails does not end a transaction in MySQL.
+ */
 export async function lockKeysInMysql(tx: SqlTransaction<Dialect>, hashes: readonly number[]): Promise<void> {
   const buckets = [...new Set(hashes.map((hash) => (hash >>> 0) % BUCKETS))].sort((a, b) => a - b);
   const slots = `from outbox_lock where slot in (${listOf([...new Set(hashes.map(slotOf))])})`;
-  let rows = `select ${listOf(buckets)} ${slots} lock in share mode`;
-  if (buckets.length > 1) {
-    await tx.query(`select slot ${slots} order by slot lock in share mode`);
-    rows = `values (${buckets.join('), (')})`;
+  try {
+    let rows = `select ${listOf(buckets)} ${slots} lock in share mode`;
+    if (buckets.length > 1) {
+      // It names the other table, so that it fails before it shares slots that would then be needed exclusively.
+      await tx.query(
+        `select slot, (select bucket from outbox_key_lock where false) ${slots} order by slot lock in share mode`,
+      );
+      rows = `values (${buckets.join('), (')})`;
+    }
+    await tx.query(`insert into outbox_key_lock (bucket) ${rows} on duplicate key update bucket = bucket`);
+  } catch (error) {
+    if (!isUndefinedTable(error) && mysqlErrorNumber(error) !== TABLE_ACCESS_DENIED) throw error;
+    await tx.query(`select slot ${slots} order by slot for update`);
   }
-  await tx.query(`insert into outbox_key_lock (bucket) ${rows} on duplicate key update bucket = bucket`);
 }

@@ -254,7 +254,7 @@ export class Courier<T extends object> {
       void this.#write();
     };
     let rest: PublishOutcome = 'skipped';
-    const checkLease = (): undefined => void this.#store.checkLease?.();
+    const checkLease = (): void => this.#store.checkLease?.();
     try {
       checkLease();
       limit.signal.throwIfAborted();
@@ -265,8 +265,8 @@ export class Courier<T extends object> {
           report(messages[index], outcome);
         },
         (index) => {
-          const noting = notes?.begin(messages[index]);
-          return noting === undefined ? checkLease() : noting.then(checkLease);
+          checkLease();
+          return limit.signal.aborted ? undefined : notes?.begin(messages[index])?.then(checkLease);
         },
       );
       // A publisher that ignores its signal is left alone: whatever it still sends arrives twice, in order.

@@ -1,5 +1,5 @@
 // A process that dies is played by a relay or member that is cut off at once, and whose handlers never return.
-import { errorCode } from '@quorate/runtime';
+import { errorCode, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { cuttingRelay, freshDatabase, service } from '@quorate/testing';
@@ -53,14 +53,14 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
     });
     const hasDied = await Promise.race([died.opened, relay.drain().then(() => false)]);
     await relay.close({ drainMs: 0 });
-    const past = dialect === 'postgres' ? 'now()' : String(Date.now() - 60_000);
+    const past = dialect === 'postgres' ? 'now()' : String(systemRuntime.now() - 60_000);
     for (const table of ['outbox_relay', 'outbox_partition'])
       await db.query(`update ${table} set lease_until = ${past}`);
     return hasDied;
   }
 
   it('gives up exactly the messages that end their process, and charges no other an attempt', async () => {
-    const message = fc.record({ key: fc.constantFrom(...'abcdef'), pauseMs: fc.nat(5) });
+    const message = fc.record({ key: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'), pauseMs: fc.nat(5) });
     const cases = fc.tuple(
       fc.array(message, { minLength: 20, maxLength: 20 }),
       fc.uniqueArray(fc.nat(19), { minLength: 1, maxLength: 2 }),
@@ -79,7 +79,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
       let deaths = 0;
       const handle = async (id: string, before: number, die: () => Promise<never>): Promise<void> => {
         attempts.add(before);
-        await new Promise((resolve) => setTimeout(resolve, messages[ids.indexOf(id)]?.pauseMs));
+        await sleep(systemRuntime, messages[ids.indexOf(id)]?.pauseMs ?? 0);
         if (killers.includes(id)) await die();
         handled.add(id);
       };
@@ -143,7 +143,7 @@ async function postgres(): Promise<Server> {
 
 async function redis(): Promise<Server> {
   const url = await service('redis');
-  const prefix = `crashes-${crypto.randomUUID()}`;
+  const prefix = `crashes-${randomId(systemRuntime)}`;
   const connect = (address: string): Redis => {
     const client = new Redis(address).on('error', onError);
     onTestFinished(() => {
@@ -177,7 +177,7 @@ describe.each([
       );
       const handled = new Set<string>();
       let deaths = 0;
-      for (let hasDied = true; hasDied;) {
+      for (;;) {
         const line = await cuttingRelay(server.url);
         const broker = server.open(line.url);
         onTestFinished(async () => {
@@ -197,8 +197,7 @@ describe.each([
           if (errorCode(error.cause) === 'HANDLER_CRASHED') ended.open(false);
         };
         await broker.subscribe(['t'], 'g', handle, { partitioned, retry: { attempts: 2 }, onError: report });
-        hasDied = await ended.opened;
-        if (!hasDied) break;
+        if (!(await ended.opened)) break;
         expect(++deaths).toBeLessThanOrEqual(4);
         await server.expire();
       }

@@ -126,7 +126,8 @@ describe.each(['postgres', 'mysql'] as const)('after a fail-over of %s', (dialec
     await publish('a', 'b');
     const outcomes: string[] = [];
     const placed = async (message: InboxMessage): Promise<void> => {
-      for (const _ of [1, 2]) outcomes.push((await inbox.transaction(other.db, message, () => 1)).outcome);
+      for (let copy = 0; copy < 2; copy++)
+        outcomes.push((await inbox.transaction(other.db, message, () => 1)).outcome);
     };
     await using relay = createRelay({ db, onError, publish: { placed } });
     await relay.drain();

@@ -1,5 +1,5 @@
 // The moment at which a handler begins: what it needs then, and what it costs if it cannot.
-import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { randomId, type Runtime, systemRuntime } from '@quorate/runtime';
 import { migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import pg from 'pg';
@@ -24,7 +24,7 @@ async function openBroker(runtime = systemRuntime): Promise<Broker> {
 function send(broker: Broker, keys: readonly string[]): Promise<unknown> {
   const rest = { topic: 't', payload: 0, headers: {}, createdAt: 0, attempts: 0, partition: 0, seq: 0 };
   return broker.publish(
-    keys.map((key) => ({ id: crypto.randomUUID(), key, ...rest })),
+    keys.map((key) => ({ id: randomId(systemRuntime), key, ...rest })),
     new AbortController().signal,
   );
 }
@@ -32,7 +32,7 @@ function send(broker: Broker, keys: readonly string[]): Promise<unknown> {
 describe('a handler that gets no connection for its inbox costs no attempt', () => {
   /** A handler whose pool is used up until it has failed once. */
   async function starved(): Promise<{
-    handle(message: InboxMessage): Promise<void>;
+    handle: (message: InboxMessage) => Promise<void>;
     attempts: Collector<unknown>;
   }> {
     const pool = new pg.Pool({ connectionString: fixture.database.url, max: 1 }).on('error', onError);
@@ -131,7 +131,7 @@ describe('after a pause beyond its lease, no further handler begins under that l
 
   it('in a relay', async () => {
     const { runtime, handle, stale } = pausing();
-    await fixture.publish(...[...'aabbcc'].map((key) => ({ topic: 't', key, payload: 0 })));
+    await fixture.publish(...['a', 'a', 'b', 'b', 'c', 'c'].map((key) => ({ topic: 't', key, payload: 0 })));
     const relay = fixture.relay({
       runtime,
       onError,
@@ -145,7 +145,7 @@ describe('after a pause beyond its lease, no further handler begins under that l
   it.each(['subscribe', 'subscribeBatch'] as const)('in a group, by %s', async (method) => {
     const { runtime, handle, stale } = pausing();
     const broker = await openBroker(runtime);
-    await send(broker, [...'abcdef']);
+    await send(broker, ['a', 'b', 'c', 'd', 'e', 'f']);
     const lost = gate();
     const options = { onError: () => lost.open(), ...(method === 'subscribeBatch' && { maxBatch: 1 }) };
     await broker[method](['t'], 'g', handle, options);

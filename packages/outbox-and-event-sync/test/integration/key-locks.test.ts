@@ -25,12 +25,12 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
     (tx) =>
       tx.query(
         dialect === 'postgres'
-          ? `select pg_advisory_xact_lock(${0x514f4258}, ${slotOf(key)})`
+          ? `select pg_advisory_xact_lock(1364148824, ${slotOf(key)})`
           : `select slot from outbox_lock where slot = ${slotOf(key)} for update`,
       );
 
-  /** Runs `work` in a transaction that stays open until it is disposed of. */
-  async function holding(work: Work): Promise<AsyncDisposable> {
+  /** Runs `work` in a transaction that stays open until the test ends. */
+  async function holding(work: Work): Promise<void> {
     const [done, over] = [gate(), gate()];
     const ended = fixture.database.db.transaction(async (tx) => {
       await work(tx);
@@ -38,12 +38,10 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
       await over.opened;
     });
     await Promise.race([done.opened, ended]);
-    return {
-      [Symbol.asyncDispose]() {
-        over.open();
-        return ended;
-      },
-    };
+    fixture.cleanup(() => {
+      over.open();
+      return ended;
+    });
   }
 
   /** Whether `work` has to wait for a lock. The server's limit counts only that time. */
@@ -66,7 +64,7 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
     const slots = new Set(products.map(slotOf));
     const orders = keys('order', 30).filter((key) => slots.has(slotOf(key)));
     expect(orders.length).toBeGreaterThan(10);
-    await using _import = await holding(publishing(...products));
+    await holding(publishing(...products));
     for (const key of orders) expect(await waits(publishing(key)), key).toBe(false);
     expect(await waits(publishing(...keys('order', 40)))).toBe(false);
     const waiting = [publishing('product/7'), publishing('a', 'product/8'), lockingSlot('product/9')];
@@ -76,7 +74,7 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
   it('so does an import that publishes its keys one by one', async () => {
     const products = keys('product', 100);
     const neighbour = keys('order', 20_000).find((key) => slotOf(key) === slotOf('product/99')) ?? '';
-    await using _import = await holding(async (tx) => {
+    await holding(async (tx) => {
       for (const key of products) await publishing(key)(tx);
     });
     expect(await waits(publishing(neighbour))).toBe(false);
@@ -85,7 +83,7 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
   });
 
   it('small and large transactions wait for a publisher of release 3', async () => {
-    await using _old = await holding(lockingSlot('k'));
+    await holding(lockingSlot('k'));
     const waiting = [publishing('k'), publishing('k', ...keys('other', 50))];
     expect(await Promise.all(waiting.map(waits))).toEqual([true, true]);
   });
