@@ -161,7 +161,10 @@ export class ClaimStore {
     signal: AbortSignal | undefined,
     work: (tx: Tx, locked: readonly Locked[]) => Promise<R>,
   ): Promise<R> {
-    return this.#db.transaction(async (tx) => work(tx, await lock(tx, partitions)), signal && { signal });
+    return this.#db.transaction(
+      async (tx) => work(tx, await lock(tx, partitions)),
+      signal && { signal, urgent: true },
+    );
   }
 }
 
@@ -173,7 +176,7 @@ async function lock(tx: Tx, partitions: readonly number[]): Promise<Locked[]> {
          when p.owner = '${SHARED}' then 'shared' else 'taken' end as state
      from outbox_partition as p where p.partition in (${listOf(partitions)}) order by p.partition {lock}`,
   );
-  // A relay whose process has ended has lost its row in outbox_relay.
+  // A relay whose process has ended has lost its name in outbox_relay.
   const { rows } = await runPlain<{ number: unknown; owner: Text; serial_number: unknown; topics: string }>(
     tx,
     `select c.partition_number as number, c.owner, c.serial_number, c.topics

@@ -6,7 +6,7 @@
  * until no fail-over can take that state back.
  */
 import { deadline, type Deadline, errorCode } from '@quorate/runtime';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type { Ack, Codec } from '../contract.js';
 import { isOfHistory, type Place } from '../core/data-tokens.js';
 import { foreignToken, foreignVersion } from '../core/group-token.js';
@@ -21,7 +21,7 @@ import type {
   ReadResult,
   TransactionOptions,
   TransactionResult,
-} from '../data-contract.js';
+} from '../data/contract.js';
 import { historiesOf } from '../data/own-log.js';
 import { firstKeys, readPage } from '../data/pages.js';
 import {
@@ -39,8 +39,6 @@ import { ReplicationError } from '../errors.js';
 import type { Entry, KeyRange } from '../store.js';
 import type { Group } from './group.js';
 import type { PrimaryNode } from './node.js';
-
-const WATCH_PAGE_BYTES = 256 * 1024;
 
 /** The settings of a node, and the steps of its calls on one key. */
 export interface PrimaryCalls<T> {
@@ -217,7 +215,7 @@ export class PrimaryData<T> implements DataSource<T> {
       await this.node.moved(WATCH_WAIT_MS, signal);
       return noChanges(after);
     }
-    const [base, page] = await Promise.all([log.at(after.seq), log.read(after.seq, WATCH_PAGE_BYTES)]);
+    const [base, page] = await Promise.all([log.watched.at(after.seq), log.watched.pageAfter(after.seq)]);
     // A new copy may have begun meanwhile.
     if (!this.node.log.complete) return noChanges(after);
     if (base?.epoch !== epoch || after.seq < log.notes.compacted) return undefined;

@@ -3,6 +3,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type EndHook,
   type HeldInstance,
@@ -11,7 +12,6 @@ import {
   MAX_MESSAGES,
   recordOf,
   type Renewal,
-  type RowWork,
   shownStatus,
   stateOf,
   type Store,
@@ -85,7 +85,8 @@ export class MemoryStore implements Store {
 
   readonly begin: Store['begin'] = (row) => this.#access('begin', () => Promise.resolve(this.#insert(row)));
 
-  readonly store: Store['store'] = (row) => this.#access('store', () => Promise.resolve(this.#write(row)));
+  readonly store: (row: StoreRow) => Promise<Stored | undefined> = (row) =>
+    this.#access('store', () => Promise.resolve(this.#write(row)));
 
   #insert(row: BeginRow): number | undefined {
     const nowMs = this.#runtime.now();
@@ -139,7 +140,10 @@ export class MemoryStore implements Store {
     }
   }
 
-  storeAfter(held: Pick<HeldInstance, 'id' | 'fence'>, work: RowWork): Promise<Stored | undefined> {
+  storeAfter(
+    held: Pick<HeldInstance, 'id' | 'fence'>,
+    work: (tx: SqlTransaction) => Promise<StoreRow>,
+  ): Promise<Stored | undefined> {
     // Nothing can be rolled back here, so the fence is checked first.
     return this.#access('store', async () =>
       this.#rows.get(held.id)?.fence === held.fence ? this.#write(await work(NO_TRANSACTION)) : undefined,
@@ -262,6 +266,11 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
+  /** Memory never goes back. */
+  reopen(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   post(_connection: unknown, id: string, message: string): Promise<boolean> {
     const row = this.#rows.get(id);
     if (row === undefined || row.endedMs !== undefined || row.mailCount >= MAX_MESSAGES)
@@ -302,9 +311,10 @@ export class MemoryStore implements Store {
     return this.#rows.get(id) ?? [...this.#rows.values()].find(same);
   }
 
-  #write(change: StoreRow): Stored | undefined {
+  #write(change: StoreRow & Partial<CheckedRow>): Stored | undefined {
     const row = this.#rows.get(change.id);
     if (row?.fence !== change.fence || row.endedMs !== undefined) return undefined;
+    if (change.basis !== undefined && !holds(change.basis, row)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
     row.status = change.record.status;
@@ -319,6 +329,13 @@ export class MemoryStore implements Store {
     if (change.why === 'end') row.endedMs = nowMs;
     return { mail: news ? row.mail : undefined };
   }
+}
+
+function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow['basis'], row: Row): boolean {
+  const isKnown = [confirmed, unanswered].some(
+    (one) => one?.status === row.status && one.state === row.state,
+  );
+  return isKnown && row.owner === owner && row.mail.includes(lastMessage);
 }
 
 function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {

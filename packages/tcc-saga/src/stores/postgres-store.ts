@@ -1,11 +1,13 @@
+import { createHash } from 'node:crypto';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { ours, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type HeldInstance,
   inBothFormats,
@@ -20,13 +22,17 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
   versionAndTurn,
   versionColumn,
 } from './store.js';
 
 /** Statements over many instances; a value that the server refuses fails its own instance only. */
 const BATCHES = { maxItems: 256, oneToBlame: isDataError };
+
+const withHistory = (text: string): string => text.replace('{history}', HISTORY_SQL.postgres);
+const BEGIN = withHistory(sql.begin);
+const CLAIM = withHistory(sql.claim);
+const STORE = withHistory(sql.store);
 
 /** A number, as text if the user's pool does not parse it. */
 type Numeric = number | string;
@@ -53,20 +59,26 @@ export class PostgresStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase;
   readonly #options: StoreOptions;
 
   constructor(db: SqlDatabase, options: StoreOptions) {
     this.#options = options;
     this.#db = db;
-    this.begin = coalesce((rows: readonly BeginRow[]) => insertRows(db, rows), BATCHES);
-    this.store = coalesce((rows) => storeRows(db, rows), BATCHES);
+    this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows), BATCHES);
+    // A write renews the lease.
+    const urgent: SqlConnection = {
+      dialect: db.dialect,
+      query: (text, values) => db.query(text, values, { urgent: true }),
+    };
+    this.store = coalesce((rows) => storeRows(urgent, rows), BATCHES);
     this.storeWith = storeWithHooks(db, options, storeRows);
     this.storeAfter = storeAfterWork(db, options, storeRows);
   }
 
   async beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined> {
-    const [inserted] = await insertRows(ours(connection ?? this.#db, this.#db), [row]);
+    const [inserted] = await this.#insert(ours(connection ?? this.#db, this.#db), [row]);
     return inserted;
   }
 
@@ -95,18 +107,18 @@ export class PostgresStore implements Store {
           readonly fence: number | string;
           readonly now_ms: Numeric;
           readonly remaining_ms: Numeric;
+          readonly server: string;
         }
-      >(sql.claim, [
-        owner,
-        wanted.map((one) => one.name),
-        wanted.map((one) => one.version),
-        limit,
-        leaseMs,
-        retries,
-      ]),
+      >(
+        CLAIM,
+        [owner, wanted.map((one) => one.name), wanted.map((one) => one.version), limit, leaseMs, retries],
+        { urgent: true },
+      ),
     );
     return rows.map((row) => ({
       ...instanceOf(row),
+      state: row.state,
+      server: row.server,
       fence: Number(row.fence),
       nowMs: Number(row.now_ms),
       remainingMs: Number(row.remaining_ms),
@@ -122,7 +134,7 @@ export class PostgresStore implements Store {
     }>(
       sql.renew,
       [held.map((one) => one.id), held.map((one) => one.fence), leaseMs, held.map((one) => one.mailCount)],
-      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
+      { timeoutMs: renewalTimeoutMs(this.#options, leaseMs), urgent: true },
     );
     return rows.map(({ id, renewed, lost, mail }) => ({
       id,
@@ -134,6 +146,10 @@ export class PostgresStore implements Store {
 
   async release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void> {
     await this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]);
+  }
+
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    return (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs])).rows.length > 0;
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
@@ -200,6 +216,10 @@ export class PostgresStore implements Store {
   async prune(olderThanMs: number, limit: number): Promise<number> {
     return (await this.#db.query(sql.prune, [olderThanMs, limit])).rowCount;
   }
+
+  #insert(connection: SqlConnection<Dialect>, rows: readonly BeginRow[]): Promise<(number | undefined)[]> {
+    return insertRows(connection, rows, (server) => (this.server = server));
+  }
 }
 
 function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
@@ -213,6 +233,7 @@ function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' |
 async function insertRows(
   connection: SqlConnection<Dialect>,
   rows: readonly BeginRow[],
+  onServer: (server: string) => void,
 ): Promise<(number | undefined)[]> {
   const values = [
     rows.map((row) => row.id),
@@ -229,8 +250,9 @@ async function insertRows(
     rows.map((row) => row.deferred),
   ];
   const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: Numeric }>(sql.begin, values),
+    connection.query<{ id: string; now_ms: Numeric; server: string }>(BEGIN, values),
   );
+  if (result.rows[0] !== undefined) onServer(result.rows[0].server);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => {
     const nowMs = inserted.get(id);
@@ -240,17 +262,22 @@ async function insertRows(
   });
 }
 
+/** Stands for a state that the server has already, so that it is not sent again. */
+function digestOf(state: string): string {
+  return createHash('sha256').update(state).digest('hex');
+}
+
 async function storeRows(
   connection: SqlConnection<Dialect>,
-  rows: readonly StoreRow[],
+  rows: readonly CheckedRow[],
 ): Promise<(Stored | undefined)[]> {
-  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(sql.store, [
+  const result = await connection.query<{ at: Numeric; mail: string | null; locked: Numeric }>(STORE, [
     rows.map((row) => row.id),
     rows.map((row) => row.fence),
     rows.map((row) => row.why),
     rows.map((row) => row.record.status),
     rows.map((row) => row.record.reason ?? null),
-    rows.map((row) => stateOf(row.record)),
+    rows.map((row) => row.state),
     rows.map((row) => row.error ?? null),
     rows.map((row) => row.attempts),
     rows.map((row) => row.delayMs),
@@ -258,6 +285,14 @@ async function storeRows(
     rows.map((row) => row.queueKey ?? null),
     rows.map((row) => row.page?.at ?? null),
     rows.map((row) => row.page?.text ?? null),
+    rows.map(({ basis }) => basis.owner),
+    rows.map(({ basis }) => basis.confirmed.status),
+    rows.map(({ basis }) => digestOf(basis.confirmed.state)),
+    rows.map(({ basis }) => basis.unanswered?.status ?? null),
+    rows.map(({ basis }) => (basis.unanswered === undefined ? null : digestOf(basis.unanswered.state))),
+    rows.map(({ basis }) => basis.lastMessage),
+    rows.map(({ basis }) => (basis.ended.length === 0 ? null : JSON.stringify(basis.ended))),
+    rows.map(({ basis }) => basis.server ?? null),
   ]);
   const stored = new Map(
     result.rows.map((row) => [
