@@ -2,8 +2,8 @@ import type { Instance } from '@quorate/testing';
 
 export type Row = Record<string, unknown>;
 
-/** Ends a fault. */
-export type Repair = () => Promise<void>;
+/** Ends a fault. It may return a promise. */
+export type Repair = () => unknown;
 
 /** What stands between some replicas and the database's address. */
 export interface Pooler extends AsyncDisposable {

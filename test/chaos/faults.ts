@@ -46,10 +46,10 @@ async function begin({ name, role, size }: Fault, { site, fleet, program }: Worl
       return engine.fillDisk(primary);
     case 'freeze':
       replica.child.kill('SIGSTOP');
-      return () => Promise.resolve(void replica.child.kill('SIGCONT'));
+      return () => replica.child.kill('SIGCONT');
     case 'wrong-clock':
       fleet.send(replica, { kind: 'clock', offsetMs: size });
-      return () => Promise.resolve(fleet.send(replica, { kind: 'clock', offsetMs: 0 }));
+      return () => fleet.send(replica, { kind: 'clock', offsetMs: 0 });
     case 'kill':
       await fleet.kill(replica);
       return () => fleet.start(role, program, { isOld: false, retriesStart: true });

@@ -103,7 +103,7 @@ export const mysql: Engine = {
       ...proxy,
       kill() {
         proxy.leadTo(undefined);
-        return Promise.resolve(() => Promise.resolve(proxy.leadTo(port)));
+        return Promise.resolve(() => proxy.leadTo(port));
       },
     };
   },
@@ -130,8 +130,8 @@ export const mysql: Engine = {
     // The log may end within a transaction, so the position that was received may never be reached.
     await until('the replica has applied its log', async () => {
       const status = await replication(standby, 'show replica status');
-      return /has read all relay log/.test(
-        String(status['Slave_SQL_Running_State'] ?? status['Replica_SQL_Running_State']),
+      return String(status['Slave_SQL_Running_State'] ?? status['Replica_SQL_Running_State']).includes(
+        'has read all relay log',
       );
     });
     await admin(standby, 'stop replica', 'reset replica all');
@@ -145,11 +145,11 @@ export const mysql: Engine = {
       `select id as id from information_schema.processlist where user = 'bank'`,
     ))
       await admin(primary, `kill ${String(id)}`).catch(unless(NO_SUCH_CONNECTION));
-    return async () => void (await allow(0));
+    return () => allow(0);
   },
   async makeReadOnly(primary) {
     await admin(primary, 'set global read_only = on');
-    return async () => void (await admin(primary, 'set global read_only = off'));
+    return () => admin(primary, 'set global read_only = off');
   },
   // Ballast takes all free pages, so statements fail as soon as they need a new one. The replica gets none of it.
   async fillDisk(primary) {
@@ -160,6 +160,6 @@ export const mysql: Engine = {
       const insert = `insert into ballast (weight) values ${Array(rows).fill(`(repeat('x', 7000))`).join(', ')}`;
       while (await unlogged(insert).catch(unless(TABLE_IS_FULL)));
     }
-    return async () => void (await unlogged('drop table ballast'));
+    return () => unlogged('drop table ballast');
   },
 };

@@ -80,7 +80,7 @@ export const postgres: Engine = {
       `alter role bank connection limit ${limit}`,
       `select pg_terminate_backend(pid) from pg_stat_activity where usename = 'bank'`,
     );
-    return async () => void (await sql(primary, 'alter role bank connection limit -1'));
+    return () => sql(primary, 'alter role bank connection limit -1');
   },
   async makeReadOnly(primary) {
     await set(primary, 'default_transaction_read_only', 'on');

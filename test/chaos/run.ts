@@ -47,11 +47,10 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const seconds = (atMs = systemRuntime.monotonic()): string => ((atMs - startedMs) / 1_000).toFixed(1);
   const say: Say = (line) => log?.(`${seconds().padStart(6)} s  ${line}`);
 
-  const folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
-  using _folder = { [Symbol.dispose]: () => rmSync(folder, { recursive: true, force: true }) };
-  const program = await bundleCurrent(folder);
+  using folder = temporaryFolder();
+  const program = await bundleCurrent(folder.path);
   const isOld = plan.upgrade.length > 0;
-  const firstProgram = isOld ? await bundleLastRelease(folder) : program;
+  const firstProgram = isOld ? await bundleLastRelease(folder.path) : program;
   await using site = await Site.start(database === 'postgres' ? postgres : mysql);
   await createTables(site);
   const urlOf = (role: Role): string =>
@@ -90,6 +89,11 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     ([kind, times]) => `${times.length} × from ${seconds(times[0])} to ${seconds(times.at(-1))} s: ${kind}`,
   );
   return { findings, counts, warnings };
+}
+
+function temporaryFolder(): Disposable & { readonly path: string } {
+  const path = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
+  return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 
 /** Replaces one replica after the other. No fault falls into this time: the last release has its own known ones. */
