@@ -20,6 +20,7 @@ export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js
 export type {
   ChildOptions,
   Continuation,
+  ContinueOptions,
   FunctionSaga,
   FunctionSagaOptions,
   FunctionSagaOutcome,

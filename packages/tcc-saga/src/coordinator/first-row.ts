@@ -20,6 +20,7 @@ interface Beginning {
   /** Whether a declared saga gets the paged format. A function saga always does. */
   readonly paged?: boolean;
   readonly parent?: string | undefined;
+  readonly firstRun?: string | undefined;
 }
 
 /** A row that anybody may claim once it is committed. It reads the input before its first await. */
@@ -28,13 +29,13 @@ export async function firstRow(
   definition: AnyDefinition,
   beginning: Beginning,
 ): Promise<BeginRow> {
-  const { id, paged = false, parent } = beginning;
+  const { id, paged = false, parent, firstRun } = beginning;
   const { text: input, types: inputTypes } = codec.encode('input', beginning.input, MAX_JSON_BYTES);
   let record: InstanceRecord & { readonly inputTypes?: unknown };
   if (isFunctionSaga(definition)) {
     const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
     const first = await firstOfFunction(definition, id, copy, randomId(runtime));
-    record = pagedRecord({ ...first, inputTypes, ...(parent !== undefined && { parent }) });
+    record = pagedRecord({ ...first, inputTypes, ...(parent !== undefined && { parent }), ...(firstRun !== undefined && { firstRun }) });
   } else if ('steps' in definition) {
     const first = { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps), inputTypes };
     record = paged ? pagedRecord(first) : first;

@@ -1,36 +1,50 @@
+/**
+ * The driver of a function saga. It replays the function, hands it outcomes, and executes the moves of `core/function.ts`, which
+ * has the states and their diagram.
+ */
 import { asError, type Deferred, deferred, describeError } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
+import {
+  cancelsChildren,
+  type FunctionState,
+  isGoing,
+  type Move,
+  nextMove,
+  openChildren,
+  stepsToInvoke,
+  waitsGoOn,
+} from '../core/function.js';
 import {
   NEVER_MS,
   type SagaClaim,
   type SagaOrder,
   type SagaRecord,
   type SagaStatus,
-  type StepRecord,
   type StepResult,
   without,
 } from '../core/saga.js';
 import { isWait, StepTable } from '../core/step-table.js';
-import { BranchRefused, TccSagaError } from '../errors.js';
+import { BranchRefused } from '../errors.js';
+import type { Asked } from '../function/asked.js';
 import type { FunctionSaga } from '../function/contract.js';
+import * as mistakes from '../function/mistakes.js';
 import { callbacksDone, Replay } from '../function/replay.js';
-import type { Request } from '../function/requests.js';
 import { stepContext } from '../function/step-context.js';
 import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
-import { beginNextRun, cancelChild, latestRuns, resultOfChild } from './children.js';
+import { type ChildEnd, heldDefinition, lookAtChildren } from './child-steps.js';
+import { beginNextRun, resultOfChild } from './children.js';
 import { derivedId, firstRow } from './first-row.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
 
-/** How often a saga that is in memory anyway looks at its children. One that is paused is woken by their ends. */
+/** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const CHILDREN_MS = 1_000;
 /** A queued saga looks this often whether its definition still has a limit. */
 const QUEUED_MS = 3_600_000;
 
-/** A function saga in the hands of one coordinator. It replays the function, and then runs the steps that it asks for. */
+/** A function saga in the hands of one coordinator. */
 export class FunctionRun extends StepRun<FunctionSaga> {
   #record: SagaRecord = { status: 'running', steps: {} };
   #table = new StepTable(this.#record, 0);
@@ -42,32 +56,41 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   #problem: Error | undefined;
   /** Whether the saga has begun to go back since the last write. */
   #hasTurned = false;
-  #childrenDueMs = 0;
-  /** Set if the last look at the children has to be repeated. */
-  #childrenRetryMs = Infinity;
+  /** The next poll of the children and the mail, and the start of the last one: all that happened before it is known. */
+  readonly #poll = { dueMs: 0, knownMs: 0, hasFailed: false };
+  /** The ends of children that the function has not got yet, the earliest first. */
+  #childEnds: ChildEnd[] = [];
   /** Resolves at the next event; undefined if one has come since the loop last looked. */
   #quiet: Deferred<void> | undefined;
 
   protected override resume(record: SagaRecord, claim: SagaClaim): void {
     this.#record = { startedMs: claim.nowMs, ...without(record, 'reason'), steps: {} };
-    this.#table = new StepTable(record, claim.deaths);
-    this.#isKnown = true;
-    const { seed = '', startedMs = 0 } = this.#record;
-    this.#replay = new Replay({ id: this.id, input: inputOf(this.instance), seed, startedMs }, (error) => {
-      this.#record = { ...this.#record, halted: describeError(error) };
-      this.#wake();
-    });
-    if (claim.late) this.#table.wantTurn('deadline');
-    this.onMail(claim.orders);
-    this.#work().catch((error: unknown) => {
+    this.#poll.knownMs = claim.nowMs;
+    this.#load(record, claim);
+    this.#work(record, claim).catch((error: unknown) => {
       this.report('load', error);
       this.lose();
     });
   }
 
+  #load(record: SagaRecord, claim: SagaClaim): void {
+    this.#table = new StepTable(record, claim.deaths);
+    this.#isKnown = true;
+    const { seed = '', reseeds, startedMs = 0 } = this.#record;
+    const start = { id: this.id, input: inputOf(this.instance), seed, reseeds, startedMs };
+    this.#replay = new Replay(start, (error) => {
+      this.#record = { ...this.#record, halted: describeError(error) };
+      this.#wake();
+    });
+    if (claim.late) this.#table.wantTurn('deadline');
+    this.onMail(this.mail.slice(record.read ?? 0).flatMap(({ order }) => order ?? []));
+  }
+
   protected override onMail(orders: readonly SagaOrder[]): void {
     for (const order of orders) {
-      if (order.type === 'retry') this.#record = without(this.#record, 'halted');
+      if (order.type === 'retry') this.#record = without(this.#record, 'halted', 'repeatsUndone');
+      if (order.type === 'skip' && this.#record.halfDone?.includes(order.step) === true)
+        this.#table.amend([order.step], { state: 'compensated' });
       // The answer of a step that was skipped no longer counts.
       this.#table.follow(order, order.type === 'skip' && this.#inFlight.delete(order.step));
     }
@@ -91,52 +114,53 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** The life of this run. */
-  async #work(): Promise<void> {
-    const [table, replay] = [this.#table, this.#replay];
-    if (this.#needsAdmission()) {
-      const record = without(this.#changes(), 'startedMs');
-      const row = this.row('retry', record, this.nowMs() + QUEUED_MS);
-      await (this.writing = this.write({ ...row, queueKey: record.key ?? 'all' }, record));
-      return;
-    }
-    const difference = await replay.catchUp(this.definition, new Map(table.steps));
-    if (difference !== undefined) {
-      const message = `saga ${describeValue(this.id)} goes another way than before: ${difference}; restore the code and give the change a new version, or take time and random values from s`;
-      return this.#stick(describeError(new TccSagaError('NOT_DETERMINISTIC', message)), this.retryAtMs());
-    }
-    for (const [name] of table.openSteps())
-      table.giveUpIfExhausted(name, this.#requestOf(name), this.nowMs());
-    const waits = new Waits(table, replay.asked, this.mail, (...signal) => this.payloadOf(...signal));
+  async #work(stored: SagaRecord, claim: SagaClaim): Promise<void> {
+    if (this.#needsAdmission()) return this.#joinQueue();
+    const difference = await this.#catchUp(stored, claim);
+    if (difference !== undefined) return this.#stick(mistakes.notDeterministic(this.id, difference));
+    const table = this.#table;
+    const waits = new Waits(table, this.#replay.asked, this.mail, (...signal) => this.payloadOf(...signal));
 
     while (!this.isStopped()) {
       const quiet = (this.#quiet = deferred());
+      if (this.#pollMs(waits) <= this.nowMs()) await this.#pollOthers(waits);
       await this.#tellFunction(waits);
-      if (this.isStopped() || this.#quiet !== quiet) continue;
-      if (this.#children().length > 0 && this.#childrenDueMs <= this.nowMs()) {
-        await this.#tendChildren();
-        continue;
-      }
-      this.#turnIfAsked();
-      const steps = this.#stepsToInvoke();
       const nowMs = this.nowMs();
-      const due = steps.filter(([, step]) => (step.dueMs ?? 0) <= nowMs).map(([name]) => name);
-      const laterMs = Math.min(
-        this.#isGoing() && replay.end === undefined ? waits.dueMs() : Infinity,
-        ...steps.map(([, { dueMs = 0 }]) => (dueMs > nowMs ? dueMs : Infinity)),
-      );
-      if (due.length + this.#inFlight.size === 0) return this.#rest(laterMs, waits);
-      // No step is invoked before its intent is durable, and none is compensated before the turn is.
-      if (table.changed.size > 0 || this.#hasTurned) await this.#write('decision', this.#changes());
-      if (await this.#invokeAll(due)) continue;
-      const wakeMs = Math.min(laterMs, this.#children().length > 0 ? this.#childrenDueMs : Infinity);
-      const timer =
-        wakeMs < NEVER_MS ? this.host.runtime.setTimer(wakeMs - this.nowMs(), quiet.resolve) : undefined;
-      await quiet.promise;
-      timer?.cancel();
+      if (this.isStopped() || this.#quiet !== quiet || this.#pollMs(waits) <= nowMs) continue;
+      const childrenMs = this.#poll.hasFailed ? this.#poll.dueMs : Infinity;
+      const waitsMs = Math.max(waits.dueMs(), this.#poll.hasFailed ? this.#poll.dueMs : 0);
+      const move = nextMove(this.#state(), { nowMs, waitsMs, childrenMs });
+      if (move.type === 'turn') {
+        table.turn();
+        this.#hasTurned = true;
+      } else if (move.type === 'fail') {
+        this.#replay.failByBranch();
+      } else if (move.type === 'undo-losers') {
+        table.amend(move.steps, { lost: true });
+      } else if (move.type !== 'invoke') {
+        return this.#rest(move, waits);
+      } else if (!(await this.#invokeAll(move))) {
+        await this.#sleep(quiet, Math.min(move.untilMs, this.#pollMs(waits)));
+      }
     }
   }
 
-  /** Hands the function all outcomes that there are, and notes the steps that it asks for. */
+  /** Replays the function through its history. Returns how it departs from it, if it does. */
+  async #catchUp(stored: SagaRecord, claim: SagaClaim): Promise<string | undefined> {
+    let difference = await this.#replay.catchUp(this.definition, new Map(this.#table.steps));
+    // Nothing has run: its only steps are the intents with which it was begun, perhaps by older code.
+    if (difference !== undefined && stored.startedMs === undefined && claim.deaths === 0 && !this.isStopped()) {
+      this.forgetSteps();
+      this.#load({ ...stored, steps: {} }, claim);
+      difference = await this.#replay.catchUp(this.definition, new Map());
+    }
+    if (difference !== undefined) return difference;
+    for (const [name] of this.#table.openSteps())
+      this.#table.giveUpIfExhausted(name, this.#asked(name).request, this.nowMs());
+    return undefined;
+  }
+
+  /** Hands the function all outcomes that there are, one at a time, and notes the steps that it asks for. */
   async #tellFunction(waits: Waits): Promise<void> {
     const [table, replay] = [this.#table, this.#replay];
     while (!this.isStopped()) {
@@ -148,63 +172,57 @@ export class FunctionRun extends StepRun<FunctionSaga> {
         continue;
       }
       this.#noteError();
-      if (!this.#isGoing()) return;
-      for (const asked of replay.news.splice(0)) {
+      const nowMs = this.nowMs();
+      for (const asked of isGoing(this.#state()) ? replay.news.splice(0) : []) {
         const { traits } = asked.request;
-        if (traits.via === 'child') this.#childrenDueMs = 0;
-        if (isWait(traits)) waits.update(asked, this.nowMs());
+        if (traits.via === 'child') this.#poll.dueMs = 0;
+        if (isWait(traits)) waits.update(asked, nowMs);
         else if (!table.steps.has(asked.name))
-          table.set(asked.name, { state: 'running', begunMs: this.nowMs(), ...traits });
+          table.set(asked.name, { state: 'running', begunMs: nowMs, ...traits });
       }
-      if (replay.end !== undefined || !waits.endOne(this.nowMs())) return;
+      const childMs = this.#childEnds[0]?.atMs ?? Infinity;
+      const limitsMs = Math.min(childMs, this.#listens(waits) ? this.#poll.knownMs : nowMs);
+      if (waitsGoOn(this.#state()) && waits.endOne(nowMs, childMs, limitsMs)) continue;
+      const ended = this.#childEnds.shift();
+      if (ended === undefined) return;
+      this.#takeEnd(ended);
     }
+  }
+
+  #takeEnd({ name, child }: ChildEnd): void {
+    if (this.#table.steps.get(name)?.state !== 'running') return;
+    const { isAbandoned, request } = this.#asked(name);
+    const result = resultOfChild(child);
+    if (isAbandoned && result.outcome === 'succeeded' && request.compensate !== undefined)
+      this.#table.completedTooLate(name, result, this.nowMs());
+    else this.#table.returned(name, 'run', result, request, this.nowMs());
   }
 
   /** An error that leaves the function turns the saga back. */
   #noteError(): void {
     const { end } = this.#replay;
-    if (end === undefined || !('error' in end) || !this.#isGoing()) return;
-    const thrown = describeError(end.error);
+    if (end === undefined || !('error' in end) || !isGoing(this.#state())) return;
     if (this.#table.isPastPivot) {
-      const message = `the function threw after its pivot, where the saga cannot turn back; deploy code that goes on. The error: ${thrown}`;
-      this.#problem = new TccSagaError('FAILED_AFTER_PIVOT', message, { cause: end.error });
+      this.#problem = mistakes.failedAfterPivot(end.error);
       return;
     }
     this.#table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
-    this.#record = { ...this.#record, thrown };
+    this.#record = { ...this.#record, thrown: describeError(end.error) };
     this.host.failures.thrown(this.definition.name, end.error);
-    this.#childrenDueMs = 0;
     this.#wake();
   }
 
-  /** Begins to go back once nothing is in flight, no child runs, and no pivot is in doubt. */
-  #turnIfAsked(): void {
-    const table = this.#table;
-    if (table.reason === undefined || table.turned || this.#inDoubt().length > 0) return;
-    if (this.#inFlight.size > 0) this.interrupt('turns back whatever this step does');
-    if (this.#inFlight.size + this.#children().length > 0) return;
-    table.turn();
-    this.#hasTurned = true;
-  }
-
-  /** The steps to invoke, now or after their pause. */
-  #stepsToInvoke(): [string, StepRecord][] {
-    const table = this.#table;
-    if (table.turned) {
-      const name = this.#inFlight.size > 0 ? undefined : table.nextToUndo();
-      return table.entries(name === undefined ? [] : [name]);
-    }
-    const open = this.#isGoing() ? table.openSteps() : this.#mistake() === undefined ? this.#inDoubt() : [];
-    return open.filter(([name, step]) => !this.#inFlight.has(name) && !isWait(step) && step.via !== 'child');
-  }
-
-  /** Invokes the steps that are still due, and durable as they stand. Returns whether a transaction ran, which nothing may overlap. */
-  async #invokeAll(due: readonly string[]): Promise<boolean> {
-    const steps = new Map(this.isStopped() ? [] : this.#stepsToInvoke());
+  /** Invokes the steps that are still due once they are durable. Returns whether a transaction ran, which nothing may overlap. */
+  async #invokeAll({ steps: due, interrupt }: Extract<Move, { type: 'invoke' }>): Promise<boolean> {
+    if (interrupt) this.interrupt('turns back whatever this step does');
+    // No step is invoked before its intent is durable, and none is compensated before the turn is.
+    if (this.#table.changed.size > 0 || this.#hasTurned) await this.#write('decision', this.#changes());
+    const steps = new Map(this.isStopped() ? [] : stepsToInvoke(this.#state()));
     const ready = due.filter((name) => steps.has(name) && !this.#table.changed.has(name));
     const local = ready.find((name) => steps.get(name)?.via === 'transaction');
-    for (const name of ready) if (steps.get(name)?.via !== 'transaction') void this.#invoke(name);
-    if (local !== undefined) await (this.writing = this.#transact(local));
+    for (const name of ready)
+      if (steps.get(name)?.via !== 'transaction') void this.#asked(name).scope.runInAsyncScope(() => this.#invoke(name));
+    if (local !== undefined) await (this.writing = this.#asked(local).scope.runInAsyncScope(() => this.#transact(local)));
     return local !== undefined;
   }
 
@@ -262,7 +280,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       op,
       name,
       attempt: attempts + (op === 'run' ? handOvers : 0) + 1,
-      limits: this.#requestOf(name),
+      limits: this.#asked(name).request,
     };
   }
 
@@ -270,7 +288,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const { op, name, limits } = call;
     return this.attempt(op, name, limits.timeoutMs, async (signal) => {
       const context = stepContext(this.instance, call, this.#table.steps.get(name), signal);
-      const answer = await this.#requestOf(name)[op]?.(context, tx);
+      const answer = await this.#asked(name).request[op]?.(context, tx);
       return {
         outcome: 'succeeded',
         ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
@@ -283,46 +301,50 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     return this.failed(call, error, step !== undefined && this.#table.isRepeated(step, call.op, call.limits));
   }
 
-  /** Begins the children that were asked for, takes the results of those that ended, and cancels those that nobody wants. */
-  async #tendChildren(): Promise<void> {
-    const { store, runtime } = this.host;
-    const table = this.#table;
-    this.#childrenDueMs = this.nowMs() + CHILDREN_MS;
-    this.#childrenRetryMs = Infinity;
-    const begun = this.#children().filter(([, { child }]) => child !== undefined);
+  /** Whether a signal or the end of a child may have come before a time limit. */
+  #listens(waits: Waits): boolean {
+    return waits.wantsSignal() || openChildren(this.#state()).length > 0;
+  }
+
+  /** The time of the next poll. A time limit ends a wait only after a poll has shown that nothing else came in time. */
+  #pollMs(waits: Waits): number {
+    const { dueMs, knownMs, hasFailed } = this.#poll;
+    const limitMs = waitsGoOn(this.#state()) && this.#listens(waits) ? waits.dueMs() : Infinity;
+    return Math.min(
+      openChildren(this.#state()).length > 0 ? dueMs : Infinity,
+      limitMs > knownMs ? Math.max(limitMs, hasFailed ? dueMs : 0) : Infinity,
+    );
+  }
+
+  /** Reads new mail and the ends of children, cancels the children that nobody wants, and begins those that were asked for. */
+  async #pollOthers(waits: Waits): Promise<void> {
+    const sinceMs = this.nowMs();
+    const isUnwanted = (name: string): boolean =>
+      !this.isStopped() && (cancelsChildren(this.#state()) || this.#asked(name).isAbandoned);
+    Object.assign(this.#poll, { dueMs: sinceMs + CHILDREN_MS, hasFailed: false });
     try {
-      const latest = await latestRuns(
-        store,
-        begun.map(([, { child = '' }]) => child),
-      );
-      for (const [name, { child = '' }] of begun) {
-        const found = latest.get(child);
-        if (this.isStopped() || !table.open.has(name)) continue;
-        if (found === undefined) {
-          const message = `the child saga ${describeValue(child)} was pruned before its parent saw its end; skip the step ${describeValue(name)}`;
-          this.#problem = new TccSagaError('CHILD_MISSING', message);
-        } else if (found.endedMs !== undefined) {
-          table.returned(name, 'run', resultOfChild(found), this.#requestOf(name), this.nowMs());
-        } else if (table.reason !== undefined || this.#replay.asked.get(name)?.isAbandoned === true) {
-          if (!(await cancelChild(store, found, this.id, runtime.now())))
-            this.#childrenRetryMs = this.#childrenDueMs;
-          this.host.wake();
-        }
-      }
-      if (this.#isGoing() && !this.isStopped()) await this.#beginChildren();
+      const isLimitDue = waits.dueMs() > this.#poll.knownMs && waits.dueMs() <= sinceMs;
+      const readsMail = isLimitDue && waits.wantsSignal();
+      const [own] = readsMail ? await this.host.store.find({ ids: [this.id], limit: 1 }) : [];
+      if (own !== undefined) this.receive(own.mail);
+      const { ends, missing } = await lookAtChildren(this.host, this.id, openChildren(this.#state()), isUnwanted);
+      this.#childEnds = ends;
+      this.#problem = missing ?? this.#problem;
+      if (readsMail || !waits.wantsSignal()) this.#poll.knownMs = sinceMs;
+      if (isGoing(this.#state()) && !this.isStopped()) await this.#beginChildren();
     } catch (error) {
       this.report('load', error);
-      this.#childrenRetryMs = this.#childrenDueMs;
+      Object.assign(this.#poll, { dueMs: this.nowMs() + CHILDREN_MS, hasFailed: true });
     }
   }
 
   /** Children begin in the fenced write that records them, so a coordinator that was replaced begins none. */
   async #beginChildren(): Promise<void> {
     const rows = new Map<string, BeginRow>();
-    for (const [name, step] of this.#children()) {
-      const { child } = this.#requestOf(name);
+    for (const [name, step] of openChildren(this.#state())) {
+      const { child } = this.#asked(name).request;
       if (step.child !== undefined || child === undefined) continue;
-      const row = await this.#rowOf(child.definition, child.input, `child ${name}`, this.id);
+      const row = await this.#rowOf(`child ${name}`, child.definition, { input: child.input, parent: this.id });
       if (row === undefined) return;
       rows.set(name, row);
     }
@@ -330,33 +352,25 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const committed = this.#commitWith(async (tx) => {
       for (const row of rows.values()) await this.host.store.beginIn(tx, row);
       return () => {
-        for (const [name, step] of this.#table.entries(rows.keys()))
-          this.#table.set(name, { ...step, child: rows.get(name)?.id ?? '' });
+        for (const [name, row] of rows) this.#table.amend([name], { child: row.id });
       };
     });
     this.writing = committed.catch(() => undefined);
     await committed;
     for (const row of rows.values()) this.#begun(row);
     // One that has lost its race already is cancelled now.
-    if ([...rows.keys()].some((name) => this.#replay.asked.get(name)?.isAbandoned)) this.#childrenDueMs = 0;
+    if ([...rows.keys()].some((name) => this.#asked(name).isAbandoned)) this.#poll.dueMs = 0;
   }
 
   /** The row of a child or of the next run; undefined if there is a problem with it. */
   async #rowOf(
-    definition: FunctionSaga,
-    input: unknown,
     what: string,
-    parent: string | undefined,
+    { name, version }: { readonly name: string; readonly version: number | undefined },
+    facts: { readonly input: unknown } & Pick<SagaRecord, 'parent' | 'firstRun'>,
   ): Promise<BeginRow | undefined> {
-    const { name, version } = definition;
     try {
-      if (this.host.definitionOf(name, version) === undefined)
-        throw new TccSagaError(
-          'CHILD_NOT_REGISTERED',
-          `version ${String(version)} of ${describeValue(name)} is begun as a child; list it among the coordinator's definitions`,
-        );
       const id = derivedId(`${what} of ${this.id} ${String(this.#record.seed)}`);
-      return await firstRow(this.host.runtime, definition, { id, input, parent });
+      return await firstRow(this.host.runtime, heldDefinition(this.host, name, version), { id, ...facts });
     } catch (error) {
       this.#problem = asError(error);
       return undefined;
@@ -368,39 +382,35 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     this.host.wake();
   }
 
-  /** Nothing is in flight or due: the saga pauses, is stuck, or ends. */
-  async #rest(laterMs: number, waits: Waits): Promise<void> {
-    const [table, { end }] = [this.#table, this.#replay];
-    const mistake = table.turned ? undefined : this.#mistake();
-    const isWaitingToTurn =
-      table.reason !== undefined && this.#problem === undefined && this.#inDoubt().length === 0;
-    if (mistake !== undefined && !isWaitingToTurn)
-      return this.#stick(mistake, this.#record.halted === undefined ? this.retryAtMs() : NEVER_MS);
-    if (laterMs < Infinity || this.#children().length > 0) {
-      const childrenMs = this.#children().some(([, { child }]) => child === undefined)
-        ? this.#childrenDueMs
-        : this.#childrenRetryMs;
-      await this.#write('retry', this.#changes(), Math.min(laterMs, childrenMs, NEVER_MS));
-      return;
+  /** Makes the last write of this run: the saga pauses, is stuck, or ends. */
+  async #rest(move: Extract<Move, { type: 'pause' | 'stick' | 'end' }>, waits: Waits): Promise<void> {
+    const { end } = this.#replay;
+    this.#record = without(this.#record, 'halfDone');
+    if (move.type === 'pause') return this.#write('retry', this.#changes(), move.untilMs);
+    if (move.type === 'stick') {
+      if (move.why === 'compensation') return this.#stick(undefined, NEVER_MS);
+      if (move.why !== 'half done') return this.#stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#mistake());
+      this.#record = { ...this.#record, halfDone: move.steps };
+      return this.#stick(mistakes.branchNotFinished(move.steps));
     }
-    if (table.stuck.size > 0) return this.#stick(undefined, NEVER_MS);
-    if (table.turned) return this.#finish({ status: 'compensated' });
-    if (end === undefined || 'error' in end) {
-      const message =
-        'the function has not ended, and waits for no step; it may await only what s gives, so move other awaits into steps';
-      return this.#stick(describeError(new TccSagaError('FUNCTION_STALLED', message)), this.retryAtMs());
-    }
+    if (move.status === 'compensated' || end === undefined || 'error' in end) return this.#finish({ status: 'compensated' });
     if ('result' in end) return this.#finish({ status: 'completed', result: end.result });
-    const next = await this.#rowOf(this.definition, end.next, 'next run', this.#record.parent);
-    if (next === undefined) return this.#stick(this.#mistake(), this.retryAtMs());
+    const { parent, firstRun = this.id } = this.#record;
+    const facts = { input: end.next, parent, firstRun };
+    const next = await this.#rowOf('next run', { name: this.definition.name, version: end.version }, facts);
+    if (next === undefined) return this.#stick(this.#mistake());
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
       beginNextRun(this.host.store, tx, this.id, next, waits.taken),
     );
     if (this.instanceError === undefined) this.#begun(next);
   }
 
-  async #stick(error: string | undefined, untilMs: number): Promise<void> {
-    this.instanceError = error;
+  /** A saga that is stuck is replayed now and then, unless it waits for a person. */
+  async #stick(
+    error: Error | string | undefined,
+    untilMs = this.#record.halted === undefined ? this.retryAtMs() : NEVER_MS,
+  ): Promise<void> {
+    this.instanceError = error instanceof Error ? describeError(error) : error;
     await this.#write('retry', this.#changes('stuck'), untilMs);
   }
 
@@ -418,8 +428,9 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const { parent } = record;
     const own = beginNext ?? this.hookOf(record);
     const wakeParent: EndHook = async (tx) => {
-      await own?.(tx);
+      // First, because the user's hook may change the role or the search path.
       await this.host.store.nudge(tx, parent ?? '');
+      await own?.(tx);
     };
     const hook = parent === undefined || beginNext !== undefined ? own : wakeParent;
     const written = this.write(this.row('end', record, 0), record, hook);
@@ -454,38 +465,43 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     return limit !== undefined && !hasStarted && this.#table.reason === undefined;
   }
 
-  /** The children that run, or are about to begin. */
-  #children(): [string, StepRecord][] {
-    const isGoing = this.#isGoing();
-    return this.#table
-      .openSteps()
-      .filter(([, { via, child }]) => via === 'child' && (child !== undefined || isGoing));
+  async #joinQueue(): Promise<void> {
+    const record = without(this.#changes(), 'startedMs');
+    const row = this.row('retry', record, this.nowMs() + QUEUED_MS);
+    await (this.writing = this.write({ ...row, queueKey: record.key ?? 'all' }, record));
   }
 
-  #inDoubt(): [string, StepRecord][] {
-    return this.#table
-      .openSteps()
-      .filter(([name, step]) => this.#table.isInDoubt(step, this.#inFlight.has(name)));
+  #state(): FunctionState {
+    const { end } = this.#replay;
+    const mistake = this.#mistake() === undefined ? 'none' : 'in the function';
+    return {
+      table: this.#table,
+      inFlight: this.#inFlight,
+      mistake: this.#problem === undefined ? mistake : 'lasting',
+      leftovers: end === undefined || 'error' in end ? undefined : () => this.#replay.leftovers(),
+    };
   }
 
-  /** Whether new steps may begin. */
-  #isGoing(): boolean {
-    return this.#table.reason === undefined && this.#mistake() === undefined;
+  #mistake(): Error | string | undefined {
+    const { halted, repeatsUndone } = this.#record;
+    const isRisky = repeatsUndone === true && this.#replay.repeatsUuid;
+    return halted ?? this.#replay.mistake ?? this.#problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined);
   }
 
-  #mistake(): string | undefined {
-    const error = this.#replay.mistake ?? this.#problem;
-    return this.#record.halted ?? (error === undefined ? undefined : describeError(error));
-  }
-
-  #requestOf(name: string): Request {
+  #asked(name: string): Asked {
     const asked = this.#replay.asked.get(name);
     if (asked === undefined) throw new Error(`the step ${name} is stored, but the replay did not ask for it`);
-    return asked.request;
+    return asked;
+  }
+
+  async #sleep(quiet: Deferred<void>, untilMs: number): Promise<void> {
+    const timer = untilMs < NEVER_MS ? this.host.runtime.setTimer(untilMs - this.nowMs(), quiet.resolve) : undefined;
+    await quiet.promise;
+    timer?.cancel();
   }
 
   #wake(): void {
-    if (this.#table.reason !== undefined && this.#childrenRetryMs === Infinity) this.#childrenDueMs = 0;
+    if (this.#table.reason !== undefined && !this.#poll.hasFailed) this.#poll.dueMs = 0;
     this.#quiet?.resolve();
     this.#quiet = undefined;
   }

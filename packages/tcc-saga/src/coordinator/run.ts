@@ -38,6 +38,7 @@ export interface RunHost {
   readonly leaseMs: number;
   readonly stuckAfter: number;
   readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
+  readonly definitions: () => readonly AnyDefinition[];
   /** A run has begun another instance. */
   readonly begun: (row: BeginRow) => void;
   /** Another instance may be due. */

@@ -13,7 +13,7 @@ import type { AnySaga } from '../definition/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
 import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
+import { hasPages, joinPages, pagedRecord, Pager, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
 import { Run, type RunHost, type Saved } from './run.js';
@@ -156,6 +156,12 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
       attempts: this.instanceError === undefined ? claims : attempts,
       delayMs: Math.max(0, dueMs - this.nowMs()),
     };
+  }
+
+  /** Leaves the steps that the saga was begun with out of all further writes. Only for one that has never written. */
+  protected forgetSteps(): void {
+    const empty: SagaRecord = { status: 'running', steps: {} };
+    this.#pager = new Pager(pagedRecord(empty), empty);
   }
 
   /** The next attempt at what concerns the saga as a whole. */

@@ -1,7 +1,7 @@
 /** The sleeps of a function saga, and its waits for signals. */
 import { NEVER_MS, type StepRecord, without } from '../core/saga.js';
 import { isWait, type StepTable } from '../core/step-table.js';
-import type { Asked } from '../function/replay.js';
+import type { Asked } from '../function/asked.js';
 import type { StoredMessage } from '../stores/mail.js';
 import type { StoredOutput } from '../values.js';
 
@@ -46,11 +46,13 @@ export class Waits {
   }
 
   /**
-   * Ends one wait at most, because its outcome may decide a race against the others. Signals go first, in their order, so one that
-   * came while no coordinator ran is not lost to a time limit.
+   * Ends one wait at most, because its outcome may decide a race against the others. Signals and time limits count in the order in
+   * which they happened, however late a coordinator looks. Only signals up to `signalsMs` count, and limits up to `limitsMs`.
    */
-  endOne(nowMs: number): boolean {
+  endOne(nowMs: number, signalsMs: number, limitsMs: number): boolean {
     const waits = this.#wanted();
+    const [first] = waits.toSorted((a, b) => a.untilMs - b.untilMs);
+    const latestMs = Math.min(signalsMs, ...waits.map(({ untilMs, step }) => Math.max(untilMs, step.begunMs)));
     const end = (name: string, step: StepRecord, outcome: Partial<StepRecord>): true => {
       this.#table.set(name, { ...step, state: 'done', endedMs: nowMs, ...outcome });
       return true;
@@ -60,16 +62,22 @@ export class Waits {
     for (const [at, message] of takers.size === 0 ? [] : this.#mail.entries()) {
       const taker = this.taken.has(at) ? undefined : takers.get(message.signal?.name);
       if (taker === undefined) continue;
+      if ((message.storedMs ?? 0) > latestMs) break;
       const { name, request } = taker.asked;
       const payload = this.#accept(message, name, request.signal?.parse);
       this.taken.add(at);
       if (payload !== undefined) return end(name, taker.step, { ...payload, message: at });
     }
-    const [first] = waits.filter(({ untilMs }) => untilMs <= nowMs).sort((a, b) => a.untilMs - b.untilMs);
     return (
       first !== undefined &&
+      first.untilMs <= limitsMs &&
       end(first.asked.name, first.step, first.step.kind === 'signal' ? { timedOut: true } : {})
     );
+  }
+
+  /** Whether the function waits for a signal. */
+  wantsSignal(): boolean {
+    return this.#wanted().some(({ step }) => step.kind === 'signal');
   }
 
   /** The time at which the next wait ends by itself; Infinity if the function waits for none. */

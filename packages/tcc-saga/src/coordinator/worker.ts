@@ -26,7 +26,6 @@ export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
-  readonly definitions: () => readonly AnyDefinition[];
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 

@@ -25,8 +25,11 @@ export function rerunRecord(shape: string, ended: SagaRecord, rerun: SagaRerun):
   return { status: 'running', steps, rerun, inputTypes, ...(kinds !== undefined && { kinds }) };
 }
 
-/** The same for a function saga: keeps the outcomes that its function got before that of the named step, up to the first that was undone. */
-export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun): SagaRecord {
+/**
+ * The same for a function saga: keeps the outcomes that its function got before that of the named step, up to the first that
+ * was undone. Random values that the function draws after the last kept outcome come from the new `seed`.
+ */
+export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: string): SagaRecord {
   const settled = Object.entries(ended.steps).filter(([, { seq }]) => seq !== undefined);
   settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
   // A failure is kept only if the function went on from it to a step that stands.
@@ -48,13 +51,19 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun): SagaRecord
     'result',
     'parent',
     'continuedAs',
+    'firstRun',
+    'recentRun',
+    'halfDone',
+    'reseeds',
+    'repeatsUndone',
     'read',
     'claims',
   );
-  return {
-    ...(kept.length === 0 ? without(rest, 'startedMs') : rest),
-    status: 'running',
-    steps: Object.fromEntries(steps),
-    rerun,
-  };
+  const first = { ...rest, status: 'running', steps: Object.fromEntries(steps), rerun } as const;
+  if (kept.length === 0) return { ...without(first, 'startedMs'), seed };
+  const earlier = (ended.reseeds ?? []).filter(([from]) => from < kept.length);
+  const repeatsUndone =
+    ended.repeatsUndone === true ||
+    Object.entries(ended.steps).some(([name, { state }]) => state === 'compensated' && !Object.hasOwn(first.steps, name));
+  return { ...first, reseeds: [...earlier, [kept.length, seed]], ...(repeatsUndone && { repeatsUndone }) };
 }

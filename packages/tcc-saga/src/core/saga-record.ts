@@ -71,6 +71,8 @@ export interface StepRecord {
   readonly failure?: 'refused' | 'failed';
   /** In a function saga: set if nobody waits for it any more, as after a lost race. */
   readonly dropped?: true;
+  /** In a function saga: set if its child saga completed although it had lost a race. It is compensated. */
+  readonly lost?: true;
   /** In a function saga: set if no signal came in time. */
   readonly timedOut?: true;
   /** In a function saga: the position among the saga's messages of the signal that it took. */
@@ -103,6 +105,10 @@ export interface SagaRecord {
   readonly kinds?: string;
   /** The remaining fields are those of function sagas. This one is the source of their random values. */
   readonly seed?: string;
+  /** In a rerun: the seeds that replace `seed` once the function has got so many outcomes. */
+  readonly reseeds?: readonly (readonly [from: number, seed: string])[];
+  /** In a rerun: set if it runs a step again that was compensated. */
+  readonly repeatsUndone?: true;
   /** The time at which the function first ran. */
   readonly startedMs?: number;
   /** Whether compensations may have begun. The status `stuck` does not tell. */
@@ -111,6 +117,8 @@ export interface SagaRecord {
   readonly thrown?: string;
   /** A mistake in the code that a replay would not show again. It lasts until somebody retries the saga. */
   readonly halted?: string;
+  /** While it is stuck because a branch is half done: the steps of that branch that have a compensation. */
+  readonly halfDone?: readonly string[];
   /** The value that the function returned. */
   readonly result?: { readonly output?: unknown; readonly types?: unknown };
   /** The key that it counts under in the limit of its definition. */
@@ -119,4 +127,8 @@ export interface SagaRecord {
   readonly parent?: string;
   /** The id of the run that goes on in its place. */
   readonly continuedAs?: string;
+  /** In a later run of a loop: the id of the first run. */
+  readonly firstRun?: string;
+  /** In the first run of a loop, after its end: the id of a recent run. It only shortens the way along `continuedAs`. */
+  readonly recentRun?: string;
 }

@@ -28,7 +28,7 @@ type Attempts = Pick<StepPlan, 'attempts' | 'compensationAttempts'>;
 export class StepTable {
   /** The names of the steps that have an outcome for the function, in the order in which it gets them. */
   readonly settled: string[] = [];
-  /** The steps that run or wait, or that have failed and are still to be undone. */
+  /** The steps that run or wait, or that have failed or lost a race and are still to be undone. */
   readonly open: Set<string> = new Set<string>();
   /** The steps that changed since the last write. */
   readonly changed: Set<string> = new Set<string>();
@@ -102,6 +102,19 @@ export class StepTable {
     this.giveUpIfExhausted(name, limits, nowMs);
   }
 
+  /** A child has completed after it lost a race. It is undone first, and the function then gets a refusal, as if it had been cancelled. */
+  completedTooLate(name: string, result: StepResult, nowMs: number): void {
+    const known = this.#steps.get(name);
+    if (known === undefined) return;
+    const error = 'the child saga lost its race, and was compensated';
+    this.set(name, { ...traitsOf(known), ...afterRun(known, result, nowMs), lost: true, failure: 'refused', error });
+  }
+
+  /** Changes some fields of these steps. */
+  amend(names: Iterable<string>, change: Partial<StepRecord>): void {
+    for (const [name, step] of this.entries(names)) this.set(name, { ...step, ...change });
+  }
+
   /** Whether a step is invoked again if its present attempt fails. */
   isRepeated(step: StepRecord, op: SagaOp, limits: Attempts): boolean {
     const attempts = (step.attempts ?? 0) + 1;
@@ -171,7 +184,8 @@ export class StepTable {
       this.#undo = undefined;
       for (const [name, step] of this.#steps) {
         if (step.state !== 'stuck' && step.dueMs === undefined && step.attempts === undefined) continue;
-        const before = step.seq === undefined || step.failure !== undefined ? 'failed' : 'done';
+        const hasFailed = step.lost !== true && (step.seq === undefined || step.failure !== undefined);
+        const before = hasFailed ? 'failed' : 'done';
         const state = step.state === 'stuck' ? before : step.state;
         this.set(name, { ...without(step, 'attempts', 'dueMs', 'unstorable'), state });
       }
@@ -193,7 +207,8 @@ export class StepTable {
 
   #index(name: string, step: StepRecord): void {
     this.#steps.set(name, step);
-    if (step.state === 'running' || (step.failure !== undefined && needsUndo(step))) this.open.add(name);
+    const isGivenUp = step.failure !== undefined || step.lost === true;
+    if (step.state === 'running' || (isGivenUp && needsUndo(step))) this.open.add(name);
     else this.open.delete(name);
     if (step.state === 'stuck') this.stuck.add(name);
     else this.stuck.delete(name);

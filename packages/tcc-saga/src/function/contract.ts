@@ -40,7 +40,8 @@ export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettin
   /** The input of the child. */
   readonly input: ChildInput;
   /**
-   * Undoes a child that has completed; `output` is its result. A child that is still running is cancelled, and undoes itself.
+   * Undoes a child that has completed; `output` is its result. It runs when the parent is compensated, and when the child has lost a
+   * race. A child that is still running is cancelled, and undoes itself.
    * @defaultValue a completed child stays
    */
   readonly compensate?: FunctionStepOptions<Input, Result>['compensate'];
@@ -55,6 +56,17 @@ export type RaceResult<Entrants> = {
 export interface Continuation {
   /** The input of the next run. */
   readonly [CONTINUES]: unknown;
+  /** The options that were given. */
+  readonly options?: ContinueOptions;
+}
+
+/** Options of {@link SagaContext.continueAs}. */
+export interface ContinueOptions {
+  /**
+   * The version of the next run.
+   * @defaultValue the newest that the coordinator holds
+   */
+  readonly version?: number;
 }
 
 /** The type of {@link SagaContext.timedOut}. */
@@ -105,12 +117,12 @@ export interface SagaContext<Input = unknown> {
   ): Promise<Payload>;
   /**
    * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
-   * cancelled. A step that loses runs to its end.
+   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
    */
   race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
     entrants: Entrants,
   ): Promise<RaceResult<Entrants>>;
-  /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it begins no more. */
+  /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it rejects at once, and begins no more. */
   map<Item, Result>(
     items: Iterable<Item>,
     work: (item: Item, index: number) => PromiseLike<Result>,
@@ -124,9 +136,9 @@ export interface SagaContext<Input = unknown> {
   uuid(): string;
   /**
    * `return s.continueAs(input)` completes this run and begins another in one transaction, with no steps and the signals that were
-   * not taken. The steps so far can no longer be compensated.
+   * not taken. The steps so far can no longer be compensated. The next run is one of the newest version, which must accept `input`.
    */
-  continueAs(input: Input): Continuation;
+  continueAs(input: Input, options?: ContinueOptions): Continuation;
 }
 
 /** Limits on the sagas of one definition that have started and not ended, over all processes. The others wait for their turn. */

@@ -6,19 +6,15 @@
  */
 import { createHash } from 'node:crypto';
 import { nextTick } from 'node:process';
-import {
-  asError,
-  type Deferred,
-  deferred,
-  describeError,
-  integerOption,
-  InvalidOptionError,
-  optionNames,
-} from '@quorate/runtime';
+import { asError, describeError, integerOption, optionNames } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { StepRecord } from '../core/saga.js';
+import type { Leftovers } from '../core/function.js';
+import type { SagaRecord, StepRecord } from '../core/saga.js';
 import { BranchRefused, StepFailedError, TccSagaError } from '../errors.js';
 import { outputOf, type StoredOutput, storedOutput } from '../values.js';
+import { Asked } from './asked.js';
+import { Branches } from './branches.js';
+import { type Lanes, map, race } from './combinators.js';
 import { type Continuation, CONTINUES, type FunctionSaga, type SagaContext, TIMED_OUT } from './contract.js';
 import {
   childRequest,
@@ -38,60 +34,13 @@ export interface ReplayStart {
   readonly id: string;
   readonly input: unknown;
   readonly seed: string;
+  readonly reseeds?: SagaRecord['reseeds'];
   readonly startedMs: number;
 }
 
 /** The way in which the function ended. */
 type FunctionEnd =
-  { readonly result: StoredOutput } | { readonly next: unknown } | { readonly error: unknown };
-
-/** A step that the function has asked for. It is the promise that the function gets, so that it knows who waits for it. */
-export class Asked implements Promise<unknown> {
-  readonly [Symbol.toStringTag] = 'Promise';
-  readonly name: string;
-  readonly request: Request;
-  readonly answer: Deferred<unknown> = deferred();
-  /** The number of awaits and undecided races that wait for it. */
-  watchers = 0;
-  /** Whether anybody ever waited for it. */
-  awaited = false;
-  readonly #changed: (step: Asked) => void;
-
-  constructor(name: string, request: Request, changed: (step: Asked) => void) {
-    this.name = name;
-    this.request = request;
-    this.#changed = changed;
-    this.answer.promise.catch(() => undefined);
-  }
-
-  /** Whether it has lost a race, and nobody else waits for it. */
-  get isAbandoned(): boolean {
-    return this.awaited && this.watchers === 0;
-  }
-
-  watch(change: 1 | -1): void {
-    const was = this.isAbandoned;
-    this.watchers += change;
-    this.awaited = true;
-    if (was !== this.isAbandoned) this.#changed(this);
-  }
-
-  then<Value = unknown, Other = never>(
-    onValue?: ((value: unknown) => Value | PromiseLike<Value>) | null,
-    onError?: ((error: unknown) => Other | PromiseLike<Other>) | null,
-  ): Promise<Value | Other> {
-    this.watch(1);
-    return this.answer.promise.then(onValue, onError);
-  }
-
-  catch(onError?: ((error: unknown) => unknown) | null): Promise<never> {
-    return this.then(undefined, onError) as Promise<never>;
-  }
-
-  finally(onEnd?: (() => void) | null): Promise<unknown> {
-    return this.then().finally(onEnd);
-  }
-}
+  { readonly result: StoredOutput } | { readonly next: unknown; readonly version: number | undefined } | { readonly error: unknown };
 
 /** See the top of this file. */
 export class Replay {
@@ -106,11 +55,15 @@ export class Replay {
   delivered = 0;
   /** Whether the function has read the time. */
   usedClock = false;
+  /** Whether a rerun has drawn a UUID of the saga that it repeats. */
+  repeatsUuid = false;
 
   readonly #start: ReplayStart;
   readonly #onOutside: (error: Error) => void;
   /** How often each name was used, and in which turn last. */
   readonly #uses = new Map<string, { readonly count: number; readonly turn: number }>();
+  readonly #branches = new Branches();
+  readonly #failedMaps = new Set<Lanes>();
   #inTurn = false;
   #nowMs: number;
   #draws = 0;
@@ -125,16 +78,18 @@ export class Replay {
   /** The first turn. */
   begin({ body }: FunctionSaga): Promise<void> {
     return this.#turn(() => {
-      new Promise((resolve) => {
-        resolve(body(this.#context(), this.#start.input));
-      }).then(
-        (value) => {
-          this.#returned(value);
-        },
-        (error: unknown) => {
-          this.end = { error };
-        },
-      );
+      this.#branches.enter(() => {
+        new Promise((resolve) => {
+          resolve(body(this.#context(), this.#start.input));
+        }).then(
+          (value) => {
+            this.#returned(value);
+          },
+          (error: unknown) => {
+            this.end = { error };
+          },
+        );
+      });
     });
   }
 
@@ -152,7 +107,37 @@ export class Replay {
   }
 
   /** Runs the function through a stored history. Returns how it departs from it, if it does. */
-  async catchUp(
+  catchUp(definition: FunctionSaga, steps: ReadonlyMap<string, StepRecord>): Promise<string | undefined> {
+    return this.#branches.watch(() => this.#catchUp(definition, steps));
+  }
+
+  /** The work that the function has left open, once it has returned. The lists cost a walk over the whole run, when they are read. */
+  leftovers(): Leftovers {
+    const [branches, asked] = [this.#branches, this.asked];
+    return {
+      hasOpenItems: [...this.#failedMaps].some(({ open }) => open > 0),
+      get hasUncaught() {
+        return branches.uncaught() !== undefined || forgotten(asked) !== undefined;
+      },
+      get losers() {
+        return [...asked.values()]
+          .filter(({ isAbandoned, request }) => isAbandoned && request.child !== undefined)
+          .map(({ name }) => name);
+      },
+      get stranded() {
+        return branches.stranded();
+      },
+    };
+  }
+
+  /** Takes the uncaught error of a branch for the end of the function. A step that a branch never awaited is a mistake. */
+  failByBranch(): void {
+    const uncaught = this.#branches.uncaught();
+    if (uncaught === undefined) this.mistake ??= forgotten(this.asked);
+    else this.end = uncaught;
+  }
+
+  async #catchUp(
     definition: FunctionSaga,
     steps: ReadonlyMap<string, StepRecord>,
   ): Promise<string | undefined> {
@@ -189,27 +174,24 @@ export class Replay {
     return 'error' in this.end ? `throws ${describeError(this.end.error)}` : 'returns without it';
   }
 
-  async #turn(begin: () => void): Promise<void> {
-    this.#inTurn = true;
-    begin();
-    await callbacksDone();
-    this.#inTurn = false;
+  #turn(begin: () => void): Promise<void> {
+    return this.#branches.watch(async () => {
+      this.#inTurn = true;
+      begin();
+      await callbacksDone();
+      this.#branches.guard();
+      this.#inTurn = false;
+    });
   }
 
   #returned(value: unknown): void {
-    // A signal that never mattered has no effect to lose.
-    const loose = [...this.asked.values()].find(
-      (one) => !one.awaited && one.request.traits.kind !== 'signal',
-    );
+    this.#branches.returned();
     try {
-      if (loose !== undefined)
-        throw new TccSagaError(
-          'STEP_NOT_AWAITED',
-          `the function returned without waiting for ${describeValue(loose.name)}; await it`,
-        );
+      const mistake = forgotten(this.asked);
+      if (mistake !== undefined) throw mistake;
       this.end =
         typeof value === 'object' && value !== null && CONTINUES in value
-          ? { next: copyOf('the input of the next run', value[CONTINUES]) }
+          ? { next: copyOf('the input of the next run', value[CONTINUES]), version: versionOf(value as Continuation) }
           : { result: storedOutput('the result of the function', value) };
     } catch (error) {
       this.mistake ??= asError(error);
@@ -226,21 +208,32 @@ export class Replay {
       child: (...call: Parameters<typeof childRequest>) => this.#ask(call[0], () => childRequest(...call)),
       sleep: (name: string, delayMs: number) => this.#ask(name, () => sleepRequest(name, delayMs)),
       waitFor: (name: string, options = {}) => this.#ask(name, () => signalRequest(name, options)),
-      race: (entrants: Parameters<typeof race>[0]) => this.#checked(() => race(entrants)),
-      map: (...call: Parameters<typeof map>) => this.#checked(() => map(...call)),
+      race: (entrants: Parameters<typeof race>[0]) => this.#checked(() => this.#race(entrants)),
+      map: (items: Iterable<unknown>, work: () => unknown, options?: object) =>
+        this.#checked(() => map((lanes) => this.#failedMaps.add(lanes), items, work, options)),
       now: () => {
         this.#refuseOutside('s.now()');
         this.usedClock = true;
         return Math.floor(this.#nowMs);
       },
       random: () => this.#draw('s.random()').readUIntBE(0, 6) / 2 ** 48,
-      uuid: () =>
-        this.#draw('s.uuid()')
+      uuid: () => {
+        this.repeatsUuid ||= this.delivered < (this.#start.reseeds?.at(-1)?.[0] ?? 0);
+        return this.#draw('s.uuid()')
           .toString('hex')
-          .replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-4$3-8$4-$5'),
-      continueAs: (input: unknown): Continuation => ({ [CONTINUES]: input }),
+          .replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-4$3-8$4-$5');
+      },
+      continueAs: (input: unknown, options = {}): Continuation => ({ [CONTINUES]: input, options }),
     };
     return context as SagaContext;
+  }
+
+  #race(entrants: Parameters<typeof race>[0]): Promise<unknown> {
+    return this.#branches.internally(() =>
+      race(entrants, () => {
+        this.#branches.loserFailed();
+      }),
+    );
   }
 
   #ask(given: string, requestOf: () => Request): Promise<unknown> {
@@ -266,7 +259,7 @@ export class Replay {
         );
       this.#uses.set(given, { count: count + 1, turn: this.delivered });
       const name = count === 0 ? given : `${given}#${String(count + 1)}`;
-      const step = new Asked(name, request, (changed) => this.news.push(changed));
+      const step = this.#branches.answerOf(name, () => new Asked(name, request, (changed) => this.news.push(changed)));
       this.asked.set(name, step);
       this.news.push(step);
       return step;
@@ -285,8 +278,9 @@ export class Replay {
 
   #draw(what: string): Buffer {
     this.#refuseOutside(what);
+    const [, seed = this.#start.seed] = this.#start.reseeds?.findLast(([from]) => from <= this.delivered) ?? [];
     return createHash('sha256')
-      .update(`${this.#start.seed} ${String(this.#draws++)}`)
+      .update(`${seed} ${String(this.#draws++)}`)
       .digest();
   }
 
@@ -309,40 +303,17 @@ export async function callbacksDone(): Promise<void> {
   });
 }
 
-function race(entrants: Readonly<Record<string, PromiseLike<unknown>>>): Promise<unknown> {
-  const named = Object.entries(entrants);
-  if (named.length === 0)
-    throw new InvalidOptionError('entrants', entrants, 'an object with at least one promise');
-  const own = Object.values(entrants).filter((one) => one instanceof Asked);
-  for (const step of own) step.watch(1);
-  const all = named.map(async ([winner, one]) => ({
-    winner,
-    value: await (one instanceof Asked ? one.answer.promise : one),
-  }));
-  return Promise.race(all).finally(() => {
-    for (const step of own) step.watch(-1);
-  });
+/** The mistake of a step that nobody has waited for. A signal that never mattered has no effect to lose. */
+function forgotten(asked: ReadonlyMap<string, Asked>): Error | undefined {
+  const loose = [...asked.values()].find((one) => !one.awaited && one.request.traits.kind !== 'signal');
+  if (loose === undefined) return undefined;
+  const message = `the function returned without waiting for ${describeValue(loose.name)}; await it`;
+  return new TccSagaError('STEP_NOT_AWAITED', message);
 }
 
-function map(
-  items: Iterable<unknown>,
-  work: (item: unknown, index: number) => unknown,
-  options: { readonly limit?: number } = {},
-): Promise<unknown[]> {
-  const { limit } = optionNames('options', options, { limit: true });
-  const all = [...items];
-  const width =
-    limit === undefined ? all.length : Math.min(all.length, integerOption('limit', limit, { min: 1 }));
-  const results: unknown[] = [];
-  let next = 0;
-  const lane = async (): Promise<void> => {
-    try {
-      for (let at = next++; at < all.length; at = next++) results[at] = await work(all[at], at);
-    } finally {
-      next = all.length;
-    }
-  };
-  return Promise.all(Array.from({ length: width }, lane)).then(() => results);
+function versionOf({ options = {} }: Continuation): number | undefined {
+  const { version } = optionNames('options', options, { version: true });
+  return version === undefined ? undefined : integerOption('version', version);
 }
 
 function describeTraits({ kind, pivot, via }: Pick<StepRecord, 'kind' | 'pivot' | 'via'>): string {

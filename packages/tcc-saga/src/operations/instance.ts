@@ -61,7 +61,7 @@ export interface Instance {
   /** Set while it waits for its turn under the limit of its definition. */
   readonly queued?: true;
   /** The origin of a function saga's times and random values, which a replay needs. */
-  readonly origin?: { readonly seed: string; readonly startedMs: number };
+  readonly origin?: { readonly seed: string; readonly startedMs: number; readonly reseeds?: SagaRecord['reseeds'] };
 }
 
 /** The outcome of an instance that has ended. */
@@ -115,13 +115,14 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
     parent,
     continuedAs,
     thrown,
+    reseeds,
     seed = '',
     startedMs = found.nowMs ?? found.createdMs,
   } = record;
   return {
     stepKinds: stepValues(record, ({ kind }) => kind),
     error: found.error ?? thrown,
-    origin: { seed, startedMs },
+    origin: { seed, startedMs, ...(reseeds !== undefined && { reseeds }) },
     ...(result !== undefined && { result: outputOf(result) }),
     ...(thrown !== undefined && { thrown }),
     ...(parent !== undefined && { parent }),

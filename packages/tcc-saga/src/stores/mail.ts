@@ -14,6 +14,8 @@ export interface SagaMessage {
 /** A message as it is stored: the payload of a signal is JSON, with its notes beside it. */
 export interface StoredMessage extends SagaMessage {
   readonly signal?: { readonly name: string; readonly payload: unknown; readonly types?: unknown };
+  /** For a signal: the time by the database's clock. One that an earlier release stored has none, and is in time for every wait. */
+  readonly storedMs?: number;
 }
 
 /** Messages as stored: one line of JSON each. */

@@ -1,0 +1,69 @@
+/** The children of one run of a function saga: it looks for their ends, cancels those that nobody wants, and makes the rows of new ones. */
+import { describeValue } from '@quorate/runtime/internal';
+import type { StepRecord } from '../core/saga.js';
+import { TccSagaError } from '../errors.js';
+import type { FunctionSaga } from '../function/contract.js';
+import { isFunctionSaga } from '../function/define.js';
+import type { StoredInstance } from '../stores/store.js';
+import { cancelChild, latestRuns } from './children.js';
+import type { RunHost } from './run.js';
+
+/** A child that has ended, and the step that stands for it. */
+export interface ChildEnd {
+  readonly name: string;
+  readonly atMs: number;
+  readonly child: StoredInstance;
+}
+
+/** The result of a look at the children. */
+export interface ChildNews {
+  /** The earliest first. */
+  readonly ends: ChildEnd[];
+  readonly missing: Error | undefined;
+}
+
+/** Finds the children that have ended, and cancels those of the others for which `isUnwanted` holds. */
+export async function lookAtChildren(
+  host: RunHost,
+  parent: string,
+  steps: readonly (readonly [string, StepRecord])[],
+  isUnwanted: (name: string) => boolean,
+): Promise<ChildNews> {
+  const begun = steps.flatMap(([name, { child }]) => (child === undefined ? [] : [{ name, id: child }]));
+  const latest = await latestRuns(
+    host.store,
+    begun.map(({ id }) => id),
+  );
+  const ends: ChildEnd[] = [];
+  let missing: Error | undefined;
+  for (const { name, id } of begun) {
+    let child = latest.get(id);
+    // A child that takes no message has just ended, or gone on as a new run.
+    while (child !== undefined && child.endedMs === undefined && isUnwanted(name)) {
+      if (await cancelChild(host.store, child, parent, host.runtime.now())) {
+        host.wake();
+        break;
+      }
+      child = (await latestRuns(host.store, [id])).get(id);
+    }
+    if (child?.endedMs !== undefined) ends.push({ name, atMs: child.endedMs, child });
+    if (child !== undefined) continue;
+    const message = `the child saga ${describeValue(id)} was deleted before its parent saw its end; skip the step ${describeValue(name)}`;
+    missing = new TccSagaError('CHILD_MISSING', message);
+  }
+  return { ends: ends.sort((a, b) => a.atMs - b.atMs), missing };
+}
+
+/** The function saga of this name and version, or of the newest version. Throws if the coordinator does not hold it. */
+export function heldDefinition(host: RunHost, name: string, version: number | undefined): FunctionSaga {
+  const held = host
+    .definitions()
+    .filter(isFunctionSaga)
+    .filter((one) => one.name === name && (version === undefined || one.version === version));
+  const [newest] = held.sort((a, b) => b.version - a.version);
+  if (newest !== undefined) return newest;
+  throw new TccSagaError(
+    'CHILD_NOT_REGISTERED',
+    `version ${String(version)} of ${describeValue(name)} is begun as a child or as the next run; list it among the coordinator's definitions`,
+  );
+}

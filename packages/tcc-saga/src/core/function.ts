@@ -1,0 +1,175 @@
+/**
+ * The decision function of one function saga: its steps and the state of its function in, the next move out.
+ *
+ * ```text
+ * forward ──the function returns──▶ joining ──nothing is left open──▶ completed
+ *   │  ▲                               │
+ *   │  └─ right code, retry, skip ─ halted ◀── a mistake in the code, or a branch that is half done (status `stuck`)
+ *   │                                  │
+ *   └──an error that nobody catches,───┴──▶ stopping ──nothing runs──▶ undoing ──all undone──▶ compensated
+ *      the deadline, a cancellation
+ *      (never once the pivot is past)
+ * ```
+ *
+ * - `forward`: steps, waits and children begin as the function asks for them.
+ * - `joining`: steps and children run to their end, and their branches go on up to their next wait. Children that lost a race are
+ *   undone. Waits end only while a failed `s.map` has an item that is half done.
+ * - `halted`: nothing begins, and nothing is compensated.
+ * - `stopping`: nothing begins; steps in flight are interrupted, children are cancelled, and a pivot in doubt is asked again.
+ * - `undoing`: one compensation at a time.
+ *
+ * Invariants, besides those of `saga.ts`:
+ * - a saga neither ends nor begins to undo while one of its steps is in flight or one of its children runs;
+ * - it completes only if no error is uncaught, no child that lost a race is still to be undone, and no branch is half done.
+ *
+ * After N. J. Smith, "Notes on structured concurrency" (2018): the function is the nursery of all that it starts.
+ */
+import { NEVER_MS, type StepRecord } from './saga.js';
+import { isWait, type StepTable } from './step-table.js';
+
+/** See the top of this file. */
+export type Phase = 'forward' | 'joining' | 'halted' | 'stopping' | 'undoing';
+
+/** The work that a function has left open when it returned. */
+export interface Leftovers {
+  /** Whether a branch has failed, and nobody has caught its error. */
+  readonly hasUncaught: boolean;
+  /** The children that have lost a race, and that nobody waits for. */
+  readonly losers: readonly string[];
+  /** The steps of the branches that have not come to their end. */
+  readonly stranded: readonly string[];
+  /** Whether a failed `s.map` has items that have not ended. */
+  readonly hasOpenItems: boolean;
+}
+
+/** A function saga in the hands of one coordinator. */
+export interface FunctionState {
+  readonly table: StepTable;
+  /** The steps whose invocation has not returned. */
+  readonly inFlight: Pick<ReadonlySet<string>, 'has' | 'size'>;
+  /** `lasting` is a mistake that a cancellation does not get around while children run, such as a child that is missing. */
+  readonly mistake: 'none' | 'in the function' | 'lasting';
+  /** Undefined until the function has returned. */
+  readonly leftovers: (() => Leftovers) | undefined;
+}
+
+/** The times at which something happens without a step being invoked; Infinity for never. */
+export interface Schedule {
+  readonly nowMs: number;
+  /** The end of the first wait that the function waits for. */
+  readonly waitsMs: number;
+  /** The time at which a paused saga has to look at its children, although none of them has ended. */
+  readonly childrenMs: number;
+}
+
+/** The next thing to do. After `turn`, `fail` and `undo-losers` the saga is asked again; `pause`, `stick` and `end` are last writes. */
+export type Move =
+  | { readonly type: 'turn' }
+  /** Invoke these steps, if any, and wait for an event or until `untilMs`. With `interrupt`, ask those in flight to stop. */
+  | { readonly type: 'invoke'; readonly steps: string[]; readonly untilMs: number; readonly interrupt: boolean }
+  /** The uncaught error of a branch counts as one that left the function. */
+  | { readonly type: 'fail' }
+  | { readonly type: 'undo-losers'; readonly steps: readonly string[] }
+  | { readonly type: 'pause'; readonly untilMs: number }
+  | { readonly type: 'stick'; readonly why: 'mistake' | 'compensation' | 'stalled' }
+  | { readonly type: 'stick'; readonly why: 'half done'; readonly steps: readonly string[] }
+  | { readonly type: 'end'; readonly status: 'completed' | 'compensated' };
+
+/** The named state of a saga. */
+export function phaseOf({ table, mistake, leftovers }: FunctionState): Phase {
+  if (table.turned) return 'undoing';
+  if (table.reason !== undefined) return 'stopping';
+  if (mistake !== 'none') return 'halted';
+  return leftovers === undefined ? 'forward' : 'joining';
+}
+
+/** Whether new steps and children may begin. */
+export function isGoing(state: FunctionState): boolean {
+  const phase = phaseOf(state);
+  return phase === 'forward' || phase === 'joining';
+}
+
+/** Whether sleeps end, and signals are taken. */
+export function waitsGoOn(state: FunctionState): boolean {
+  const phase = phaseOf(state);
+  const left = phase === 'joining' ? state.leftovers?.() : undefined;
+  return phase === 'forward' || (left?.hasOpenItems === true && toUndo(state, left.stranded).length > 0);
+}
+
+/** Whether all children are to be cancelled. While a pivot may still succeed, the saga may need them. */
+export function cancelsChildren(state: FunctionState): boolean {
+  const { table, inFlight } = state;
+  const hasPivotInFlight = table.openSteps().some(([name, { pivot }]) => pivot === true && inFlight.has(name));
+  return phaseOf(state) === 'stopping' && !hasPivotInFlight && inDoubt(state).length === 0;
+}
+
+/** The children that run, or are about to begin. */
+export function openChildren(state: FunctionState): [string, StepRecord][] {
+  const mayBegin = isGoing(state);
+  return state.table.openSteps().filter(([, step]) => isChild(step) && (step.child !== undefined || mayBegin));
+}
+
+/** The steps to invoke, now or after their pause. */
+export function stepsToInvoke(state: FunctionState): [string, StepRecord][] {
+  const { table, inFlight, mistake } = state;
+  if (table.turned) {
+    const name = inFlight.size > 0 ? undefined : table.nextToUndo();
+    return table.entries(name === undefined ? [] : [name]);
+  }
+  const open = isGoing(state) ? table.openSteps() : mistake === 'none' ? inDoubt(state) : [];
+  return open.filter(([name, step]) => !inFlight.has(name) && !isWait(step) && !isChild(step));
+}
+
+/** The next move of a saga whose function has got all outcomes that there are. */
+export function nextMove(state: FunctionState, { nowMs, waitsMs, childrenMs }: Schedule): Move {
+  const { table, inFlight, mistake } = state;
+  const hasChildren = openChildren(state).length > 0;
+  const mayTurn = phaseOf(state) === 'stopping' && inDoubt(state).length === 0;
+  if (mayTurn && inFlight.size === 0 && !hasChildren) return { type: 'turn' };
+
+  const steps = stepsToInvoke(state);
+  const due = steps.filter(([, { dueMs = 0 }]) => dueMs <= nowMs).map(([name]) => name);
+  const untilMs = Math.min(
+    waitsGoOn(state) ? waitsMs : Infinity,
+    ...steps.map(([, { dueMs = 0 }]) => (dueMs > nowMs ? dueMs : Infinity)),
+  );
+  if (due.length + inFlight.size > 0) return { type: 'invoke', steps: due, untilMs, interrupt: mayTurn };
+
+  const isStuck = mistake === 'lasting' || (mistake === 'in the function' && !mayTurn);
+  if (isStuck && !table.turned) return { type: 'stick', why: 'mistake' };
+  if (untilMs < Infinity || hasChildren)
+    return { type: 'pause', untilMs: Math.min(untilMs, hasChildren ? childrenMs : Infinity, NEVER_MS) };
+  return lastMove(state);
+}
+
+/** Nothing runs, and nothing is waited for. */
+function lastMove(state: FunctionState): Move {
+  const { table } = state;
+  const left = table.turned ? undefined : state.leftovers?.();
+  if (left?.hasUncaught === true) return { type: 'fail' };
+  const losers = toUndo(state, left?.losers ?? []);
+  if (losers.length > 0) return { type: 'undo-losers', steps: losers };
+  if (table.stuck.size > 0) return { type: 'stick', why: 'compensation' };
+  if (table.turned) return { type: 'end', status: 'compensated' };
+  if (left === undefined) return { type: 'stick', why: 'stalled' };
+  const halfDone = toUndo(state, left.stranded);
+  if (halfDone.length > 0) return { type: 'stick', why: 'half done', steps: halfDone };
+  return { type: 'end', status: 'completed' };
+}
+
+/** Those of these steps whose effect stands, and has a compensation. */
+function toUndo({ table }: FunctionState, names: readonly string[]): string[] {
+  return table
+    .entries(names)
+    .filter(([, { state, kind, inherited }]) => state === 'done' && kind === 'compensable' && inherited !== true)
+    .map(([name]) => name);
+}
+
+function inDoubt({ table, inFlight }: FunctionState): [string, StepRecord][] {
+  return table.openSteps().filter(([name, step]) => table.isInDoubt(step, inFlight.has(name)));
+}
+
+/** Whether it stands for a child that has not ended. Once the child has, only its compensation is left, which is a call like others. */
+function isChild({ via, state }: StepRecord): boolean {
+  return via === 'child' && state === 'running';
+}

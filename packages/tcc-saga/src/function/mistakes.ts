@@ -1,0 +1,43 @@
+/** The errors with which a function saga becomes stuck, where its driver finds the mistake. */
+import { describeError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import { TccSagaError } from '../errors.js';
+
+export function notDeterministic(id: string, difference: string): Error {
+  return new TccSagaError(
+    'NOT_DETERMINISTIC',
+    `saga ${describeValue(id)} goes another way than before: ${difference}; restore the code and give the change a new version, or take time and random values from s`,
+  );
+}
+
+export function failedAfterPivot(cause: unknown): Error {
+  return new TccSagaError(
+    'FAILED_AFTER_PIVOT',
+    `the function threw after its pivot, where the saga cannot turn back; deploy code that goes on. The error: ${describeError(cause)}`,
+    { cause },
+  );
+}
+
+export function functionStalled(): Error {
+  return new TccSagaError(
+    'FUNCTION_STALLED',
+    'the function has not ended, and waits for no step; it may await only what s gives, so move other awaits into steps',
+  );
+}
+
+export function branchNotFinished(steps: readonly string[]): Error {
+  const named = steps.slice(0, 5).map((name) => describeValue(name));
+  return new TccSagaError(
+    'BRANCH_NOT_FINISHED',
+    `the function returned, but the branch that did ${named.join(', ')}${steps.length > 5 ? ' and more' : ''} still waits, or failed after it had lost a race; ` +
+      'deploy code that awaits the branch or makes it a child saga, cancel the saga, or settle these steps by hand and skip them',
+  );
+}
+
+export function rerunRepeatsUuid(): Error {
+  return new TccSagaError(
+    'RERUN_REPEATS_UUID',
+    'the function calls s.uuid() before a step that this rerun keeps, so it gets the same value as before; ' +
+      'retry the saga if no step that was compensated uses that value as its key, or else cancel it and rerun it from its first step',
+  );
+}
