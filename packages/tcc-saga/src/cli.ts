@@ -100,6 +100,23 @@ const skip: CliCommand = {
     order(values, (coordinator, saga, options) => coordinator.skip(saga, values['step'] ?? '', options)),
 };
 
+const forceEnd: CliCommand = {
+  summary: 'Ends one hopeless saga as it stands: no step, compensation or hook runs. Its running children are cancelled.',
+  options: {
+    ...DATABASE_OPTIONS,
+    id: { ...id, required: true },
+    why: { value: 'TEXT', required: true, help: 'the reason, for the audit trail' },
+    as: { value: 'STATUS', help: 'compensated, the default, or completed' },
+    by,
+  },
+  run: (values) =>
+    order(values, async (coordinator, saga, options) => {
+      const as = choiceOption('--as', (values['as'] ?? 'compensated') as 'completed', ['compensated', 'completed']);
+      await coordinator.forceEnd(saga, { ...options, why: values['why'] ?? '', as });
+      return `ended by force as ${as}`;
+    }),
+};
+
 const rerun: CliCommand = {
   summary:
     'Runs sagas that have ended again from a step on, each once, as new sagas. Filters need --status or --key.',
@@ -180,6 +197,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
     retry,
     compensate,
     skip,
+    'force-end': forceEnd,
     rerun,
     check,
     export: exportHistories,

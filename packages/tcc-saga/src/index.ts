@@ -10,14 +10,18 @@ export type {
   BeginResult,
   Coordinator,
   CoordinatorOptions,
+  ForceEndOptions,
   ListFilter,
   MessageOptions,
+  SagaHandle,
+  SignalOptions,
   WaitOptions,
 } from './coordinator/contract.js';
 export { createCoordinator } from './coordinator/coordinator.js';
 export type { SagaOp, SagaOrder, SagaReason, SagaRerun, SagaStatus, StepRecord } from './core/saga.js';
 export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js';
 export type {
+  AnySignals,
   ChildOptions,
   Continuation,
   ContinueOptions,
@@ -44,6 +48,7 @@ export {
   type Outcome,
   type OutcomeOf,
   type OutputsOf,
+  type SignalsOf,
   type TccBranch,
   type TccContext,
   type TccDefinition,
@@ -105,7 +110,7 @@ export type { BarrierOp } from './core/barrier.js';
 export type { Instance } from './operations/instance.js';
 export type { EndedMinute, SagaSurvey, StatusCount, SurveyFilter } from './operations/survey.js';
 export { surveySagas } from './operations/survey-sagas.js';
-export type { SagaMessage } from './stores/mail.js';
+export type { Forced, SagaMessage } from './stores/mail.js';
 export { memoryStore, type MemoryStore } from './stores/memory-store.js';
 export {
   type AnySaga,

@@ -128,18 +128,20 @@ lock in share mode`,
   'barrier-read.sqlite': `select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
-   fence, attempts)
+   fence, attempts, queued, limit_key)
 select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state::json, b.dedupe_key, b.deadline_ms,
   case when not b.deferred then clock_timestamp() + b.deadline_ms * interval '1 millisecond' end,
   clock_timestamp() + b.lease_ms * interval '1 millisecond',
   b.owner,
   -- An instance that begins with a lease has its first claim and its first attempt.
   case when b.owner is null then 0 else 1 end,
-  case when b.owner is null then 0 else 1 end
+  case when b.owner is null then 0 else 1 end,
+  case when b.limit_key is not null then 1 end,
+  b.limit_key
 from unnest(
   $1::text[], $2::text[], $3::integer[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::float8[],
-  $10::float8[], $11::text[], $12::boolean[]
-) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred)
+  $10::float8[], $11::text[], $12::boolean[], $13::text[]
+) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
 on conflict do nothing
 returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
@@ -198,7 +200,7 @@ set nudged = 1,
   next_run_at = case when lease_owner is null then least(next_run_at, clock_timestamp()) else next_run_at end
 -- See store.sql for the coalesce.
 where id = $1 and coalesce(ended_at is null, false)`,
-  'pages': `select steps from saga_instance_page where id = $1 and page < $2::integer order by page`,
+  'pages': `select steps from saga_instance_page where id = $1 and page < $2 and page >= $3::integer order by page`,
   'post': `-- Its coordinator learns of the message with its next write or renewal; otherwise it is due at once.
 update saga_instance
 set mail = mail || $2 || E'\\n',
@@ -211,6 +213,7 @@ returning id`,
 where id in (
   select id from saga_instance
   where ended_at < statement_timestamp() - $1::float8 * interval '1 millisecond'
+    and ($3::text[] is null or id = any ($3::text[]))
   order by ended_at
   limit $2
   for update skip locked

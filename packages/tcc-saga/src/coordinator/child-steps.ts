@@ -37,19 +37,16 @@ export async function lookAtChildren(
   const ends: ChildEnd[] = [];
   let missing: Error | undefined;
   for (const { name, id } of begun) {
-    let child = latest.get(id);
-    // A child that takes no message has just ended, or gone on as a new run.
-    while (child !== undefined && child.endedMs === undefined && isUnwanted(name)) {
-      if (await cancelChild(host.store, child, parent, host.runtime.now())) {
-        host.wake();
-        break;
-      }
-      child = (await latestRuns(host.store, [id])).get(id);
+    const child = latest.get(id);
+    if (child === undefined) {
+      const message = `the child saga ${describeValue(id)} was deleted before its parent saw its end; skip the step ${describeValue(name)}`;
+      missing = new TccSagaError('CHILD_MISSING', message);
+    } else if (child.endedMs !== undefined) {
+      ends.push({ name, atMs: child.endedMs, child });
+    } else if (isUnwanted(name)) {
+      await cancelChild(host.store, child, parent, host.runtime.now());
+      host.wake();
     }
-    if (child?.endedMs !== undefined) ends.push({ name, atMs: child.endedMs, child });
-    if (child !== undefined) continue;
-    const message = `the child saga ${describeValue(id)} was deleted before its parent saw its end; skip the step ${describeValue(name)}`;
-    missing = new TccSagaError('CHILD_MISSING', message);
   }
   return { ends: ends.sort((a, b) => a.atMs - b.atMs), missing };
 }

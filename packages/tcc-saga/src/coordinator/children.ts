@@ -1,54 +1,82 @@
 /** The ties between function sagas: a parent and its children, and a run and the one that goes on in its place. */
 import { describeValue } from '@quorate/runtime/internal';
-import type { SqlTransaction } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import type { SagaRecord, StepResult } from '../core/saga.js';
-import { readMail, type StoredMessage } from '../stores/mail.js';
-import type { BeginRow, Store, StoredInstance } from '../stores/store.js';
+import { forcedOf, keysIn, readMail, repeatsIn, type StoredMessage } from '../stores/mail.js';
+import { type BeginRow, type InstanceRecord, MAX_MESSAGES, NO_LIMIT, type Store, type StoredInstance } from '../stores/store.js';
 
-/** The id of the run that goes on in the place of this one. */
-export function successorOf({ record }: Pick<StoredInstance, 'record'>): string | undefined {
-  return (record as Partial<SagaRecord>).continuedAs;
+/** The way from one id to the latest run. */
+interface Walk {
+  readonly from: string;
+  readonly at: string;
+  /** Set once it has taken a shortcut: the next run, for the case that the shortcut's row is gone. */
+  readonly otherwise?: string;
+  readonly hasJumped?: boolean;
 }
 
-/** The latest run of each of these sagas, by the given id. One that is gone is left out. */
-export async function latestRuns(store: Store, ids: readonly string[]): Promise<Map<string, StoredInstance>> {
+/**
+ * The latest run of each of these sagas, by the given id. One that is gone is left out. Each run of a loop names the first, and the
+ * first names a recent one, so the number of queries does not grow with the loop.
+ */
+export async function latestRuns(
+  store: Store,
+  ids: readonly string[],
+  tx?: SqlConnection<Dialect>,
+): Promise<Map<string, StoredInstance>> {
   const latest = new Map<string, StoredInstance>();
-  for (let firstOf = new Map(ids.map((id) => [id, id])); firstOf.size > 0;) {
-    const next = new Map<string, string>();
-    for (const found of await store.find({ ids: [...firstOf.keys()], limit: firstOf.size })) {
-      const [first, successor] = [firstOf.get(found.id) ?? found.id, successorOf(found)];
-      if (successor === undefined) latest.set(first, found);
-      else next.set(successor, first);
-    }
-    firstOf = next;
+  const read = new Map<string, StoredInstance>();
+  for (let walks = ids.map((id): Walk => ({ from: id, at: id })); walks.length > 0; ) {
+    const unread = [...new Set(walks.map(({ at }) => at))].filter((id) => !read.has(id));
+    if (unread.length > 0)
+      for (const found of await store.find({ ids: unread, limit: unread.length }, tx)) read.set(found.id, found);
+    walks = walks.flatMap(({ from, at, otherwise, hasJumped = false }): Walk[] => {
+      const found = read.get(at);
+      if (found === undefined) return otherwise === undefined ? [] : [{ from, at: otherwise, hasJumped }];
+      const { continuedAs, firstRun, recentRun } = found.record as SagaRecord;
+      if (continuedAs === undefined) {
+        latest.set(from, found);
+        return [];
+      }
+      const shortcut = recentRun ?? (hasJumped ? undefined : firstRun);
+      if (shortcut === undefined) return [{ from, at: continuedAs, hasJumped }];
+      return [{ from, at: shortcut, otherwise: continuedAs, hasJumped: true }];
+    });
   }
   return latest;
 }
 
+/** Notes a recent run in the first run of its loop. It has no transaction in common with the run, whose lock senders take last. */
+export async function noteRecentRun(store: Store, firstRun: string, recentRun: string): Promise<void> {
+  const [first] = await store.find({ ids: [firstRun], limit: 1 });
+  if (first === undefined) return;
+  const record: InstanceRecord & Pick<SagaRecord, 'recentRun'> = { ...first.record, recentRun };
+  await store.amendEnded(firstRun, record);
+}
+
 /** The end of a child as the result of its parent's step. */
-export function resultOfChild({ id, record }: StoredInstance): StepResult {
+export function resultOfChild({ id, record, mail }: StoredInstance): StepResult {
   const { status, reason, thrown, result } = record as SagaRecord;
   if (status === 'completed') return { outcome: 'succeeded', ...result };
-  const error = `the child saga ${describeValue(id)} was compensated: ${thrown ?? String(reason)}`;
+  const forced = forcedOf(readMail(mail));
+  const how = forced === undefined ? `compensated: ${thrown ?? String(reason)}` : `ended by force: ${forced.why}`;
+  const error = `the child saga ${describeValue(id)} was ${how}`;
   return { outcome: 'refused', error, retryMs: 0 };
 }
 
-/** Cancels a child, unless it turns back already or has been asked to. Returns false if it took no message. */
-export async function cancelChild(
-  store: Store,
-  child: StoredInstance,
-  by: string,
-  atMs: number,
-): Promise<boolean> {
-  if (child.record.reason !== undefined || readMail(child.mail).some(({ order }) => order?.type === 'cancel'))
-    return true;
+/** Cancels a child, unless it has ended, turns back already or has been asked to. It follows one that goes on as a new run meanwhile. */
+export async function cancelChild(store: Store, child: StoredInstance, by: string, atMs: number): Promise<void> {
+  const { id, endedMs, record, mail } = child;
+  if (endedMs !== undefined || record.reason !== undefined) return;
+  if (readMail(mail).some(({ order }) => order?.type === 'cancel')) return;
   const message: StoredMessage = { atMs, by, order: { type: 'cancel' } };
-  return store.post(undefined, child.id, JSON.stringify(message));
+  if (await store.post(undefined, id, JSON.stringify(message), NO_LIMIT)) return;
+  const next = (await latestRuns(store, [id])).get(id);
+  if (next !== undefined && next.id !== id) await cancelChild(store, next, by, atMs);
 }
 
 /**
- * Begins the next run in the transaction that ends this one. It gets the signals that were not `taken`, and any cancellation. They
- * are read again here, where the row is locked and no more can come.
+ * Begins the next run in the transaction that ends this one. It gets the signals that were not `taken`, any cancellation, and the
+ * latest dedupe keys. They are read again here, where the row is locked and no more can come.
  */
 export async function beginNextRun(
   store: Store,
@@ -59,8 +87,13 @@ export async function beginNextRun(
 ): Promise<void> {
   await store.beginIn(tx, next);
   const [ended] = await store.find({ ids: [id], limit: 1 }, tx);
-  for (const [at, message] of readMail(ended?.mail ?? '').entries()) {
-    const isOpen = message.signal === undefined ? message.order?.type === 'cancel' : !taken.has(at);
-    if (isOpen) await store.post(tx, next.id, JSON.stringify(message));
-  }
+  const mail = readMail(ended?.mail ?? '');
+  const repeats = repeatsIn(mail);
+  const open = mail.filter(({ signal, order }, at) =>
+    signal === undefined ? order?.type === 'cancel' : !taken.has(at) && !repeats.has(at),
+  );
+  const stillOpen = new Set(keysIn(open));
+  const earlierKeys = [...new Set(keysIn(mail))].filter((key) => !stillOpen.has(key)).slice(-MAX_MESSAGES);
+  if (earlierKeys.length > 0) open.unshift({ atMs: Math.floor(ended?.endedMs ?? 0), earlierKeys });
+  for (const message of open) await store.post(tx, next.id, JSON.stringify(message), NO_LIMIT);
 }

@@ -1,7 +1,7 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
 import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
-import type { AnyDefinition, InputOf, OutcomeOf } from '../definition/definition.js';
+import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
 import type { MemoryStore } from '../stores/memory-store.js';
 
@@ -136,6 +136,42 @@ export interface MessageOptions {
   readonly tx?: SqlTransaction<Dialect>;
 }
 
+/** Options of a signal. */
+export interface SignalOptions extends MessageOptions {
+  /**
+   * Signals of one name with the same key count once, such as the deliveries of one webhook. A repeat resolves without an effect,
+   * also after the saga has ended. A loop remembers the last 1000 keys of its earlier runs. At most 255 bytes.
+   */
+  readonly dedupeKey?: string;
+}
+
+/** Options of {@link Coordinator.forceEnd}. */
+export interface ForceEndOptions {
+  /** The name of the person who decides. At most 255 bytes. */
+  readonly by: string;
+  /** The reason, for the audit trail. At most 2000 characters. */
+  readonly why: string;
+  /**
+   * The status with which it ends.
+   * @defaultValue 'compensated'
+   */
+  readonly as?: 'compensated' | 'completed';
+}
+
+/** One saga with the types of its definition. Its calls reject with `SagaConflictError` if the id belongs to another definition. */
+export interface SagaHandle<Definition> {
+  readonly id: string;
+  /** See {@link Coordinator.signal}. */
+  signal<Name extends keyof SignalsOf<Definition> & string>(
+    name: Name,
+    ...rest: undefined extends SignalsOf<Definition>[Name]
+      ? [payload?: SignalsOf<Definition>[Name], options?: SignalOptions]
+      : [payload: SignalsOf<Definition>[Name], options?: SignalOptions]
+  ): Promise<void>;
+  /** See {@link Coordinator.wait}. */
+  wait(options?: WaitOptions): Promise<OutcomeOf<Definition>>;
+}
+
 /** Runs TCCs and sagas to their end. Made by {@link createCoordinator}. */
 export interface Coordinator extends AsyncDisposable {
   /** Its name in the table and in events. */
@@ -190,11 +226,14 @@ export interface Coordinator extends AsyncDisposable {
    * function saga takes one for each wait, and accepts any name. With `tx`, it is
    * sent when that transaction commits, and until then this one saga cannot move. A saga may still be compensated after it.
    * @throws TccSagaError with the code `UNKNOWN_SIGNAL` if no step waits for this name, and `SIGNAL_TOO_LATE` if the saga compensates
-   * @throws SagaNotFoundError if there is no such saga, it has ended, or it has 1000 messages
+   * @throws SagaNotFoundError if there is no such saga, or it has ended
+   * @throws TccSagaError with the code `TOO_MANY_SIGNALS` if its present run has 1000 messages; orders still get through
    */
-  signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void>;
+  signal(id: string, name: string, payload?: unknown, options?: SignalOptions): Promise<void>;
+  /** `signal` and `wait` for one saga, with the names, payloads and result that its definition declares. It sends no query itself. */
+  handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition>;
   /**
-   * Asks a saga to turn back: its steps are compensated, unless its pivot is done or it ends first. `wait` tells which.
+   * Asks a saga to turn back: its steps are compensated, unless its pivot is done. `wait` tells which.
    * For a TCC that is still trying, the deadline passes now.
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
@@ -211,6 +250,13 @@ export interface Coordinator extends AsyncDisposable {
    */
   skip(id: string, step: string, options?: MessageOptions): Promise<void>;
   /**
+   * Ends a hopeless saga as it stands, and records who did so and why. No step, compensation or hook runs, and no coordinator needs
+   * to hold its definition. A step in flight may still take effect. Its running children are cancelled, and its parent goes on.
+   * Its status and outcome have `forced`. Repeating the call is harmless.
+   * @throws SagaNotFoundError if there is no such saga, or it has ended by itself
+   */
+  forceEnd(id: string, options: ForceEndOptions): Promise<void>;
+  /**
    * Runs a saga that has ended again from `step` on, as a new saga with the same input and version. It has an id of its own, so
    * barriers let its calls through: steps that were not undone take effect a second time, and the hook runs again. Earlier steps
    * that were undone run again too; the others keep their results, and the new saga never compensates them.
@@ -222,7 +268,10 @@ export interface Coordinator extends AsyncDisposable {
   rerun(id: string, step: string, options?: Pick<MessageOptions, 'by'>): Promise<BeginResult>;
   /** A hint that something may be due: looks now rather than at the next poll. */
   wake(): void;
-  /** Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. */
+  /**
+   * Deletes the instances that ended longer ago, and returns how many. Their dedupe keys are free again afterwards. It keeps the
+   * earlier runs of a loop and the children of a saga until that loop or saga has ended.
+   */
   prune(options: PruneOptions): Promise<number>;
   /**
    * Claims nothing more, lets running instances go on for up to `drainMs` (5_000 by default), then aborts them and

@@ -20,11 +20,15 @@ import type {
   BeginResult,
   Coordinator,
   CoordinatorOptions,
+  ForceEndOptions,
   ListFilter,
   MessageOptions,
+  SagaHandle,
+  SignalOptions,
   WaitOptions,
 } from './contract.js';
-import { successorOf } from './children.js';
+import { forceEnd, postMessage } from './messages.js';
+import { pruner } from './pruning.js';
 import { graphOf, rerunOfFunction, rerunRecord } from '../core/rerun.js';
 import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
@@ -244,9 +248,40 @@ class TccCoordinator implements Coordinator {
     return outcome as OutcomeOf<Definition>;
   }
 
-  async signal(id: string, name: string, payload?: unknown, options?: MessageOptions): Promise<void> {
+  handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition> {
+    identifierOption('id', id);
+    const check = (found: Pick<StoredInstance, 'definition'> | undefined): void => {
+      if (found !== undefined && found.definition !== definition.name)
+        throw new SagaConflictError(id, definition.name, found.definition);
+    };
+    return {
+      id,
+      signal: (name, ...[payload, options]) => this.#signal(id, name, payload, options, check),
+      wait: async (options) => {
+        check((await this.#store.find({ ids: [id], limit: 1 }))[0]);
+        return this.wait<Definition>(id, options);
+      },
+    };
+  }
+
+  signal(id: string, name: string, payload?: unknown, options?: SignalOptions): Promise<void> {
+    return this.#signal(id, name, payload, options);
+  }
+
+  async #signal(
+    id: string,
+    name: string,
+    payload: unknown,
+    options: SignalOptions = {},
+    check?: (found: StoredInstance) => void,
+  ): Promise<void> {
     identifierOption('name', name);
-    await this.#post(id, { signal: storedSignal(name, payload) }, options, (found) => {
+    const { dedupeKey, ...rest } = optionNames('options', options, { by: true, tx: true, dedupeKey: true });
+    const key = dedupeKey !== undefined && {
+      key: derivedId(JSON.stringify([name, identifierOption('dedupeKey', dedupeKey)])).slice(0, 20),
+    };
+    await this.#post(id, { signal: storedSignal(name, payload), ...key }, rest, (found) => {
+      check?.(found);
       checkSignal(found, name, this.#definitionOf(found));
     });
   }
@@ -268,6 +303,11 @@ class TccCoordinator implements Coordinator {
         checkSkip(await withSteps(this.#store, found), step);
       },
     );
+  }
+
+  async forceEnd(id: string, options: ForceEndOptions): Promise<void> {
+    const ended = await forceEnd(this.#store, this.#runtime, identifierOption('id', id), options);
+    void this.#worker.deliver(ended);
   }
 
   async rerun(id: string, step: string, options: Pick<MessageOptions, 'by'> = {}): Promise<BeginResult> {
@@ -309,7 +349,7 @@ class TccCoordinator implements Coordinator {
   }
 
   async prune(options: PruneOptions): Promise<number> {
-    return pruneInBatches(options, (olderThanMs, batchSize) => this.#store.prune(olderThanMs, batchSize));
+    return pruneInBatches(options, pruner(this.#store));
   }
 
   async close(options: { readonly drainMs?: number } = {}): Promise<void> {
@@ -359,21 +399,10 @@ class TccCoordinator implements Coordinator {
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     if (by !== undefined) identifierOption('by', by);
     identifierOption('id', id);
-    const refuse = async (): Promise<void> => {
-      const [found] = await this.#store.find({ ids: [id], limit: 1 }, tx);
-      const successor = found && successorOf(found);
-      if (successor === undefined) throw new SagaNotFoundError(id, found && whyNoMessage(found));
-      await this.#post(successor, content, options, check);
-    };
-    if (check !== undefined) {
-      const [found] = await this.#store.find({ ids: [id], unfinished: true, limit: 1 }, tx);
-      if (found === undefined) return refuse();
-      await check(found);
-    }
     const message = { atMs: this.#runtime.now(), ...(by !== undefined && { by }), ...content };
-    const posted = await this.#store.post(tx, id, JSON.stringify(message));
-    if (!posted) return refuse();
-    if (tx === undefined) void this.#worker.deliver(id);
+    const run = await postMessage(this.#store, tx, id, message, check);
+    if (run === undefined) return;
+    if (tx === undefined) void this.#worker.deliver(run);
     else this.#worker.expect();
   }
 
@@ -439,10 +468,4 @@ function claimedBy(row: Omit<BeginRow, 'lease'>, nowMs: number): ClaimedInstance
   const input = JSON.parse(row.input) as unknown;
   const claim = { fence: 1, attempts: 1, nowMs, remainingMs: row.deadlineMs, mail: '', mailCount: 0 };
   return { id, definition, version, shape, record, input, ...claim };
-}
-
-function whyNoMessage({ record, endedMs }: StoredInstance): string {
-  return endedMs === undefined
-    ? 'took no signal or order: it has too many, or it ended or began at this moment; look at its status'
-    : `has ended as ${record.status}, and takes no signal or order`;
 }

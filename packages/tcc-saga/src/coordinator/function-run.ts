@@ -33,7 +33,7 @@ import { stepContext } from '../function/step-context.js';
 import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, heldDefinition, lookAtChildren } from './child-steps.js';
-import { beginNextRun, resultOfChild } from './children.js';
+import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
 import { derivedId, firstRow } from './first-row.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
@@ -127,7 +127,8 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       await this.#tellFunction(waits);
       const nowMs = this.nowMs();
       if (this.isStopped() || this.#quiet !== quiet || this.#pollMs(waits) <= nowMs) continue;
-      const childrenMs = this.#poll.hasFailed ? this.#poll.dueMs : Infinity;
+      const hasNewChild = openChildren(this.#state()).some(([, { child }]) => child === undefined);
+      const childrenMs = this.#poll.hasFailed || hasNewChild ? this.#poll.dueMs : Infinity;
       const waitsMs = Math.max(waits.dueMs(), this.#poll.hasFailed ? this.#poll.dueMs : 0);
       const move = nextMove(this.#state(), { nowMs, waitsMs, childrenMs });
       if (move.type === 'turn') {
@@ -399,6 +400,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const facts = { input: end.next, parent, firstRun };
     const next = await this.#rowOf('next run', { name: this.definition.name, version: end.version }, facts);
     if (next === undefined) return this.#stick(this.#mistake());
+    if (firstRun !== this.id)
+      await noteRecentRun(this.host.store, firstRun, this.id).catch((error: unknown) => {
+        this.report('store', error);
+      });
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
       beginNextRun(this.host.store, tx, this.id, next, waits.taken),
     );

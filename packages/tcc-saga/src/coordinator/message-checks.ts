@@ -63,7 +63,8 @@ export function checkSkip({ id, shape, record }: StoredInstance, name: string): 
     );
 }
 
-function checkSkipInFunction(id: string, { steps, turned }: SagaRecord, name: string): void {
+function checkSkipInFunction(id: string, { steps, turned, halfDone }: SagaRecord, name: string): void {
+  if (halfDone?.includes(name) === true) return;
   const step = Object.hasOwn(steps, name) ? steps[name] : undefined;
   if (step !== undefined && (turned === true || (step.state !== 'done' && step.state !== 'compensated')))
     return;

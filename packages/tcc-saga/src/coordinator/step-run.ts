@@ -13,7 +13,7 @@ import type { AnySaga } from '../definition/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
 import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { hasPages, joinPages, pagedRecord, Pager, withSteps } from '../stores/pages.js';
+import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
 import { Run, type RunHost, type Saved } from './run.js';
@@ -176,7 +176,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   }
 
   async #load(): Promise<void> {
-    const loaded = await retry(this.host.runtime, () => withSteps(this.host.store, this.instance), {
+    const { runtime, store } = this.host;
+    const loaded = await retry(runtime, () => withSteps(store, this.instance, rememberingReader(store)), {
       minMs: 50,
       maxMs: 60_000,
       attempts: Infinity,

@@ -2,7 +2,7 @@
 import { NEVER_MS, type StepRecord, without } from '../core/saga.js';
 import { isWait, type StepTable } from '../core/step-table.js';
 import type { Asked } from '../function/asked.js';
-import type { StoredMessage } from '../stores/mail.js';
+import { repeatsIn, type StoredMessage } from '../stores/mail.js';
 import type { StoredOutput } from '../values.js';
 
 /** Checks a signal for a wait; undefined if it does not fit. */
@@ -59,8 +59,10 @@ export class Waits {
     };
     const takers = new Map(waits.toReversed().map((wait) => [wait.asked.request.signal?.name, wait]));
     takers.delete(undefined);
-    for (const [at, message] of takers.size === 0 ? [] : this.#mail.entries()) {
-      const taker = this.taken.has(at) ? undefined : takers.get(message.signal?.name);
+    const mail = takers.size === 0 ? [] : this.#mail;
+    const repeats = repeatsIn(mail);
+    for (const [at, message] of mail.entries()) {
+      const taker = this.taken.has(at) || repeats.has(at) ? undefined : takers.get(message.signal?.name);
       if (taker === undefined) continue;
       if ((message.storedMs ?? 0) > latestMs) break;
       const { name, request } = taker.asked;

@@ -290,7 +290,7 @@ export class Worker {
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.
-      if (isLimited(definition) && (end.how === 'ended' || instance.queued === undefined)) this.wake();
+      if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
       slot.leave();
     });
     run.start();

@@ -133,6 +133,13 @@ export type OutcomeOf<Definition> = Definition extends AnySaga
     : SagaOutcome<InputOf<Definition>, OutputsOf<Definition>>
   : TccOutcome<InputOf<Definition>, OutputsOf<Definition>>;
 
+/** The payloads of a saga's signals, by name. In a declared saga a signal has the name and the result of the step that waits for it. */
+export type SignalsOf<Definition> = 'signalTypes' extends keyof Definition
+  ? object extends Required<NonNullable<Definition['signalTypes']>>
+    ? Readonly<Record<string, unknown>>
+    : NonNullable<Definition['signalTypes']>
+  : OutputsOf<Definition>;
+
 type TypesOf<Definition> = Definition extends { readonly types?: infer Types extends DefinitionTypes }
   ? Types
   : Definition extends TccOptions<infer Input, infer Outputs>

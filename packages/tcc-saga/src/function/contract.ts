@@ -5,6 +5,12 @@ import type { CompensationContext, StepContext, StepOptions, WaitForOptions } fr
 
 type Outputs = Readonly<Record<string, unknown>>;
 
+/** The signals of a function that declares none. */
+export type AnySignals = Readonly<Record<string, unknown>>;
+
+/** The declared payload of a signal, or else the one that the call names. */
+type PayloadOf<Signals, Name extends keyof Signals, Named> = string extends keyof Signals ? Named : Signals[Name];
+
 /** The options that all steps of a function saga have. */
 type StepSettings = Pick<StepOptions<unknown, unknown, unknown>, 'pivot' | 'timeoutMs' | 'retry'>;
 
@@ -80,8 +86,10 @@ export const CONTINUES: unique symbol = Symbol.for('quorate.saga.continues');
  *
  * A name has at most 200 bytes. One that is used again later is numbered: `remind`, `remind#2`. Steps that begin together need
  * different names.
+ *
+ * `Signals` has the payload of each signal by its name. Write it in the type of `s`, and `waitFor` and `coordinator.handle` check both.
  */
-export interface SagaContext<Input = unknown> {
+export interface SagaContext<Input = unknown, Signals extends object = AnySignals> {
   /** The id of the saga. */
   readonly id: string;
   /** The answer of {@link SagaContext.waitFor} when no signal came in time. */
@@ -106,15 +114,15 @@ export interface SagaContext<Input = unknown> {
   /** Waits for so many milliseconds. A saga that only waits takes up no memory. */
   sleep(name: string, delayMs: number): Promise<void>;
   /** Resolves with the payload of the next signal of this name, or with `s.timedOut`. Each signal goes to one wait, in order. */
-  waitFor<Payload = unknown>(
-    name: string,
-    options: WaitForOptions<Payload> & { readonly timeoutMs: number },
-  ): Promise<Payload | typeof TIMED_OUT>;
+  waitFor<Payload = unknown, Name extends keyof Signals & string = keyof Signals & string>(
+    name: Name,
+    options: WaitForOptions<PayloadOf<Signals, Name, Payload>> & { readonly timeoutMs: number },
+  ): Promise<PayloadOf<Signals, Name, Payload> | typeof TIMED_OUT>;
   /** Resolves with the payload of the next signal of this name, which may have come already. */
-  waitFor<Payload = unknown>(
-    name: string,
-    options?: Pick<WaitForOptions<Payload>, 'parse'>,
-  ): Promise<Payload>;
+  waitFor<Payload = unknown, Name extends keyof Signals & string = keyof Signals & string>(
+    name: Name,
+    options?: Pick<WaitForOptions<PayloadOf<Signals, Name, Payload>>, 'parse'>,
+  ): Promise<PayloadOf<Signals, Name, Payload>>;
   /**
    * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
    * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
@@ -174,7 +182,9 @@ export interface FunctionSagaOptions<Input, Result> extends SagaOptions {
 }
 
 /** A saga that is an async function. Made by {@link defineSaga}. Its `steps` are empty, because only a run knows them. */
-export interface FunctionSaga<Input = unknown, Result = unknown> extends AnySaga {
+export interface FunctionSaga<Input = unknown, Result = unknown, Signals extends object = object> extends AnySaga {
+  /** Carries the types of its signals; never set. */
+  readonly signalTypes?: Signals;
   /** Carries the types; never set. */
   readonly types?: { readonly input: Input; readonly outputs: Outputs; readonly result: Result };
   /** The function. */

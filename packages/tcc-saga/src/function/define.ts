@@ -2,7 +2,7 @@
 import { functionOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { AnyDefinition } from '../definition/definition.js';
 import { type AnySaga, saga } from '../definition/saga.js';
-import type { Continuation, FunctionSaga, FunctionSagaOptions, SagaContext, SagaLimit } from './contract.js';
+import type { AnySignals, Continuation, FunctionSaga, FunctionSagaOptions, SagaContext, SagaLimit } from './contract.js';
 
 /** The shape of every function saga. No declared saga can have it. */
 export const FUNCTION_SHAPE = '()';
@@ -12,11 +12,11 @@ export const FUNCTION_SHAPE = '()';
  * that were done, in reverse order. It runs on the same coordinator as a declared {@link saga}.
  * @throws InvalidOptionError naming the option that cannot be honoured
  */
-export function defineSaga<Input = unknown, Result = unknown>(
+export function defineSaga<Input = unknown, Result = unknown, Signals extends object = AnySignals>(
   name: string,
-  body: (s: SagaContext<Input>, input: Input) => Promise<Result>,
+  body: (s: SagaContext<Input, Signals>, input: Input) => Promise<Result>,
   options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>> = {},
-): FunctionSaga<Input, Exclude<Result, Continuation>> {
+): FunctionSaga<Input, Exclude<Result, Continuation>, Signals> {
   const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
     version: true,
     deadlineMs: true,

@@ -8,7 +8,7 @@ import {
 } from '../core/saga.js';
 import type { BranchRecord, CancelReason, TccRecord, TccStatus } from '../core/tcc.js';
 import type { Outcome } from '../definition/definition.js';
-import { messageOf, readMail, type SagaMessage } from '../stores/mail.js';
+import { type Forced, forcedOf, messageOf, readMail, type SagaMessage } from '../stores/mail.js';
 import { outcomeOf, sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import { FUNCTION_SHAPE } from '../function/define.js';
 import { readKinds, type StepKind } from '../definition/step-kinds.js';
@@ -50,6 +50,8 @@ export interface Instance {
   /** The time from which on anybody may take it up; undefined once it has ended. */
   readonly nextRunAt: Date | undefined;
   readonly endedAt: Date | undefined;
+  /** Set if somebody ended it by force. Its steps then stand as they were left. */
+  readonly forced?: Forced;
   /** The value that the function of a completed saga returned. */
   readonly result?: unknown;
   /** The error that left its function and turned it back. `error` has it too, unless something else has failed since. */
@@ -66,8 +68,9 @@ export interface Instance {
 
 /** The outcome of an instance that has ended. */
 export function endOf(found: StoredInstance): Outcome {
+  const forced = forcedOf(readMail(found.mail));
   return isSagaOver(found.record.status)
-    ? sagaOutcomeOf(found, found.record as SagaRecord)
+    ? { ...sagaOutcomeOf(found, found.record as SagaRecord), ...(forced && { forced }) }
     : outcomeOf({ ...found, record: found.record as TccRecord });
 }
 
@@ -75,6 +78,8 @@ export function endOf(found: StoredInstance): Outcome {
 export function instanceOf(found: StoredInstance): Instance {
   const { id, definition, version, shape, error, attempts, owner, dedupeKey } = found;
   const { deadlineMs, endedMs } = found;
+  const mail = readMail(found.mail);
+  const forced = forcedOf(mail);
   const {
     status,
     reason,
@@ -96,7 +101,8 @@ export function instanceOf(found: StoredInstance): Instance {
     steps: withOutputs(steps),
     dedupeKey,
     rerun,
-    messages: readMail(found.mail).map(messageOf),
+    messages: mail.filter(({ earlierKeys }) => earlierKeys === undefined).map(messageOf),
+    ...(forced && { forced }),
     error,
     attempts,
     owner,

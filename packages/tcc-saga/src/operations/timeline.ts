@@ -24,10 +24,10 @@ export function describeInstance(instance: Instance): string {
           },
         ]),
     ...Object.entries(instance.steps).flatMap(([name, step]) => momentsOf(name, step, startMs)),
-    ...instance.messages.map(({ atMs, by, signal, order }) => ({
+    ...instance.messages.map(({ atMs, by, signal, order, forced }) => ({
       atMs,
       what: [
-        signal === undefined ? `order: ${Object.values(order ?? {}).join(' ')}` : `signal: ${signal.name}`,
+        forced !== undefined ? 'order: force-end' : signal === undefined ? `order: ${Object.values(order ?? {}).join(' ')}` : `signal: ${signal.name}`,
         ...(by === undefined ? [] : [`by ${by}`]),
       ].join(' '),
     })),

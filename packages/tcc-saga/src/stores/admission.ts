@@ -1,10 +1,11 @@
 /**
- * Limits on the sagas that run at once, over all processes. A limited saga first joins a queue, which is a mark in its row.
+ * Limits on the sagas that run at once, over all processes. A limited saga begins in a queue, which is a mark in its row.
  * Polls admit from it while there is room: keys take turns, and within a key the oldest goes first. A saga keeps its place until
  * it ends, so there is nothing to release.
  */
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
+import { ask } from './housekeeping.js';
 import type { Limits } from './store.js';
 
 /** A saga in the queue. */
@@ -67,12 +68,14 @@ const DIALECTS = {
 
 type Text = string | Uint8Array;
 
+const marks = (values: readonly unknown[]): string => values.map(() => '?').join(', ');
+
 /** `Store.admit` in a database. With an empty queue it costs one query. */
 export async function admit(db: SqlDatabase<Dialect>, definition: string, limits: Limits): Promise<void> {
   const { ended, created, due, lock, touch } = DIALECTS[db.dialect];
   const among = (queued: 0 | 1): string =>
     `from saga_instance where queued = ${String(queued)} and ${ended} is null and definition = ?`;
-  const any = await withSchema('tccSagaSchema', () => ask(db, `select id ${among(1)} limit 1`, definition));
+  const any = await withSchema('tccSagaSchema', () => rowsOf(db, `select id ${among(1)} limit 1`, definition));
   if (any.length === 0) return;
   const work = async (tx: SqlConnection<Dialect>): Promise<void> => {
     await ask(
@@ -80,12 +83,12 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
       `insert into saga_instance_gate (definition, last_key) values (?, '') ${touch}`,
       definition,
     );
-    const [gate] = await ask<{ last_key: Text }>(
+    const [gate] = await rowsOf<{ last_key: Text }>(
       tx,
       'select last_key from saga_instance_gate where definition = ?',
       definition,
     );
-    const counts = await ask<{ limit_key: Text; running: number | string }>(
+    const counts = await rowsOf<{ limit_key: Text; running: number | string }>(
       tx,
       `select limit_key, count(*) as running ${among(0)} group by limit_key`,
       definition,
@@ -94,24 +97,31 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
       running: new Map(counts.map((row) => [textOf(row.limit_key), Number(row.running)])),
       lastKey: textOf(gate?.last_key ?? ''),
       async after(key, limit) {
-        // One that a coordinator holds, as for a signal, would overwrite its admission with its pause.
-        const rows = await ask<{ id: Text; limit_key: Text }>(
+        const rows = await rowsOf<{ id: Text; limit_key: Text }>(
           tx,
-          `select id, limit_key ${among(1)} and limit_key > ? and lease_owner is null
-           order by limit_key, ${created} limit ${String(limit)} ${lock}`,
+          `select id, limit_key ${among(1)} and limit_key > ?
+           order by limit_key, ${created} limit ${String(limit)}`,
           definition,
           key,
         );
         return rows.map((row) => ({ id: textOf(row.id), key: textOf(row.limit_key) }));
       },
     });
-    const last = chosen.at(-1);
+    if (chosen.length === 0) return;
+    // One that a coordinator holds would overwrite its admission with its pause. Its place is kept until the next poll.
+    const free = await rowsOf<{ id: Text }>(
+      tx,
+      `select id from saga_instance where id in (${marks(chosen)}) and lease_owner is null ${lock}`,
+      ...chosen.map(({ id }) => id),
+    );
+    const admitted = chosen.filter(({ id }) => free.some((row) => textOf(row.id) === id));
+    const last = admitted.at(-1);
     if (last === undefined) return;
     // The new fence refuses a late copy of the write that queued it.
     await ask(
       tx,
-      `update saga_instance set queued = 0, fence = fence + 1, ${due} where id in (${chosen.map(() => '?').join(', ')})`,
-      ...chosen.map(({ id }) => id),
+      `update saga_instance set queued = 0, fence = fence + 1, ${due} where id in (${marks(admitted)})`,
+      ...admitted.map(({ id }) => id),
     );
     await ask(tx, 'update saga_instance_gate set last_key = ? where definition = ?', last.key, definition);
   };
@@ -119,12 +129,6 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
   await db.transaction(work, db.dialect === 'sqlite' ? {} : { isolation: 'read committed' });
 }
 
-async function ask<Row>(
-  connection: SqlConnection<Dialect>,
-  text: string,
-  ...values: readonly string[]
-): Promise<readonly Row[]> {
-  let count = 0;
-  const own = connection.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++count)}`) : text;
-  return (await connection.query<Row>(own, values)).rows;
+async function rowsOf<Row>(...call: Parameters<typeof ask>): Promise<readonly Row[]> {
+  return (await ask<Row>(...call)).rows;
 }

@@ -1,4 +1,4 @@
-import type { SagaOrder } from '../core/saga.js';
+import { type SagaOrder, without } from '../core/saga.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 
 /** A message to a saga from outside. They are kept in its row, and so are its audit trail. */
@@ -9,13 +9,25 @@ export interface SagaMessage {
   readonly by?: string;
   readonly signal?: { readonly name: string; readonly payload: unknown };
   readonly order?: SagaOrder;
+  /** Set if it records that the saga was ended by force. */
+  readonly forced?: { readonly why: string };
+}
+
+/** Who ended a saga by force, and why. */
+export interface Forced {
+  readonly by: string;
+  readonly why: string;
 }
 
 /** A message as it is stored: the payload of a signal is JSON, with its notes beside it. */
 export interface StoredMessage extends SagaMessage {
   readonly signal?: { readonly name: string; readonly payload: unknown; readonly types?: unknown };
   /** For a signal: the time by the database's clock. One that an earlier release stored has none, and is in time for every wait. */
-  readonly storedMs?: number;
+  readonly storedMs?: number | undefined;
+  /** For a signal: a digest of its name and its `dedupeKey`. */
+  readonly key?: string;
+  /** In a message of its own: the keys of the signals that earlier runs of the loop have taken. */
+  readonly earlierKeys?: readonly string[];
 }
 
 /** Messages as stored: one line of JSON each. */
@@ -26,6 +38,27 @@ export function readMail(mail: string): StoredMessage[] {
     .map((line) => JSON.parse(line) as StoredMessage);
 }
 
+/** The dedupe keys that this mail knows, the oldest first. */
+export function keysIn(mail: readonly StoredMessage[]): string[] {
+  return mail.flatMap(({ key, earlierKeys }) => key ?? earlierKeys ?? []);
+}
+
+/** The positions of the signals whose key came before. Two senders at one moment may both have stored theirs. */
+export function repeatsIn(mail: readonly StoredMessage[]): Set<number> {
+  const [seen, repeats] = [new Set<string>(), new Set<number>()];
+  for (const [at, { key, earlierKeys = [] }] of mail.entries()) {
+    if (key !== undefined && seen.has(key)) repeats.add(at);
+    for (const one of key === undefined ? earlierKeys : [key]) seen.add(one);
+  }
+  return repeats;
+}
+
+/** Set if the saga with this mail was ended by force. */
+export function forcedOf(mail: readonly StoredMessage[]): Forced | undefined {
+  const { by = '', forced } = mail.at(-1) ?? {};
+  return forced && { by, why: forced.why };
+}
+
 /** A signal to store. One without a payload has null. */
 export function storedSignal(name: string, payload: unknown): NonNullable<StoredMessage['signal']> {
   const { text, types } = codec.encode('payload', payload ?? null, MAX_JSON_BYTES);
@@ -33,7 +66,8 @@ export function storedSignal(name: string, payload: unknown): NonNullable<Stored
 }
 
 /** A message as it was sent, in a new copy. */
-export function messageOf(stored: StoredMessage): SagaMessage {
+export function messageOf(message: StoredMessage): SagaMessage {
+  const stored = without(message, 'storedMs', 'key');
   if (stored.signal === undefined) return stored;
   const { name, payload, types } = stored.signal;
   return { ...stored, signal: { name, payload: codec.decode(payload, types) } };

@@ -5,10 +5,14 @@ import {
   type BeginRow,
   type ClaimedInstance,
   type EndHook,
+  type ForcedEnd,
   type HeldInstance,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  type OldInstance,
+  queueKeyOf,
   recordOf,
   type Renewal,
   type RowWork,
@@ -91,6 +95,7 @@ export class MemoryStore implements Store {
     const nowMs = this.#runtime.now();
     if (this.#begun(row) !== undefined) return undefined;
     const { id, definition, version, shape, input, dedupeKey, record, lease } = row;
+    const queueKey = queueKeyOf(row);
     this.#rows.set(id, {
       id,
       definition,
@@ -113,6 +118,7 @@ export class MemoryStore implements Store {
       mail: '',
       mailCount: 0,
       pages: [],
+      ...(queueKey !== undefined && { queued: true, queueKey }),
     });
     return nowMs;
   }
@@ -146,8 +152,8 @@ export class MemoryStore implements Store {
     );
   }
 
-  pages(id: string, count: number): Promise<string[]> {
-    return Promise.resolve(this.#rows.get(id)?.pages.slice(0, count) ?? []);
+  pages(id: string, count: number, from = 0): Promise<string[]> {
+    return Promise.resolve(this.#rows.get(id)?.pages.slice(from, count) ?? []);
   }
 
   nudge(_tx: unknown, id: string): Promise<void> {
@@ -172,7 +178,7 @@ export class MemoryStore implements Store {
     for (const { queued, queueKey = '' } of open)
       if (queued === false) running.set(queueKey, (running.get(queueKey) ?? 0) + 1);
     const waiting = open
-      .filter((row) => row.queued === true && row.owner === undefined)
+      .filter((row) => row.queued === true)
       .map(({ id, queueKey = '' }) => ({ id, key: queueKey }))
       .sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
     const last = all.toSorted((a, b) => (a.admission ?? 0) - (b.admission ?? 0)).at(-1);
@@ -262,9 +268,9 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
-  post(_connection: unknown, id: string, message: string): Promise<boolean> {
+  post(_connection: unknown, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
     const row = this.#rows.get(id);
-    if (row === undefined || row.endedMs !== undefined || row.mailCount >= MAX_MESSAGES)
+    if (row === undefined || row.endedMs !== undefined || row.mailCount >= limit)
       return Promise.resolve(false);
     row.mail += `${message}\n`;
     row.mailCount++;
@@ -288,11 +294,36 @@ export class MemoryStore implements Store {
     return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
   }
 
-  prune(olderThanMs: number, limit: number): Promise<number> {
-    const before = this.#runtime.now() - olderThanMs;
-    const old = [...this.#rows.values()].filter((row) => (row.endedMs ?? Infinity) < before).slice(0, limit);
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
+    const among = ids && new Set(ids);
+    const old = this.#endedBefore(olderThanMs).filter(({ id }) => among?.has(id) ?? true).slice(0, limit);
     for (const { id } of old) this.#rows.delete(id);
     return Promise.resolve(old.length);
+  }
+
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return Promise.resolve(this.#endedBefore(olderThanMs).slice(skip, skip + limit).map(read));
+  }
+
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    const row = this.#rows.get(id);
+    if (row?.endedMs !== undefined) row.state = stateOf(record);
+    return Promise.resolve();
+  }
+
+  endByForce({ id, status, reason, error, message }: ForcedEnd): Promise<boolean> {
+    const row = this.#rows.get(id);
+    if (row === undefined || row.endedMs !== undefined) return Promise.resolve(false);
+    Object.assign(row, { status, reason: reason ?? null, error, owner: undefined, endedMs: this.#runtime.now() });
+    row.mail += `${message}\n`;
+    row.mailCount++;
+    row.fence++;
+    return Promise.resolve(true);
+  }
+
+  #endedBefore(olderThanMs: number): Row[] {
+    const before = this.#runtime.now() - olderThanMs;
+    return [...this.#rows.values()].filter((row) => (row.endedMs ?? Infinity) < before);
   }
 
   #begun(row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>): Row | undefined {

@@ -3,14 +3,19 @@ import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from 
 import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import {
   type BeginRow,
   type ClaimedInstance,
+  type ForcedEnd,
   type HeldInstance,
   inBothFormats,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  type OldInstance,
+  queueKeyOf,
   recordOf,
   type Renewal,
   renewalTimeoutMs,
@@ -27,6 +32,9 @@ import {
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
+
+/** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
+const SPARE_CANDIDATES = 256;
 
 /** The differences between the dialects. */
 const DIALECTS = {
@@ -136,6 +144,13 @@ export class PortableStore implements Store {
     const wanted = inBothFormats(definitions);
     // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
     const known = wanted.map(() => '(+definition = ? and version = ?)').join(' or ');
+    const due = `ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'}`;
+    // A locking scan locks each row that it passes for a moment, and so hides the sagas of other definitions from their coordinators.
+    const from =
+      lock === ''
+        ? `saga_instance where ${due} and (${known}) order by next_run_ms`
+        : `(select id as due_id from saga_instance where ${due} and (${known}) order by next_run_ms limit ${String(limit + SPARE_CANDIDATES)})
+           as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
         tx.query<
@@ -146,9 +161,7 @@ export class PortableStore implements Store {
             readonly now_ms: Big;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from saga_instance
-           where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
-           order by next_run_ms limit ${String(limit)} ${lock}`,
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from ${from} limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
@@ -221,13 +234,13 @@ export class PortableStore implements Store {
     });
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
+  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
     const { now, append } = this.#sql;
     const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
       `update saga_instance set mail = ${append}, mail_count = mail_count + 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null and mail_count < ?`,
-      [`${message}\n`, id, MAX_MESSAGES],
+      [`${message}\n`, id, limit],
     );
     return rowCount > 0;
   }
@@ -236,9 +249,21 @@ export class PortableStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, skip, limit);
+  }
+
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    return amendEnded(this.#db, id, record);
+  }
+
+  endByForce(end: ForcedEnd): Promise<boolean> {
+    return endByForce(this.#db, end);
+  }
+
+  async nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void> {
     const { now } = this.#sql;
-    await ours(tx, this.#db).query(
+    await ours(tx ?? this.#db, this.#db).query(
       `update saga_instance set nudged = 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null`,
@@ -246,10 +271,10 @@ export class PortableStore implements Store {
     );
   }
 
-  async pages(id: string, count: number): Promise<string[]> {
+  async pages(id: string, count: number, from = 0): Promise<string[]> {
     const { rows } = await this.#db.query<{ steps: string }>(
-      'select steps from saga_instance_page where id = ? and page < ? order by page',
-      [id, count],
+      'select steps from saga_instance_page where id = ? and page < ? and page >= ? order by page',
+      [id, count, from],
     );
     return rows.map((row) => row.steps);
   }
@@ -303,29 +328,29 @@ export class PortableStore implements Store {
     }));
   }
 
-  prune(olderThanMs: number, limit: number): Promise<number> {
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return this.#transaction(async (tx) => {
       const { rows } = await tx.query<Pick<InstanceRow, 'id'>>(
         `select id from saga_instance where ended_ms < ${this.#sql.now} - ?
-         order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
-        [olderThanMs],
+         ${ids === undefined ? '' : `and id in (${marks(ids)})`} order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
+        [olderThanMs, ...(ids ?? [])],
       );
       if (rows.length === 0) return 0;
-      const ids = rows.map((row) => row.id);
-      return (await tx.query(`delete from saga_instance where id in (${marks(ids)})`, ids)).rowCount;
+      const locked = rows.map((row) => row.id);
+      return (await tx.query(`delete from saga_instance where id in (${marks(locked)})`, locked)).rowCount;
     });
   }
 
   async #insert(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     const { now, insert } = this.#sql;
     const { id, definition, shape, input, record, lease } = row;
-    const version = versionColumn(row);
+    const [version, queueKey] = [versionColumn(row), queueKeyOf(row)];
     const { rowCount } = await withSchema('tccSagaSchema', () =>
       connection.query(
         `${insert} into saga_instance
          (id, definition, version, shape, status, input, state, dedupe_key, limit_ms, deadline_ms, next_run_ms, lease_owner,
-          fence, attempts, mail, created_ms)
-         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now})`,
+          fence, attempts, mail, created_ms, queued, limit_key)
+         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now}, ?, ?)`,
         [
           ...[id, definition, version, shape, record.status, input, stateOf(record), row.dedupeKey ?? null],
           ...(row.deferred ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),
@@ -335,6 +360,7 @@ export class PortableStore implements Store {
             lease === undefined ? 0 : 1,
             lease === undefined ? 0 : 1,
           ],
+          ...(queueKey === undefined ? [null, null] : [1, queueKey]),
         ],
       ),
     );

@@ -3,15 +3,20 @@ import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from 
 import { ours, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
   type ClaimedInstance,
+  type ForcedEnd,
   type HeldInstance,
   inBothFormats,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  type OldInstance,
+  queueKeyOf,
   recordOf,
   type Renewal,
   renewalTimeoutMs,
@@ -136,11 +141,11 @@ export class PostgresStore implements Store {
     await this.#db.query(sql.release, [held.map((one) => one.id), held.map((one) => one.fence)]);
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
+  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
     const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [
       id,
       message,
-      MAX_MESSAGES,
+      limit,
     ]);
     return rows.length > 0;
   }
@@ -149,12 +154,24 @@ export class PostgresStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
-    await ours(tx, this.#db).query(sql.nudge, [id]);
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, skip, limit);
   }
 
-  async pages(id: string, count: number): Promise<string[]> {
-    return (await this.#db.query<{ steps: string }>(sql.pages, [id, count])).rows.map((row) => row.steps);
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    return amendEnded(this.#db, id, record);
+  }
+
+  endByForce(end: ForcedEnd): Promise<boolean> {
+    return endByForce(this.#db, end);
+  }
+
+  async nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void> {
+    await ours(tx ?? this.#db, this.#db).query(sql.nudge, [id]);
+  }
+
+  async pages(id: string, count: number, from = 0): Promise<string[]> {
+    return (await this.#db.query<{ steps: string }>(sql.pages, [id, count, from])).rows.map((row) => row.steps);
   }
 
   async find(
@@ -197,8 +214,8 @@ export class PostgresStore implements Store {
     }));
   }
 
-  async prune(olderThanMs: number, limit: number): Promise<number> {
-    return (await this.#db.query(sql.prune, [olderThanMs, limit])).rowCount;
+  async prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
+    return (await this.#db.query(sql.prune, [olderThanMs, limit, ids ?? null])).rowCount;
   }
 }
 
@@ -227,6 +244,7 @@ async function insertRows(
     rows.map((row) => row.lease?.leaseMs ?? row.delayMs),
     rows.map((row) => row.lease?.owner ?? null),
     rows.map((row) => row.deferred),
+    rows.map((row) => queueKeyOf(row) ?? null),
   ];
   const result = await withSchema('tccSagaSchema', () =>
     connection.query<{ id: string; now_ms: Numeric }>(sql.begin, values),

@@ -119,6 +119,18 @@ export interface StoredInstance extends Omit<ClaimedInstance, 'fence' | 'nowMs' 
   readonly nowMs?: number;
 }
 
+/** An instance that has ended. Its record has the fields that tie it to other sagas, and may lack all others. */
+export type OldInstance = Pick<StoredInstance, 'id' | 'record'>;
+
+/** The end of an instance by force, with the message that records it. */
+export interface ForcedEnd {
+  readonly id: string;
+  readonly status: string;
+  readonly reason: string | undefined;
+  readonly error: string;
+  readonly message: string;
+}
+
 /** A lease in the hands of a run. */
 export interface HeldInstance {
   readonly id: string;
@@ -172,10 +184,10 @@ export interface Store {
     held: Pick<HeldInstance, 'id' | 'fence'>,
     work: RowWork,
   ) => Promise<Stored | undefined>;
-  /** The first `count` pages of an instance's steps. */
-  pages(id: string, count: number): Promise<string[]>;
+  /** The first `count` pages of an instance's steps, without those before `from`. */
+  pages(id: string, count: number, from?: number): Promise<string[]>;
   /** Makes an instance due, or ends its next pause at once if somebody works on it. */
-  nudge(tx: SqlConnection<Dialect>, id: string): Promise<void>;
+  nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void>;
   /** Makes as many queued sagas of a definition due as its limits allow. */
   admit(definition: string, limits: Limits): Promise<void>;
   /** The instance that has this id or dedupe key. */
@@ -197,20 +209,29 @@ export interface Store {
   release(held: readonly Pick<HeldInstance, 'id' | 'fence'>[]): Promise<void>;
   /**
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
-   * too many.
+   * `limit` messages already, by default {@link MAX_MESSAGES}.
    */
-  post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean>;
+  post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit?: number): Promise<boolean>;
   /** The oldest first. In a caller's transaction, it finds what that has begun. */
   find(filter: InstanceFilter, connection?: SqlConnection<Dialect>): Promise<StoredInstance[]>;
-  /** Deletes up to `limit` instances that ended longer ago, and returns how many. */
-  prune(olderThanMs: number, limit: number): Promise<number>;
+  /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number>;
+  /** The instances that ended longer ago, in the order of their ends, after the first `skip` of them. */
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]>;
+  /** Replaces the state of an instance that has ended. */
+  amendEnded(id: string, record: InstanceRecord): Promise<void>;
+  /** Ends an instance as it stands; false if it has ended already. */
+  endByForce(end: ForcedEnd): Promise<boolean>;
 }
 
 /** A hundred years: the longest time that the databases' timestamps can hold for sure. */
 export const MAX_MS = 100 * 365 * 86_400_000;
 
-/** The most messages that an instance takes. */
+/** An instance with so many messages takes no further signal. */
 export const MAX_MESSAGES = 1_000;
+
+/** The limit for orders, which must get through however many signals there are. */
+export const NO_LIMIT = 2_147_483_647;
 
 /**
  * Begins the error of a saga that is stuck because a result cannot be stored. Its status stays `running` in the table: from
@@ -234,6 +255,11 @@ export function isPaged(record: InstanceRecord): boolean {
  */
 function pagedVersion(version: number): number {
   return -1 - version;
+}
+
+/** The key under which a new row joins the queue of its definition. One with a delay joins when it is due. */
+export function queueKeyOf({ record, delayMs }: BeginRow): string | undefined {
+  return delayMs > 0 ? undefined : (record as { readonly key?: string }).key;
 }
 
 /** The column `version` of a new row. */

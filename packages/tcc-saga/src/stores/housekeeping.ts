@@ -1,0 +1,66 @@
+/** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
+import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
+import { type ForcedEnd, type InstanceRecord, type OldInstance, recordOf, stateOf } from './store.js';
+
+const DIALECTS = {
+  postgres: {
+    ended: 'ended_at',
+    now: 'clock_timestamp()',
+    before: "statement_timestamp() - ?::float8 * interval '1 millisecond'",
+    state: 'state::text',
+    append: 'mail || ?',
+  },
+  mysql: { ended: 'ended_ms', now: NOW_MS.mysql, before: `${NOW_MS.mysql} - ?`, state: 'state', append: 'concat(mail, ?)' },
+  sqlite: { ended: 'ended_ms', now: NOW_MS.sqlite, before: `${NOW_MS.sqlite} - ?`, state: 'state', append: 'mail || ?' },
+};
+
+/** `Store.oldest` in a database. It reads the state only of sagas that may be tied to others. */
+export async function oldest(
+  db: SqlDatabase<Dialect>,
+  olderThanMs: number,
+  skip: number,
+  limit: number,
+): Promise<OldInstance[]> {
+  const { ended, before, state } = DIALECTS[db.dialect];
+  const isTied = `version < 0 and (${state} like '%"continuedAs":%' or ${state} like '%"parent":%')`;
+  const { rows } = await withSchema('tccSagaSchema', () =>
+    ask<{ id: string | Uint8Array; status: string; state: string | null }>(
+      db,
+      `select id, status, case when ${isTied} then ${state} end as state from saga_instance
+       where ${ended} < ${before} order by ${ended} limit ${String(limit)} offset ${String(skip)}`,
+      olderThanMs,
+    ),
+  );
+  return rows.map((row) => ({ id: textOf(row.id), record: recordOf(row.status, null, row.state ?? '{}') }));
+}
+
+/** `Store.amendEnded` in a database. */
+export async function amendEnded(db: SqlDatabase<Dialect>, id: string, record: InstanceRecord): Promise<void> {
+  const value = db.dialect === 'postgres' ? '?::text::json' : '?';
+  const text = `update saga_instance set state = ${value} where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
+  await ask(db, text, stateOf(record), id);
+}
+
+/** `Store.endByForce` in a database. The new fence stops a coordinator that works on the saga. */
+export async function endByForce(db: SqlDatabase<Dialect>, end: ForcedEnd): Promise<boolean> {
+  const { ended, now, append } = DIALECTS[db.dialect];
+  const { rowCount } = await ask(
+    db,
+    `update saga_instance set status = ?, reason = ?, error = ?, mail = ${append}, mail_count = mail_count + 1,
+     fence = fence + 1, lease_owner = null, ${ended} = ${now} where id = ? and ${ended} is null`,
+    ...[end.status, end.reason ?? null, end.error, `${end.message}\n`, end.id],
+  );
+  return rowCount > 0;
+}
+
+/** Runs a statement whose parameters are written as `?`, in any dialect. */
+export function ask<Row>(
+  connection: SqlConnection<Dialect>,
+  text: string,
+  ...values: readonly (string | number | null)[]
+): Promise<{ readonly rows: readonly Row[]; readonly rowCount: number }> {
+  let count = 0;
+  const own = connection.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++count)}`) : text;
+  return connection.query<Row>(own, values);
+}
