@@ -14,7 +14,7 @@ import type { BeginRow, InstanceRecord } from '../stores/store.js';
 import { codec, inputOf, MAX_JSON_BYTES } from '../values.js';
 
 /** The facts of an instance that is about to begin. */
-interface Beginning {
+export interface Beginning {
   readonly id: string;
   readonly input: unknown;
   /** Whether a declared saga gets the paged format. A function saga always does. */

@@ -34,7 +34,7 @@ import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, heldDefinition, lookAtChildren } from './child-steps.js';
 import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
-import { derivedId, firstRow } from './first-row.js';
+import { type Beginning, derivedId, firstRow } from './first-row.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
@@ -367,7 +367,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #rowOf(
     what: string,
     { name, version }: { readonly name: string; readonly version: number | undefined },
-    facts: { readonly input: unknown } & Pick<SagaRecord, 'parent' | 'firstRun'>,
+    facts: Omit<Beginning, 'id'>,
   ): Promise<BeginRow | undefined> {
     try {
       const id = derivedId(`${what} of ${this.id} ${String(this.#record.seed)}`);
