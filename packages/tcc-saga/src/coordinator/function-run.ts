@@ -194,6 +194,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     if (this.#table.steps.get(name)?.state !== 'running') return;
     const { isAbandoned, request } = this.#asked(name);
     const result = resultOfChild(child);
+    this.dependOnEnd(child.id);
     if (isAbandoned && result.outcome === 'succeeded' && request.compensate !== undefined)
       this.#table.completedTooLate(name, result, this.nowMs());
     else this.#table.returned(name, 'run', result, request, this.nowMs());

@@ -3,6 +3,7 @@ import type { SqlTransaction } from '@quorate/sql';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type EndHook,
   type ForcedEnd,
@@ -21,7 +22,6 @@ import {
   type Store,
   type Stored,
   type StoredInstance,
-  type StoreRow,
 } from './store.js';
 
 interface Row {
@@ -127,17 +127,17 @@ export class MemoryStore implements Store {
     return this.begin(row);
   }
 
-  storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
+  storeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
     return this.#access('store', () => this.#writeWith(row, hook));
   }
 
-  async #writeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
+  async #writeWith(row: CheckedRow, hook: EndHook): Promise<Stored | undefined> {
     const known = this.#rows.get(row.id);
     if (known === undefined) return undefined;
     const before = { ...known };
     const stored = this.#write(row);
     try {
-      if (stored !== undefined) await hook(NO_TRANSACTION);
+      if (stored !== undefined && stored.locked !== true) await hook(NO_TRANSACTION);
       return stored;
     } catch (error) {
       this.#rows.set(row.id, before);
@@ -268,6 +268,11 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
+  /** Memory never goes back. */
+  reopen(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   post(_connection: unknown, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
     const row = this.#rows.get(id);
     if (row === undefined || row.endedMs !== undefined || row.mailCount >= limit)
@@ -333,14 +338,20 @@ export class MemoryStore implements Store {
     return this.#rows.get(id) ?? [...this.#rows.values()].find(same);
   }
 
-  #write(change: StoreRow): Stored | undefined {
+  #write(change: CheckedRow): Stored | undefined {
     const row = this.#rows.get(change.id);
     if (row?.fence !== change.fence || row.endedMs !== undefined) return undefined;
+    const { owner, confirmed, unanswered, lastMessage } = change.basis;
+    const isKnown = [confirmed, unanswered].some(
+      (one) => one?.status === row.status && one.state === row.state,
+    );
+    if (!isKnown || row.owner !== owner || !row.mail.includes(lastMessage)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
+    if (news && change.record.status === 'completed' && row.mail.includes('"cancel"')) return { mail: row.mail, locked: true };
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
-    row.state = stateOf(change.record);
+    row.state = change.state;
     row.error = change.error;
     row.attempts = change.attempts;
     row.nextRunMs = nowMs + (change.why === 'retry' && (news || row.nudged === true) ? 0 : change.delayMs);

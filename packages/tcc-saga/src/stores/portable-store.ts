@@ -1,11 +1,19 @@
 import { coalesce } from '@quorate/runtime/internal';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  isDataError,
+  type SqlConnection,
+  type SqlDatabase,
+  type TransactionOptions,
+} from '@quorate/sql';
+import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { basisCondition } from './portable-basis.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type ForcedEnd,
   type HeldInstance,
@@ -24,7 +32,6 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
   UNSTORABLE,
   versionAndTurn,
   versionColumn,
@@ -36,12 +43,16 @@ const BATCHES = { maxItems: 64, oneToBlame: isDataError };
 /** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
 const SPARE_CANDIDATES = 256;
 
+/** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
+const URGENT = { urgent: true };
+
 /** The differences between the dialects. */
 const DIALECTS = {
   mysql: {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
+    spared: `concat('{"spared":true,', substr(state, 2))`,
     replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
@@ -52,6 +63,7 @@ const DIALECTS = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
+    spared: `'{"spared":true,' || substr(state, 2)`,
     replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
     latest: '',
@@ -86,6 +98,7 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -103,7 +116,7 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
+    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows), URGENT), BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
@@ -159,9 +172,11 @@ export class PortableStore implements Store {
             readonly limit_ms: Big;
             readonly deadline_ms: Big | null;
             readonly now_ms: Big;
+            readonly server: Big;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from ${from} limit ${String(limit)} ${lock}`,
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
+           from ${from} limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
@@ -176,6 +191,8 @@ export class PortableStore implements Store {
         const nowMs = Number(row.now_ms);
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
         const claim = {
+          state: row.state,
+          server: String(row.server),
           fence: Number(row.fence) + 1,
           attempts: Number(row.attempts) + 1,
           nowMs,
@@ -183,7 +200,7 @@ export class PortableStore implements Store {
         };
         return { ...instanceOf(row), ...claim };
       });
-    });
+    }, URGENT);
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
@@ -218,7 +235,7 @@ export class PortableStore implements Store {
           );
         return renewals;
       },
-      renewalTimeoutMs(this.#options, leaseMs),
+      { ...URGENT, statementTimeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
     );
   }
 
@@ -232,6 +249,20 @@ export class PortableStore implements Store {
           [id, fence],
         );
     });
+  }
+
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    const { now, spared } = this.#sql;
+    const { id, fence } = held;
+    // See reopen.sql.
+    const { rowCount } = await this.#db.query(
+      `update saga_instance set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
+       state = case when shape = '' then state else ${spared} end,
+       deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
+       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
+      [fence, fence, graceMs, graceMs, id, owner, fence, fence],
+    );
+    return rowCount > 0;
   }
 
   async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
@@ -365,11 +396,14 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number }>(`select ${now} as now_ms`);
+    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
+      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+    );
+    this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }
 
-  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly StoreRow[]): Promise<(Stored | undefined)[]> {
+  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> {
     const locked = await this.#lockedByOthers(tx, rows);
     return inOrder(rows, async (row) =>
       locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
@@ -396,24 +430,28 @@ export class PortableStore implements Store {
     return others.length === 0 ? new Set() : select(others, '');
   }
 
-  async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
+  async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
+    const completes = record.status === 'completed';
+    const basis = basisCondition(this.#db.dialect, row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null`,
+       where id = ? and fence = ? and ended_ms is null and ${basis.text}
+       ${completes ? `and not (mail_count > ? and instr(mail, '"cancel"') > 0)` : ''}`,
       [
-        ...[record.status, record.reason ?? null, stateOf(record), row.error ?? null, row.attempts],
+        ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
         Math.ceil(row.delayMs),
         ...(queueKey === undefined ? [] : [queueKey]),
-        ...[row.id, row.fence],
+        ...[row.id, row.fence, ...basis.values],
+        ...(completes ? [row.mailCount] : []),
       ],
     );
-    if (rowCount === 0) return undefined;
+    if (rowCount === 0) return completes ? unreadMail(connection, row) : undefined;
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
       await connection.query(
@@ -433,11 +471,15 @@ export class PortableStore implements Store {
 
   #transaction<T>(
     work: (tx: SqlConnection<Dialect>) => Promise<T>,
-    statementTimeoutMs = this.#options.timeoutMs,
+    options: TransactionOptions = {},
   ): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
     const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
-    return this.#db.transaction(work, { statementTimeoutMs, ...isolation });
+    return this.#db.transaction(work, {
+      statementTimeoutMs: this.#options.timeoutMs,
+      ...isolation,
+      ...options,
+    });
   }
 }
 
@@ -459,6 +501,15 @@ async function inOrder<Row extends { readonly id: string }, Result>(
   const results: Result[] = [];
   for (const { row, at } of order) results[at] = await work(row);
   return results;
+}
+
+/** The answer to an end that was refused, if new messages may be the reason. */
+async function unreadMail(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
+  const { rows } = await connection.query<{ mail: string }>(
+    'select mail from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
+    [row.id, row.fence, row.mailCount],
+  );
+  return rows[0] && { mail: rows[0].mail, locked: true };
 }
 
 function marks(values: readonly unknown[]): string {
