@@ -101,7 +101,8 @@ const skip: CliCommand = {
 };
 
 const forceEnd: CliCommand = {
-  summary: 'Ends one hopeless saga as it stands: no step, compensation or hook runs. Its running children are cancelled.',
+  summary:
+    'Ends one hopeless saga as it stands: no step, compensation or hook runs. Its running children are cancelled.',
   options: {
     ...DATABASE_OPTIONS,
     id: { ...id, required: true },
@@ -111,7 +112,10 @@ const forceEnd: CliCommand = {
   },
   run: (values) =>
     order(values, async (coordinator, saga, options) => {
-      const as = choiceOption('--as', (values['as'] ?? 'compensated') as 'completed', ['compensated', 'completed']);
+      const as = choiceOption('--as', (values['as'] ?? 'compensated') as 'completed', [
+        'compensated',
+        'completed',
+      ]);
       await coordinator.forceEnd(saga, { ...options, why: values['why'] ?? '', as });
       return `ended by force as ${as}`;
     }),

@@ -3,7 +3,14 @@ import { describeValue } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlTransaction } from '@quorate/sql';
 import type { SagaRecord, StepResult } from '../core/saga.js';
 import { forcedOf, keysIn, readMail, repeatsIn, type StoredMessage } from '../stores/mail.js';
-import { type BeginRow, type InstanceRecord, MAX_MESSAGES, NO_LIMIT, type Store, type StoredInstance } from '../stores/store.js';
+import {
+  type BeginRow,
+  type InstanceRecord,
+  MAX_MESSAGES,
+  NO_LIMIT,
+  type Store,
+  type StoredInstance,
+} from '../stores/store.js';
 
 /** The way from one id to the latest run. */
 interface Walk {
@@ -25,10 +32,11 @@ export async function latestRuns(
 ): Promise<Map<string, StoredInstance>> {
   const latest = new Map<string, StoredInstance>();
   const read = new Map<string, StoredInstance>();
-  for (let walks = ids.map((id): Walk => ({ from: id, at: id })); walks.length > 0; ) {
+  for (let walks = ids.map((id): Walk => ({ from: id, at: id })); walks.length > 0;) {
     const unread = [...new Set(walks.map(({ at }) => at))].filter((id) => !read.has(id));
     if (unread.length > 0)
-      for (const found of await store.find({ ids: unread, limit: unread.length }, tx)) read.set(found.id, found);
+      for (const found of await store.find({ ids: unread, limit: unread.length }, tx))
+        read.set(found.id, found);
     walks = walks.flatMap(({ from, at, otherwise, hasJumped = false }): Walk[] => {
       const found = read.get(at);
       if (found === undefined) return otherwise === undefined ? [] : [{ from, at: otherwise, hasJumped }];
@@ -58,13 +66,19 @@ export function resultOfChild({ id, record, mail }: StoredInstance): StepResult 
   const { status, reason, thrown, result } = record as SagaRecord;
   if (status === 'completed') return { outcome: 'succeeded', ...result };
   const forced = forcedOf(readMail(mail));
-  const how = forced === undefined ? `compensated: ${thrown ?? String(reason)}` : `ended by force: ${forced.why}`;
+  const how =
+    forced === undefined ? `compensated: ${thrown ?? String(reason)}` : `ended by force: ${forced.why}`;
   const error = `the child saga ${describeValue(id)} was ${how}`;
   return { outcome: 'refused', error, retryMs: 0 };
 }
 
 /** Cancels a child, unless it has ended, turns back already or has been asked to. It follows one that goes on as a new run meanwhile. */
-export async function cancelChild(store: Store, child: StoredInstance, by: string, atMs: number): Promise<void> {
+export async function cancelChild(
+  store: Store,
+  child: StoredInstance,
+  by: string,
+  atMs: number,
+): Promise<void> {
   const { id, endedMs, record, mail } = child;
   if (endedMs !== undefined || record.reason !== undefined) return;
   if (readMail(mail).some(({ order }) => order?.type === 'cancel')) return;

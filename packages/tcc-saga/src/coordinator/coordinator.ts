@@ -328,7 +328,9 @@ class TccCoordinator implements Coordinator {
       from: choiceOption('step', step, isFunction ? Object.keys(record.steps) : [...graphOf(shape).keys()]),
       ...(by !== undefined && { by: identifierOption('by', by) }),
     };
-    const first = isFunction ? rerunOfFunction(record, rerun, randomId(this.#runtime)) : rerunRecord(shape, record, rerun);
+    const first = isFunction
+      ? rerunOfFunction(record, rerun, randomId(this.#runtime))
+      : rerunRecord(shape, record, rerun);
     const row = {
       id: derivedId(`rerun ${id}`),
       definition,

@@ -35,7 +35,12 @@ export async function firstRow(
   if (isFunctionSaga(definition)) {
     const copy = inputOf({ input: JSON.parse(input), record: { inputTypes } });
     const first = await firstOfFunction(definition, id, copy, randomId(runtime));
-    record = pagedRecord({ ...first, inputTypes, ...(parent !== undefined && { parent }), ...(firstRun !== undefined && { firstRun }) });
+    record = pagedRecord({
+      ...first,
+      inputTypes,
+      ...(parent !== undefined && { parent }),
+      ...(firstRun !== undefined && { firstRun }),
+    });
   } else if ('steps' in definition) {
     const first = { ...initialSaga(definition.steps), kinds: writeKinds(definition.steps), inputTypes };
     record = paged ? pagedRecord(first) : first;

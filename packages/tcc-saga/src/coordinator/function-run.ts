@@ -150,7 +150,12 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #catchUp(stored: SagaRecord, claim: SagaClaim): Promise<string | undefined> {
     let difference = await this.#replay.catchUp(this.definition, new Map(this.#table.steps));
     // Nothing has run: its only steps are the intents with which it was begun, perhaps by older code.
-    if (difference !== undefined && stored.startedMs === undefined && claim.deaths === 0 && !this.isStopped()) {
+    if (
+      difference !== undefined &&
+      stored.startedMs === undefined &&
+      claim.deaths === 0 &&
+      !this.isStopped()
+    ) {
       this.forgetSteps();
       this.#load({ ...stored, steps: {} }, claim);
       difference = await this.#replay.catchUp(this.definition, new Map());
@@ -223,8 +228,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const ready = due.filter((name) => steps.has(name) && !this.#table.changed.has(name));
     const local = ready.find((name) => steps.get(name)?.via === 'transaction');
     for (const name of ready)
-      if (steps.get(name)?.via !== 'transaction') void this.#asked(name).scope.runInAsyncScope(() => this.#invoke(name));
-    if (local !== undefined) await (this.writing = this.#asked(local).scope.runInAsyncScope(() => this.#transact(local)));
+      if (steps.get(name)?.via !== 'transaction')
+        void this.#asked(name).scope.runInAsyncScope(() => this.#invoke(name));
+    if (local !== undefined)
+      await (this.writing = this.#asked(local).scope.runInAsyncScope(() => this.#transact(local)));
     return local !== undefined;
   }
 
@@ -329,7 +336,12 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       const readsMail = isLimitDue && waits.wantsSignal();
       const [own] = readsMail ? await this.host.store.find({ ids: [this.id], limit: 1 }) : [];
       if (own !== undefined) this.receive(own.mail);
-      const { ends, missing } = await lookAtChildren(this.host, this.id, openChildren(this.#state()), isUnwanted);
+      const { ends, missing } = await lookAtChildren(
+        this.host,
+        this.id,
+        openChildren(this.#state()),
+        isUnwanted,
+      );
       this.#childEnds = ends;
       this.#problem = missing ?? this.#problem;
       if (readsMail || !waits.wantsSignal()) this.#poll.knownMs = sinceMs;
@@ -346,7 +358,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     for (const [name, step] of openChildren(this.#state())) {
       const { child } = this.#asked(name).request;
       if (step.child !== undefined || child === undefined) continue;
-      const row = await this.#rowOf(`child ${name}`, child.definition, { input: child.input, parent: this.id });
+      const row = await this.#rowOf(`child ${name}`, child.definition, {
+        input: child.input,
+        parent: this.id,
+      });
       if (row === undefined) return;
       rows.set(name, row);
     }
@@ -391,11 +406,13 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     if (move.type === 'pause') return this.#write('retry', this.#changes(), move.untilMs);
     if (move.type === 'stick') {
       if (move.why === 'compensation') return this.#stick(undefined, NEVER_MS);
-      if (move.why !== 'half done') return this.#stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#mistake());
+      if (move.why !== 'half done')
+        return this.#stick(move.why === 'stalled' ? mistakes.functionStalled() : this.#mistake());
       this.#record = { ...this.#record, halfDone: move.steps };
       return this.#stick(mistakes.branchNotFinished(move.steps));
     }
-    if (move.status === 'compensated' || end === undefined || 'error' in end) return this.#finish({ status: 'compensated' });
+    if (move.status === 'compensated' || end === undefined || 'error' in end)
+      return this.#finish({ status: 'compensated' });
     if ('result' in end) return this.#finish({ status: 'completed', result: end.result });
     const { parent, firstRun = this.id } = this.#record;
     const facts = { input: end.next, parent, firstRun };
@@ -491,7 +508,9 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   #mistake(): Error | string | undefined {
     const { halted, repeatsUndone } = this.#record;
     const isRisky = repeatsUndone === true && this.#replay.repeatsUuid;
-    return halted ?? this.#replay.mistake ?? this.#problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined);
+    return (
+      halted ?? this.#replay.mistake ?? this.#problem ?? (isRisky ? mistakes.rerunRepeatsUuid() : undefined)
+    );
   }
 
   #asked(name: string): Asked {
@@ -501,7 +520,8 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   async #sleep(quiet: Deferred<void>, untilMs: number): Promise<void> {
-    const timer = untilMs < NEVER_MS ? this.host.runtime.setTimer(untilMs - this.nowMs(), quiet.resolve) : undefined;
+    const timer =
+      untilMs < NEVER_MS ? this.host.runtime.setTimer(untilMs - this.nowMs(), quiet.resolve) : undefined;
     await quiet.promise;
     timer?.cancel();
   }

@@ -1,5 +1,11 @@
 /** The way of a signal or an order to the latest run of a saga, and the end of a saga by force. */
-import { choiceOption, identifierOption, InvalidOptionError, optionNames, type Runtime } from '@quorate/runtime';
+import {
+  choiceOption,
+  identifierOption,
+  InvalidOptionError,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { Dialect, SqlTransaction } from '@quorate/sql';
 import type { SagaRecord } from '../core/saga.js';
@@ -26,7 +32,7 @@ export async function postMessage(
   const isSignal = message.signal !== undefined;
   const limit = isSignal ? MAX_MESSAGES : NO_LIMIT;
   if (check === undefined && (await store.post(tx, id, JSON.stringify(message), limit))) return id;
-  for (let tried: string | undefined; ; ) {
+  for (let tried: string | undefined; ;) {
     const found = (await latestRuns(store, [tried ?? id], tx)).get(tried ?? id);
     if (found === undefined) throw new SagaNotFoundError(id);
     if (message.key !== undefined && keysIn(readMail(found.mail)).includes(message.key)) return undefined;
@@ -39,7 +45,12 @@ export async function postMessage(
 }
 
 /** `Coordinator.forceEnd`. Returns the id of the run that it ended. */
-export async function forceEnd(store: Store, runtime: Runtime, id: string, options: ForceEndOptions): Promise<string> {
+export async function forceEnd(
+  store: Store,
+  runtime: Runtime,
+  id: string,
+  options: ForceEndOptions,
+): Promise<string> {
   const { by, why, as = 'compensated' } = optionNames('options', options, { by: true, why: true, as: true });
   identifierOption('by', by);
   if (typeof why !== 'string' || why.trim() === '' || why.length > MAX_WHY_CHARACTERS || why.includes('\0'))
@@ -47,7 +58,7 @@ export async function forceEnd(store: Store, runtime: Runtime, id: string, optio
   const status = choiceOption('as', as, ['compensated', 'completed']);
   const message: StoredMessage = { atMs: runtime.now(), by, forced: { why } };
   // A call that is repeated after a lost connection finds the saga ended, and does the rest.
-  for (let tried: string | undefined; ; ) {
+  for (let tried: string | undefined; ;) {
     const found = (await latestRuns(store, [id])).get(id);
     if (found === undefined) throw new SagaNotFoundError(id);
     if (found.shape === '') throw new InvalidOptionError('id', id, 'that of a saga, not of a TCC');
@@ -72,13 +83,21 @@ async function cutTies(store: Store, runtime: Runtime, ended: StoredInstance): P
   const { parent } = ended.record as SagaRecord;
   if (parent !== undefined) await store.nudge(undefined, parent);
   const { steps } = (await withSteps(store, ended)).record as SagaRecord;
-  const children = Object.values(steps).flatMap(({ state, child }) => (state === 'running' ? (child ?? []) : []));
-  for (const child of (await latestRuns(store, children)).values()) await cancelChild(store, child, ended.id, runtime.now());
+  const children = Object.values(steps).flatMap(({ state, child }) =>
+    state === 'running' ? (child ?? []) : [],
+  );
+  for (const child of (await latestRuns(store, children)).values())
+    await cancelChild(store, child, ended.id, runtime.now());
 }
 
 function refusalOf({ id, record, endedMs, mailCount }: StoredInstance, limit: number): Error {
-  if (endedMs !== undefined) return new SagaNotFoundError(id, `has ended as ${record.status}, and takes no signal or order`);
-  if (mailCount < limit) return new SagaNotFoundError(id, 'ended or began at this moment, and took no signal or order; look at its status');
+  if (endedMs !== undefined)
+    return new SagaNotFoundError(id, `has ended as ${record.status}, and takes no signal or order`);
+  if (mailCount < limit)
+    return new SagaNotFoundError(
+      id,
+      'ended or began at this moment, and took no signal or order; look at its status',
+    );
   return new TccSagaError(
     'TOO_MANY_SIGNALS',
     `saga ${describeValue(id)} has ${String(mailCount)} messages, and the signal was not stored; let the function take its signals and return s.continueAs(input), or skip its wait, or cancel it`,

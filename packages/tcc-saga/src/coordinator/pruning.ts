@@ -32,7 +32,9 @@ async function neededAmong(store: Store, old: readonly OldInstance[]): Promise<S
   const filter = { ids: parents, unfinished: true, limit: parents.length };
   const living = new Set((parents.length === 0 ? [] : await store.find(filter)).map(({ id }) => id));
   // Any run of a loop leads to its latest one.
-  const runOf = new Map(ties.flatMap(({ loop, continuedAs }) => (continuedAs === undefined ? [] : [[loop, continuedAs]])));
+  const runOf = new Map(
+    ties.flatMap(({ loop, continuedAs }) => (continuedAs === undefined ? [] : [[loop, continuedAs]])),
+  );
   const latest = await latestRuns(store, [...runOf.values()]);
   const isNeeded = ({ parent, loop }: (typeof ties)[number]): boolean => {
     const run = latest.get(runOf.get(loop) ?? '');

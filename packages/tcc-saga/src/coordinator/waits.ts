@@ -52,7 +52,10 @@ export class Waits {
   endOne(nowMs: number, signalsMs: number, limitsMs: number): boolean {
     const waits = this.#wanted();
     const [first] = waits.toSorted((a, b) => a.untilMs - b.untilMs);
-    const latestMs = Math.min(signalsMs, ...waits.map(({ untilMs, step }) => Math.max(untilMs, step.begunMs)));
+    const latestMs = Math.min(
+      signalsMs,
+      ...waits.map(({ untilMs, step }) => Math.max(untilMs, step.begunMs)),
+    );
     const end = (name: string, step: StepRecord, outcome: Partial<StepRecord>): true => {
       this.#table.set(name, { ...step, state: 'done', endedMs: nowMs, ...outcome });
       return true;

@@ -66,7 +66,12 @@ export interface Schedule {
 export type Move =
   | { readonly type: 'turn' }
   /** Invoke these steps, if any, and wait for an event or until `untilMs`. With `interrupt`, ask those in flight to stop. */
-  | { readonly type: 'invoke'; readonly steps: string[]; readonly untilMs: number; readonly interrupt: boolean }
+  | {
+      readonly type: 'invoke';
+      readonly steps: string[];
+      readonly untilMs: number;
+      readonly interrupt: boolean;
+    }
   /** The uncaught error of a branch counts as one that left the function. */
   | { readonly type: 'fail' }
   | { readonly type: 'undo-losers'; readonly steps: readonly string[] }
@@ -99,14 +104,18 @@ export function waitsGoOn(state: FunctionState): boolean {
 /** Whether all children are to be cancelled. While a pivot may still succeed, the saga may need them. */
 export function cancelsChildren(state: FunctionState): boolean {
   const { table, inFlight } = state;
-  const hasPivotInFlight = table.openSteps().some(([name, { pivot }]) => pivot === true && inFlight.has(name));
+  const hasPivotInFlight = table
+    .openSteps()
+    .some(([name, { pivot }]) => pivot === true && inFlight.has(name));
   return phaseOf(state) === 'stopping' && !hasPivotInFlight && inDoubt(state).length === 0;
 }
 
 /** The children that run, or are about to begin. */
 export function openChildren(state: FunctionState): [string, StepRecord][] {
   const mayBegin = isGoing(state);
-  return state.table.openSteps().filter(([, step]) => isChild(step) && (step.child !== undefined || mayBegin));
+  return state.table
+    .openSteps()
+    .filter(([, step]) => isChild(step) && (step.child !== undefined || mayBegin));
 }
 
 /** The steps to invoke, now or after their pause. */
@@ -161,7 +170,9 @@ function lastMove(state: FunctionState): Move {
 function toUndo({ table }: FunctionState, names: readonly string[]): string[] {
   return table
     .entries(names)
-    .filter(([, { state, kind, inherited }]) => state === 'done' && kind === 'compensable' && inherited !== true)
+    .filter(
+      ([, { state, kind, inherited }]) => state === 'done' && kind === 'compensable' && inherited !== true,
+    )
     .map(([name]) => name);
 }
 

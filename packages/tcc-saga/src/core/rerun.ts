@@ -64,6 +64,8 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: strin
   const earlier = (ended.reseeds ?? []).filter(([from]) => from < kept.length);
   const repeatsUndone =
     ended.repeatsUndone === true ||
-    Object.entries(ended.steps).some(([name, { state }]) => state === 'compensated' && !Object.hasOwn(first.steps, name));
+    Object.entries(ended.steps).some(
+      ([name, { state }]) => state === 'compensated' && !Object.hasOwn(first.steps, name),
+    );
   return { ...first, reseeds: [...earlier, [kept.length, seed]], ...(repeatsUndone && { repeatsUndone }) };
 }

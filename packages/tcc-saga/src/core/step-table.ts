@@ -107,7 +107,13 @@ export class StepTable {
     const known = this.#steps.get(name);
     if (known === undefined) return;
     const error = 'the child saga lost its race, and was compensated';
-    this.set(name, { ...traitsOf(known), ...afterRun(known, result, nowMs), lost: true, failure: 'refused', error });
+    this.set(name, {
+      ...traitsOf(known),
+      ...afterRun(known, result, nowMs),
+      lost: true,
+      failure: 'refused',
+      error,
+    });
   }
 
   /** Changes some fields of these steps. */

@@ -79,7 +79,10 @@ export class Branches {
   }
 
   /** Makes the answer of a step. */
-  answerOf<Made extends { readonly answer: { readonly promise: object } }>(step: string, make: () => Made): Made {
+  answerOf<Made extends { readonly answer: { readonly promise: object } }>(
+    step: string,
+    make: () => Made,
+  ): Made {
     const made = within(undefined, make);
     links.set(made.answer.promise, Object.assign(new Link(this), { step }));
     return made;

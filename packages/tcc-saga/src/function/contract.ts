@@ -9,7 +9,9 @@ type Outputs = Readonly<Record<string, unknown>>;
 export type AnySignals = Readonly<Record<string, unknown>>;
 
 /** The declared payload of a signal, or else the one that the call names. */
-type PayloadOf<Signals, Name extends keyof Signals, Named> = string extends keyof Signals ? Named : Signals[Name];
+type PayloadOf<Signals, Name extends keyof Signals, Named> = string extends keyof Signals
+  ? Named
+  : Signals[Name];
 
 /** The options that all steps of a function saga have. */
 type StepSettings = Pick<StepOptions<unknown, unknown, unknown>, 'pivot' | 'timeoutMs' | 'retry'>;
@@ -182,7 +184,11 @@ export interface FunctionSagaOptions<Input, Result> extends SagaOptions {
 }
 
 /** A saga that is an async function. Made by {@link defineSaga}. Its `steps` are empty, because only a run knows them. */
-export interface FunctionSaga<Input = unknown, Result = unknown, Signals extends object = object> extends AnySaga {
+export interface FunctionSaga<
+  Input = unknown,
+  Result = unknown,
+  Signals extends object = object,
+> extends AnySaga {
   /** Carries the types of its signals; never set. */
   readonly signalTypes?: Signals;
   /** Carries the types; never set. */

@@ -2,7 +2,14 @@
 import { functionOption, integerOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { AnyDefinition } from '../definition/definition.js';
 import { type AnySaga, saga } from '../definition/saga.js';
-import type { AnySignals, Continuation, FunctionSaga, FunctionSagaOptions, SagaContext, SagaLimit } from './contract.js';
+import type {
+  AnySignals,
+  Continuation,
+  FunctionSaga,
+  FunctionSagaOptions,
+  SagaContext,
+  SagaLimit,
+} from './contract.js';
 
 /** The shape of every function saga. No declared saga can have it. */
 export const FUNCTION_SHAPE = '()';

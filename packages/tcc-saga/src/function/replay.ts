@@ -40,7 +40,9 @@ export interface ReplayStart {
 
 /** The way in which the function ended. */
 type FunctionEnd =
-  { readonly result: StoredOutput } | { readonly next: unknown; readonly version: number | undefined } | { readonly error: unknown };
+  | { readonly result: StoredOutput }
+  | { readonly next: unknown; readonly version: number | undefined }
+  | { readonly error: unknown };
 
 /** See the top of this file. */
 export class Replay {
@@ -191,7 +193,10 @@ export class Replay {
       if (mistake !== undefined) throw mistake;
       this.end =
         typeof value === 'object' && value !== null && CONTINUES in value
-          ? { next: copyOf('the input of the next run', value[CONTINUES]), version: versionOf(value as Continuation) }
+          ? {
+              next: copyOf('the input of the next run', value[CONTINUES]),
+              version: versionOf(value as Continuation),
+            }
           : { result: storedOutput('the result of the function', value) };
     } catch (error) {
       this.mistake ??= asError(error);
@@ -259,7 +264,10 @@ export class Replay {
         );
       this.#uses.set(given, { count: count + 1, turn: this.delivered });
       const name = count === 0 ? given : `${given}#${String(count + 1)}`;
-      const step = this.#branches.answerOf(name, () => new Asked(name, request, (changed) => this.news.push(changed)));
+      const step = this.#branches.answerOf(
+        name,
+        () => new Asked(name, request, (changed) => this.news.push(changed)),
+      );
       this.asked.set(name, step);
       this.news.push(step);
       return step;
@@ -278,7 +286,8 @@ export class Replay {
 
   #draw(what: string): Buffer {
     this.#refuseOutside(what);
-    const [, seed = this.#start.seed] = this.#start.reseeds?.findLast(([from]) => from <= this.delivered) ?? [];
+    const [, seed = this.#start.seed] =
+      this.#start.reseeds?.findLast(([from]) => from <= this.delivered) ?? [];
     return createHash('sha256')
       .update(`${seed} ${String(this.#draws++)}`)
       .digest();

@@ -63,7 +63,11 @@ export interface Instance {
   /** Set while it waits for its turn under the limit of its definition. */
   readonly queued?: true;
   /** The origin of a function saga's times and random values, which a replay needs. */
-  readonly origin?: { readonly seed: string; readonly startedMs: number; readonly reseeds?: SagaRecord['reseeds'] };
+  readonly origin?: {
+    readonly seed: string;
+    readonly startedMs: number;
+    readonly reseeds?: SagaRecord['reseeds'];
+  };
 }
 
 /** The outcome of an instance that has ended. */

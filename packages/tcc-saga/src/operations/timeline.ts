@@ -27,7 +27,11 @@ export function describeInstance(instance: Instance): string {
     ...instance.messages.map(({ atMs, by, signal, order, forced }) => ({
       atMs,
       what: [
-        forced !== undefined ? 'order: force-end' : signal === undefined ? `order: ${Object.values(order ?? {}).join(' ')}` : `signal: ${signal.name}`,
+        forced !== undefined
+          ? 'order: force-end'
+          : signal === undefined
+            ? `order: ${Object.values(order ?? {}).join(' ')}`
+            : `signal: ${signal.name}`,
         ...(by === undefined ? [] : [`by ${by}`]),
       ].join(' '),
     })),

@@ -75,7 +75,9 @@ export async function admit(db: SqlDatabase<Dialect>, definition: string, limits
   const { ended, created, due, lock, touch } = DIALECTS[db.dialect];
   const among = (queued: 0 | 1): string =>
     `from saga_instance where queued = ${String(queued)} and ${ended} is null and definition = ?`;
-  const any = await withSchema('tccSagaSchema', () => rowsOf(db, `select id ${among(1)} limit 1`, definition));
+  const any = await withSchema('tccSagaSchema', () =>
+    rowsOf(db, `select id ${among(1)} limit 1`, definition),
+  );
   if (any.length === 0) return;
   const work = async (tx: SqlConnection<Dialect>): Promise<void> => {
     await ask(

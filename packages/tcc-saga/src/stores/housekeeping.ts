@@ -11,8 +11,20 @@ const DIALECTS = {
     state: 'state::text',
     append: 'mail || ?',
   },
-  mysql: { ended: 'ended_ms', now: NOW_MS.mysql, before: `${NOW_MS.mysql} - ?`, state: 'state', append: 'concat(mail, ?)' },
-  sqlite: { ended: 'ended_ms', now: NOW_MS.sqlite, before: `${NOW_MS.sqlite} - ?`, state: 'state', append: 'mail || ?' },
+  mysql: {
+    ended: 'ended_ms',
+    now: NOW_MS.mysql,
+    before: `${NOW_MS.mysql} - ?`,
+    state: 'state',
+    append: 'concat(mail, ?)',
+  },
+  sqlite: {
+    ended: 'ended_ms',
+    now: NOW_MS.sqlite,
+    before: `${NOW_MS.sqlite} - ?`,
+    state: 'state',
+    append: 'mail || ?',
+  },
 };
 
 /** `Store.oldest` in a database. It reads the state only of sagas that may be tied to others. */
@@ -36,7 +48,11 @@ export async function oldest(
 }
 
 /** `Store.amendEnded` in a database. */
-export async function amendEnded(db: SqlDatabase<Dialect>, id: string, record: InstanceRecord): Promise<void> {
+export async function amendEnded(
+  db: SqlDatabase<Dialect>,
+  id: string,
+  record: InstanceRecord,
+): Promise<void> {
   const value = db.dialect === 'postgres' ? '?::text::json' : '?';
   const text = `update saga_instance set state = ${value} where id = ? and ${DIALECTS[db.dialect].ended} is not null`;
   await ask(db, text, stateOf(record), id);

@@ -301,13 +301,19 @@ export class MemoryStore implements Store {
 
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     const among = ids && new Set(ids);
-    const old = this.#endedBefore(olderThanMs).filter(({ id }) => among?.has(id) ?? true).slice(0, limit);
+    const old = this.#endedBefore(olderThanMs)
+      .filter(({ id }) => among?.has(id) ?? true)
+      .slice(0, limit);
     for (const { id } of old) this.#rows.delete(id);
     return Promise.resolve(old.length);
   }
 
   oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
-    return Promise.resolve(this.#endedBefore(olderThanMs).slice(skip, skip + limit).map(read));
+    return Promise.resolve(
+      this.#endedBefore(olderThanMs)
+        .slice(skip, skip + limit)
+        .map(read),
+    );
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
@@ -319,7 +325,13 @@ export class MemoryStore implements Store {
   endByForce({ id, status, reason, error, message }: ForcedEnd): Promise<boolean> {
     const row = this.#rows.get(id);
     if (row === undefined || row.endedMs !== undefined) return Promise.resolve(false);
-    Object.assign(row, { status, reason: reason ?? null, error, owner: undefined, endedMs: this.#runtime.now() });
+    Object.assign(row, {
+      status,
+      reason: reason ?? null,
+      error,
+      owner: undefined,
+      endedMs: this.#runtime.now(),
+    });
     row.mail += `${message}\n`;
     row.mailCount++;
     row.fence++;
@@ -348,7 +360,8 @@ export class MemoryStore implements Store {
     if (!isKnown || row.owner !== owner || !row.mail.includes(lastMessage)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
-    if (news && change.record.status === 'completed' && row.mail.includes('"cancel"')) return { mail: row.mail, locked: true };
+    if (news && change.record.status === 'completed' && row.mail.includes('"cancel"'))
+      return { mail: row.mail, locked: true };
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
     row.state = change.state;

@@ -61,7 +61,10 @@ export function rememberingReader(store: Store): PageReader {
     const known = remembered.get(id)?.slice(0, count) ?? [];
     const from = Math.max(0, known.length - 1);
     const rest = await store.pages(id, count, from);
-    const texts = from === 0 || rest[0] === known[from] ? [...known.slice(0, from), ...rest] : await store.pages(id, count);
+    const texts =
+      from === 0 || rest[0] === known[from]
+        ? [...known.slice(0, from), ...rest]
+        : await store.pages(id, count);
     forget(id);
     remembered.set(id, texts);
     size += sizeOf(texts);

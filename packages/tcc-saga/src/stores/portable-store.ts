@@ -265,7 +265,12 @@ export class PortableStore implements Store {
     return rowCount > 0;
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
+  async post(
+    connection: SqlConnection<Dialect> | undefined,
+    id: string,
+    message: string,
+    limit: number = MAX_MESSAGES,
+  ): Promise<boolean> {
     const { now, append } = this.#sql;
     const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
       `update saga_instance set mail = ${append}, mail_count = mail_count + 1,

@@ -156,12 +156,13 @@ export class PostgresStore implements Store {
     return (await this.#db.query(sql.reopen, [held.id, held.fence, owner, graceMs])).rows.length > 0;
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
-    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [
-      id,
-      message,
-      limit,
-    ]);
+  async post(
+    connection: SqlConnection<Dialect> | undefined,
+    id: string,
+    message: string,
+    limit: number = MAX_MESSAGES,
+  ): Promise<boolean> {
+    const { rows } = await ours(connection ?? this.#db, this.#db).query(sql.post, [id, message, limit]);
     return rows.length > 0;
   }
 
@@ -186,7 +187,9 @@ export class PostgresStore implements Store {
   }
 
   async pages(id: string, count: number, from = 0): Promise<string[]> {
-    return (await this.#db.query<{ steps: string }>(sql.pages, [id, count, from])).rows.map((row) => row.steps);
+    return (await this.#db.query<{ steps: string }>(sql.pages, [id, count, from])).rows.map(
+      (row) => row.steps,
+    );
   }
 
   async find(

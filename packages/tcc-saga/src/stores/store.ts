@@ -259,7 +259,12 @@ export interface Store {
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
    * `limit` messages already, by default {@link MAX_MESSAGES}.
    */
-  post(connection: SqlConnection<Dialect> | undefined, id: string, message: string, limit?: number): Promise<boolean>;
+  post(
+    connection: SqlConnection<Dialect> | undefined,
+    id: string,
+    message: string,
+    limit?: number,
+  ): Promise<boolean>;
   /** The oldest first. In a caller's transaction, it finds what that has begun. */
   find(filter: InstanceFilter, connection?: SqlConnection<Dialect>): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */

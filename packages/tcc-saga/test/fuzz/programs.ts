@@ -5,7 +5,11 @@ export type Statement =
   | { readonly is: 'transfer'; readonly name: string; readonly ms: number }
   | { readonly is: 'book'; readonly name: string; readonly ms: number }
   | { readonly is: 'refuse'; readonly name: string }
-  | { readonly is: 'try' | 'map' | 'child' | 'late' | 'forget'; readonly name: string; readonly body: Program };
+  | {
+      readonly is: 'try' | 'map' | 'child' | 'late' | 'forget';
+      readonly name: string;
+      readonly body: Program;
+    };
 export type Program = readonly Statement[];
 
 export function drawProgram(random: () => number): Program {

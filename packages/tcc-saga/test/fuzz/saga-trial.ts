@@ -14,7 +14,11 @@ import { drawProgram, has, interpret, type Program, smaller, type Statement } fr
 /** The sagas that run programs. Their effects are the entries of `ledger`. */
 function sagasOf(ledger: Set<string>): [FunctionSaga<Program>, FunctionSaga<{ room: string; ms: number }>] {
   const effect = (s: SagaContext, entry: string) =>
-    s.step(entry, { run: () => void ledger.add(entry), compensate: () => ledger.delete(entry), retry: { attempts: 99 } });
+    s.step(entry, {
+      run: () => void ledger.add(entry),
+      compensate: () => ledger.delete(entry),
+      retry: { attempts: 99 },
+    });
   const book = defineSaga('book', async (s, { room, ms }: { room: string; ms: number }) => {
     await s.sleep('look', ms);
     await effect(s, room);
@@ -61,7 +65,11 @@ function sagasOf(ledger: Set<string>): [FunctionSaga<Program>, FunctionSaga<{ ro
 
 /** Returns what is wrong, if anything. */
 export async function trial(seed: number, program: Program): Promise<string | undefined> {
-  const [runtime, random, ledger] = [createVirtualRuntime({ seed }), seededRandom(seed + 1), new Set<string>()];
+  const [runtime, random, ledger] = [
+    createVirtualRuntime({ seed }),
+    seededRandom(seed + 1),
+    new Set<string>(),
+  ];
   const definitions = sagasOf(ledger);
   const store = memoryStore({ runtime });
   const options = { definitions, runtime, leaseMs: 300, pollMs: 100, onError: () => undefined };
@@ -91,7 +99,10 @@ export async function trial(seed: number, program: Program): Promise<string | un
       await runtime.advance(20 + random() * 500);
       kill = start();
     } else if (fault < 0.17 && !isCancelled) {
-      isCancelled = await client.cancel('it').then(() => true, () => false);
+      isCancelled = await client.cancel('it').then(
+        () => true,
+        () => false,
+      );
     }
     await runtime.advance(random() * 150);
     found = await client.status('it');
@@ -119,7 +130,9 @@ function judge(
   if (!mayStray && !isCancelled) {
     const { throws, done } = interpret(program);
     if (throws !== (status === 'compensated')) return `it is ${status}`;
-    const lost = done.find((name) => !['credit', 'near', 'far'].some((what) => ledger.has(`${what} ${name}`)));
+    const lost = done.find(
+      (name) => !['credit', 'near', 'far'].some((what) => ledger.has(`${what} ${name}`)),
+    );
     if (!throws && lost !== undefined) return `${lost} had no effect`;
   }
   for (const entry of ledger) {
@@ -135,7 +148,7 @@ function judge(
 export async function failureOf(seed: number): Promise<string | undefined> {
   let program = drawProgram(seededRandom(seed));
   let wrong = await trial(seed, program);
-  for (let left = wrong === undefined ? [] : smaller(program); left.length > 0; ) {
+  for (let left = wrong === undefined ? [] : smaller(program); left.length > 0;) {
     const variant = left.shift() ?? [];
     const still = await trial(seed, variant);
     if (still !== undefined) [program, wrong, left] = [variant, still, smaller(variant)];

@@ -38,7 +38,9 @@ describe('a branch of a function saga', () => {
           if (catches) await branch.catch(() => undefined);
         }),
       );
-      expect([(await after(5_000)).status, open.size]).toEqual(catches ? ['completed', 1] : ['compensated', 0]);
+      expect([(await after(5_000)).status, open.size]).toEqual(
+        catches ? ['completed', 1] : ['compensated', 0],
+      );
     }
   });
 
@@ -59,7 +61,9 @@ describe('a branch of a function saga', () => {
     const { status, error } = await after(9_000);
     expect([status, error]).toEqual(['stuck', expect.stringMatching(/^BRANCH_NOT_FINISHED.*debit a/)]);
     await (order === 'cancel' ? client.cancel('it') : client.skip('it', 'debit a'));
-    expect([(await after(2_000)).status, open.size]).toEqual(order === 'cancel' ? ['compensated', 0] : ['completed', 1]);
+    expect([(await after(2_000)).status, open.size]).toEqual(
+      order === 'cancel' ? ['compensated', 0] : ['completed', 1],
+    );
   });
 
   it('ends at its wait if it has nothing to undo', async () => {
@@ -80,26 +84,30 @@ describe('a branch of a function saga', () => {
     expect((await after(5_000)).status).toBe('completed');
   });
 
-  it.each([0, 3_000])('is undone if it is a child that lost a race which began after %i ms', async (delayMs) => {
-    const rooms = new Set<string>();
-    const book = defineSaga('book', (s, room: string) =>
-      s.step('book', { run: () => (rooms.add(room), room), compensate: () => rooms.delete(room) }),
-    );
-    const trip = defineSaga('trip', async (s) => {
-      const at = (input: string) => s.child(input, book, { input, compensate: () => rooms.delete(input) });
-      const entrants = { near: at('near'), far: at('far') };
-      if (delayMs > 0) await s.sleep('think', delayMs);
-      return (await s.race(entrants)).value;
-    });
-    const { result } = await (await begin(trip, book)).after(9_000);
-    expect([...rooms]).toEqual([result]);
-  });
+  it.each([0, 3_000])(
+    'is undone if it is a child that lost a race which began after %i ms',
+    async (delayMs) => {
+      const rooms = new Set<string>();
+      const book = defineSaga('book', (s, room: string) =>
+        s.step('book', { run: () => (rooms.add(room), room), compensate: () => rooms.delete(room) }),
+      );
+      const trip = defineSaga('trip', async (s) => {
+        const at = (input: string) => s.child(input, book, { input, compensate: () => rooms.delete(input) });
+        const entrants = { near: at('near'), far: at('far') };
+        if (delayMs > 0) await s.sleep('think', delayMs);
+        return (await s.race(entrants)).value;
+      });
+      const { result } = await (await begin(trip, book)).after(9_000);
+      expect([...rooms]).toEqual([result]);
+    },
+  );
 });
 
 describe('a living saga', () => {
   it.each(['function', 'declared'])('follows a cancellation during its last step: %s', async (kind) => {
     const step = { run: () => new Promise<void>((end) => runtime.setTimer(2_000, end)), compensate: () => 0 };
-    const order = kind === 'function' ? defineSaga('order', (s) => s.step('a', step)) : saga('order').step('a', step);
+    const order =
+      kind === 'function' ? defineSaga('order', (s) => s.step('a', step)) : saga('order').step('a', step);
     const { start, after, client, runtime } = fleet(order);
     await start().begin(order, { id: 'it', input: 0 });
     await after(100);
@@ -139,22 +147,30 @@ describe('a living saga', () => {
     expect((await after(2_000)).status).toBe('compensated');
   });
 
-  it.each([2_000, 8_000])('judges a signal after %i ms by its time, also while nothing runs', async (atMs) => {
-    const wait = defineSaga('wait', async (s) => (await s.waitFor('go', { timeoutMs: 5_000 })) !== s.timedOut);
-    const { after, client, worker, start } = await begin(wait);
-    await after(10);
-    await worker.close();
-    await after(atMs);
-    await client.signal('it', 'go');
-    await after(9_000);
-    start();
-    expect((await after(2_000)).result).toBe(atMs < 5_000);
-  });
+  it.each([2_000, 8_000])(
+    'judges a signal after %i ms by its time, also while nothing runs',
+    async (atMs) => {
+      const wait = defineSaga(
+        'wait',
+        async (s) => (await s.waitFor('go', { timeoutMs: 5_000 })) !== s.timedOut,
+      );
+      const { after, client, worker, start } = await begin(wait);
+      await after(10);
+      await worker.close();
+      await after(atMs);
+      await client.signal('it', 'go');
+      await after(9_000);
+      start();
+      expect((await after(2_000)).result).toBe(atMs < 5_000);
+    },
+  );
 
   it('takes new code if it has not started, and runs a step in the context around it', async () => {
     const tenant = new AsyncLocalStorage<string>();
     const old = defineSaga('mail', (s) => s.step('old', { run: () => 'old' }));
-    const fresh = defineSaga('mail', (s) => tenant.run('a', () => s.step('new', { run: () => tenant.getStore() })));
+    const fresh = defineSaga('mail', (s) =>
+      tenant.run('a', () => s.step('new', { run: () => tenant.getStore() })),
+    );
     const { client, start, after } = fleet(old);
     await client.begin(old, { id: 'it', input: 0, delayMs: 1_000 });
     start({ definitions: [fresh] });
@@ -164,7 +180,10 @@ describe('a living saga', () => {
 
   it('can be ended by force, which cancels its child', async () => {
     const child = defineSaga('child', (s) => s.waitFor('never'));
-    const { after, client } = await begin(defineSaga('parent', (s) => s.child('c', child, { input: 0 })), child);
+    const { after, client } = await begin(
+      defineSaga('parent', (s) => s.child('c', child, { input: 0 })),
+      child,
+    );
     await after(2_000);
     const forced = { by: 'operator', why: 'settled by hand' };
     await client.forceEnd('it', forced);
@@ -174,19 +193,22 @@ describe('a living saga', () => {
   });
 });
 
-it.each([false, true])('draws a new UUID in a rerun, or asks first: drawn before a kept step: %s', async (isEarly) => {
-  const keys: string[] = [];
-  const { after, client } = await begin(
-    defineSaga('order', async (s) => {
-      const early = isEarly ? s.uuid() : undefined;
-      await s.step('check', { run: () => 0 });
-      const key = early ?? s.uuid();
-      await s.step('charge', { run: () => keys.push(key), compensate: () => 0 });
-      refuse();
-    }),
-  );
-  await after(1_000);
-  const { error } = await after(2_000, (await client.rerun('it', 'charge')).id);
-  expect([keys.length, new Set(keys).size]).toEqual(isEarly ? [1, 1] : [2, 2]);
-  expect(error).toMatch(isEarly ? /^RERUN_REPEATS_UUID/ : /^BRANCH_REFUSED/);
-});
+it.each([false, true])(
+  'draws a new UUID in a rerun, or asks first: drawn before a kept step: %s',
+  async (isEarly) => {
+    const keys: string[] = [];
+    const { after, client } = await begin(
+      defineSaga('order', async (s) => {
+        const early = isEarly ? s.uuid() : undefined;
+        await s.step('check', { run: () => 0 });
+        const key = early ?? s.uuid();
+        await s.step('charge', { run: () => keys.push(key), compensate: () => 0 });
+        refuse();
+      }),
+    );
+    await after(1_000);
+    const { error } = await after(2_000, (await client.rerun('it', 'charge')).id);
+    expect([keys.length, new Set(keys).size]).toEqual(isEarly ? [1, 1] : [2, 2]);
+    expect(error).toMatch(isEarly ? /^RERUN_REPEATS_UUID/ : /^BRANCH_REFUSED/);
+  },
+);
