@@ -1,19 +1,7 @@
-/**
- * The driver of a function saga. It replays the function, hands it outcomes, and executes the moves of `core/function.ts`, which
- * has the states and their diagram.
- */
+/** The driver of a function saga: it replays the function, hands it outcomes, and executes the moves of `core/function.ts`. */
 import { asError, type Deferred, deferred, describeError } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
-import {
-  cancelsChildren,
-  type FunctionState,
-  isGoing,
-  type Move,
-  nextMove,
-  openChildren,
-  stepsToInvoke,
-  waitsGoOn,
-} from '../core/function.js';
+import * as core from '../core/function.js';
 import {
   NEVER_MS,
   type SagaClaim,
@@ -29,7 +17,7 @@ import type { Asked } from '../function/asked.js';
 import type { FunctionSaga } from '../function/contract.js';
 import * as mistakes from '../function/mistakes.js';
 import { callbacksDone, Replay } from '../function/replay.js';
-import { stepContext } from '../function/step-context.js';
+import { attemptAt, stepContext } from '../function/step-context.js';
 import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, heldDefinition, lookAtChildren } from './child-steps.js';
@@ -127,10 +115,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       await this.#tellFunction(waits);
       const nowMs = this.nowMs();
       if (this.isStopped() || this.#quiet !== quiet || this.#pollMs(waits) <= nowMs) continue;
-      const hasNewChild = openChildren(this.#state()).some(([, { child }]) => child === undefined);
+      const hasNewChild = core.openChildren(this.#state()).some(([, { child }]) => child === undefined);
       const childrenMs = this.#poll.hasFailed || hasNewChild ? this.#poll.dueMs : Infinity;
       const waitsMs = Math.max(waits.dueMs(), this.#poll.hasFailed ? this.#poll.dueMs : 0);
-      const move = nextMove(this.#state(), { nowMs, waitsMs, childrenMs });
+      const move = core.nextMove(this.#state(), { nowMs, waitsMs, childrenMs });
       if (move.type === 'turn') {
         table.turn();
         this.#hasTurned = true;
@@ -179,7 +167,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       }
       this.#noteError();
       const nowMs = this.nowMs();
-      for (const asked of isGoing(this.#state()) ? replay.news.splice(0) : []) {
+      for (const asked of core.isGoing(this.#state()) ? replay.news.splice(0) : []) {
         const { traits } = asked.request;
         if (traits.via === 'child') this.#poll.dueMs = 0;
         if (isWait(traits)) waits.update(asked, nowMs);
@@ -188,7 +176,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       }
       const childMs = this.#childEnds[0]?.atMs ?? Infinity;
       const limitsMs = Math.min(childMs, this.#listens(waits) ? this.#poll.knownMs : nowMs);
-      if (waitsGoOn(this.#state()) && waits.endOne(nowMs, childMs, limitsMs)) continue;
+      if (core.waitsGoOn(this.#state()) && waits.endOne(nowMs, childMs, limitsMs)) continue;
       const ended = this.#childEnds.shift();
       if (ended === undefined) return;
       this.#takeEnd(ended);
@@ -208,7 +196,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   /** An error that leaves the function turns the saga back. */
   #noteError(): void {
     const { end } = this.#replay;
-    if (end === undefined || !('error' in end) || !isGoing(this.#state())) return;
+    if (end === undefined || !('error' in end) || !core.isGoing(this.#state())) return;
     if (this.#table.isPastPivot) {
       this.#problem = mistakes.failedAfterPivot(end.error);
       return;
@@ -220,11 +208,11 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** Invokes the steps that are still due once they are durable. Returns whether a transaction ran, which nothing may overlap. */
-  async #invokeAll({ steps: due, interrupt }: Extract<Move, { type: 'invoke' }>): Promise<boolean> {
+  async #invokeAll({ steps: due, interrupt }: Extract<core.Move, { type: 'invoke' }>): Promise<boolean> {
     if (interrupt) this.interrupt('turns back whatever this step does');
     // No step is invoked before its intent is durable, and none is compensated before the turn is.
     if (this.#table.changed.size > 0 || this.#hasTurned) await this.#write('decision', this.#changes());
-    const steps = new Map(this.isStopped() ? [] : stepsToInvoke(this.#state()));
+    const steps = new Map(this.isStopped() ? [] : core.stepsToInvoke(this.#state()));
     const ready = due.filter((name) => steps.has(name) && !this.#table.changed.has(name));
     const local = ready.find((name) => steps.get(name)?.via === 'transaction');
     for (const name of ready)
@@ -236,7 +224,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   async #invoke(name: string): Promise<void> {
-    const call = this.#attemptAt(name);
+    const call = attemptAt(this.#table, this.#asked(name));
     this.#inFlight.set(name, call);
     const result = await this.#call(call, undefined).catch((error: unknown) => this.#failed(call, error));
     if (this.isStopped() || this.#inFlight.get(name) !== call) return;
@@ -247,7 +235,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   /** Runs a step in one transaction with its record. */
   async #transact(name: string): Promise<void> {
-    const call = this.#attemptAt(name);
+    const call = attemptAt(this.#table, this.#asked(name));
     const before = this.#table.steps.get(name);
     const apply = (result: StepResult): void => {
       this.#table.returned(name, call.op, result, call.limits, this.nowMs());
@@ -282,17 +270,6 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     this.decided(row, result.mail);
   }
 
-  #attemptAt(name: string): StepAttempt {
-    const { state, attempts = 0, handOvers = 0 } = this.#table.steps.get(name) ?? {};
-    const op = state === 'running' ? 'run' : 'compensate';
-    return {
-      op,
-      name,
-      attempt: attempts + (op === 'run' ? handOvers : 0) + 1,
-      limits: this.#asked(name).request,
-    };
-  }
-
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
     const { op, name, limits } = call;
     return this.attempt(op, name, limits.timeoutMs, async (signal) => {
@@ -312,15 +289,15 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   /** Whether a signal or the end of a child may have come before a time limit. */
   #listens(waits: Waits): boolean {
-    return waits.wantsSignal() || openChildren(this.#state()).length > 0;
+    return waits.wantsSignal() || core.openChildren(this.#state()).length > 0;
   }
 
   /** The time of the next poll. A time limit ends a wait only after a poll has shown that nothing else came in time. */
   #pollMs(waits: Waits): number {
     const { dueMs, knownMs, hasFailed } = this.#poll;
-    const limitMs = waitsGoOn(this.#state()) && this.#listens(waits) ? waits.dueMs() : Infinity;
+    const limitMs = core.waitsGoOn(this.#state()) && this.#listens(waits) ? waits.dueMs() : Infinity;
     return Math.min(
-      openChildren(this.#state()).length > 0 ? dueMs : Infinity,
+      core.openChildren(this.#state()).length > 0 ? dueMs : Infinity,
       limitMs > knownMs ? Math.max(limitMs, hasFailed ? dueMs : 0) : Infinity,
     );
   }
@@ -329,7 +306,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #pollOthers(waits: Waits): Promise<void> {
     const sinceMs = this.nowMs();
     const isUnwanted = (name: string): boolean =>
-      !this.isStopped() && (cancelsChildren(this.#state()) || this.#asked(name).isAbandoned);
+      !this.isStopped() && (core.cancelsChildren(this.#state()) || this.#asked(name).isAbandoned);
     Object.assign(this.#poll, { dueMs: sinceMs + CHILDREN_MS, hasFailed: false });
     try {
       const isLimitDue = waits.dueMs() > this.#poll.knownMs && waits.dueMs() <= sinceMs;
@@ -339,13 +316,13 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       const { ends, missing } = await lookAtChildren(
         this.host,
         this.id,
-        openChildren(this.#state()),
+        core.openChildren(this.#state()),
         isUnwanted,
       );
       this.#childEnds = ends;
       this.#problem = missing ?? this.#problem;
       if (readsMail || !waits.wantsSignal()) this.#poll.knownMs = sinceMs;
-      if (isGoing(this.#state()) && !this.isStopped()) await this.#beginChildren();
+      if (core.isGoing(this.#state()) && !this.isStopped()) await this.#beginChildren();
     } catch (error) {
       this.report('load', error);
       Object.assign(this.#poll, { dueMs: this.nowMs() + CHILDREN_MS, hasFailed: true });
@@ -355,7 +332,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   /** Children begin in the fenced write that records them, so a coordinator that was replaced begins none. */
   async #beginChildren(): Promise<void> {
     const rows = new Map<string, BeginRow>();
-    for (const [name, step] of openChildren(this.#state())) {
+    for (const [name, step] of core.openChildren(this.#state())) {
       const { child } = this.#asked(name).request;
       if (step.child !== undefined || child === undefined) continue;
       const row = await this.#rowOf(`child ${name}`, child.definition, {
@@ -400,7 +377,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** Makes the last write of this run: the saga pauses, is stuck, or ends. */
-  async #rest(move: Extract<Move, { type: 'pause' | 'stick' | 'end' }>, waits: Waits): Promise<void> {
+  async #rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>, waits: Waits): Promise<void> {
     const { end } = this.#replay;
     this.#record = without(this.#record, 'halfDone');
     if (move.type === 'pause') return this.#write('retry', this.#changes(), move.untilMs);
@@ -442,12 +419,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     beginNext?: EndHook,
   ): Promise<void> {
     if (this.isStopped()) return;
-    const table = this.#table;
-    const steps = new Map(table.steps);
-    // The table stays as it is, for the case that the hook fails.
-    for (const [name, step] of table.openSteps())
-      steps.set(name, { ...step, state: 'skipped', dropped: true });
-    const record: SagaRecord = { ...this.#changes(), ...end, steps: Object.fromEntries(steps) };
+    const record: SagaRecord = { ...this.#changes(), ...end, steps: this.#table.stepsAtEnd() };
     const { parent } = record;
     const own = beginNext ?? this.hookOf(record);
     const wakeParent: EndHook = async (tx) => {
@@ -468,24 +440,16 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   /** The record for the next write, with the steps that changed and those that need attention. */
   #changes(status: SagaStatus = this.#table.turned ? 'compensating' : 'running'): SagaRecord {
-    const table = this.#table;
-    const { reason, turned, changed, stuck, open } = table;
-    const undoing = turned ? table.nextToUndo() : undefined;
-    const steps = Object.fromEntries(
-      table.entries([...changed, ...open, ...stuck, ...(undoing === undefined ? [] : [undoing])]),
-    );
-    changed.clear();
+    const { reason, turned } = this.#table;
+    const steps = this.#table.takeChanges();
     this.#hasTurned = false;
     const record = { ...this.#record, status, steps, read: this.mail.length };
     return { ...record, ...(reason !== undefined && { reason }), ...(turned && { turned }) };
   }
 
   #needsAdmission(): boolean {
-    const { limit } = this.definition;
-    const hasStarted =
-      this.instance.queued === false ||
-      [...this.#table.steps.values()].some((step) => step.inherited !== true);
-    return limit !== undefined && !hasStarted && this.#table.reason === undefined;
+    const isWaiting = this.definition.limit !== undefined && this.instance.queued !== false;
+    return isWaiting && !this.#table.hasOwnSteps() && this.#table.reason === undefined;
   }
 
   async #joinQueue(): Promise<void> {
@@ -494,7 +458,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     await (this.writing = this.write({ ...row, queueKey: record.key ?? 'all' }, record));
   }
 
-  #state(): FunctionState {
+  #state(): core.FunctionState {
     const { end } = this.#replay;
     const mistake = this.#mistake() === undefined ? 'none' : 'in the function';
     return {

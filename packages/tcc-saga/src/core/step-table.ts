@@ -116,6 +116,27 @@ export class StepTable {
     });
   }
 
+  /** The steps for the next write: those that changed, and those that need attention. */
+  takeChanges(): SagaRecord['steps'] {
+    const undoing = this.turned ? this.nextToUndo() : undefined;
+    const names = [...this.changed, ...this.open, ...this.stuck, ...(undoing === undefined ? [] : [undoing])];
+    this.changed.clear();
+    return Object.fromEntries(this.entries(names));
+  }
+
+  /** All steps, with the open waits dropped. The table stays as it is, for the case that the end is not stored. */
+  stepsAtEnd(): SagaRecord['steps'] {
+    const steps = new Map(this.#steps);
+    for (const [name, step] of this.openSteps())
+      steps.set(name, { ...step, state: 'skipped', dropped: true });
+    return Object.fromEntries(steps);
+  }
+
+  /** Whether it has begun a step, besides those that a rerun took over. */
+  hasOwnSteps(): boolean {
+    return [...this.#steps.values()].some((step) => step.inherited !== true);
+  }
+
   /** Changes some fields of these steps. */
   amend(names: Iterable<string>, change: Partial<StepRecord>): void {
     for (const [name, step] of this.entries(names)) this.set(name, { ...step, ...change });

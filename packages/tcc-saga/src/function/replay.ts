@@ -195,7 +195,7 @@ export class Replay {
         typeof value === 'object' && value !== null && CONTINUES in value
           ? {
               next: copyOf('the input of the next run', value[CONTINUES]),
-              version: versionOf(value as Continuation),
+              version: versionOf(value),
             }
           : { result: storedOutput('the result of the function', value) };
     } catch (error) {

@@ -1,5 +1,5 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
-import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
+import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
 import { type ForcedEnd, type InstanceRecord, type OldInstance, recordOf, stateOf } from './store.js';
 
@@ -75,7 +75,7 @@ export function ask<Row>(
   connection: SqlConnection<Dialect>,
   text: string,
   ...values: readonly (string | number | null)[]
-): Promise<{ readonly rows: readonly Row[]; readonly rowCount: number }> {
+): Promise<SqlResult<Row>> {
   let count = 0;
   const own = connection.dialect === 'postgres' ? text.replaceAll('?', () => `$${String(++count)}`) : text;
   return connection.query<Row>(own, values);

@@ -12,6 +12,16 @@ import { storeAfterWork, storeWithHooks } from './end-hooks.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
 import {
+  COLUMNS,
+  IN_PAGES,
+  inOrder,
+  instanceOf,
+  type InstanceRow,
+  marks,
+  SHOWN_STATUS,
+  unreadMail,
+} from './portable-rows.js';
+import {
   type BeginRow,
   type CheckedRow,
   type ClaimedInstance,
@@ -24,7 +34,6 @@ import {
   MAX_MESSAGES,
   type OldInstance,
   queueKeyOf,
-  recordOf,
   type Renewal,
   renewalTimeoutMs,
   stateOf,
@@ -32,8 +41,6 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  UNSTORABLE,
-  versionAndTurn,
   versionColumn,
 } from './store.js';
 
@@ -72,21 +79,6 @@ const DIALECTS = {
 
 /** A `bigint` column: a string if the client is configured so. */
 type Big = number | string;
-
-interface InstanceRow {
-  readonly id: string | Uint8Array;
-  readonly definition: string | Uint8Array;
-  readonly version: number | bigint;
-  readonly shape: string;
-  readonly status: string;
-  readonly reason: string | null;
-  readonly input: string;
-  readonly state: string;
-  readonly attempts: number | bigint;
-  readonly mail: string;
-  readonly mail_count: number | bigint;
-  readonly queued: number | bigint | null;
-}
 
 /**
  * The table `saga_instance` in MySQL, MariaDB and SQLite: one statement for each row, and one transaction for the calls of one
@@ -486,52 +478,4 @@ export class PortableStore implements Store {
       ...options,
     });
   }
-}
-
-const COLUMNS =
-  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
-
-const IN_PAGES =
-  'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
-
-/** See `shownStatus`. */
-const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
-
-/** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
-async function inOrder<Row extends { readonly id: string }, Result>(
-  rows: readonly Row[],
-  work: (row: Row) => Promise<Result>,
-): Promise<Result[]> {
-  const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
-  const results: Result[] = [];
-  for (const { row, at } of order) results[at] = await work(row);
-  return results;
-}
-
-/** The answer to an end that was refused, if new messages may be the reason. */
-async function unreadMail(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
-  const { rows } = await connection.query<{ mail: string }>(
-    'select mail from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
-    [row.id, row.fence, row.mailCount],
-  );
-  return rows[0] && { mail: rows[0].mail, locked: true };
-}
-
-function marks(values: readonly unknown[]): string {
-  return values.map(() => '?').join(', ') || 'null';
-}
-
-function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { shape, mail } = row;
-  return {
-    id: textOf(row.id),
-    definition: textOf(row.definition),
-    ...versionAndTurn(row),
-    shape,
-    attempts: Number(row.attempts),
-    input: JSON.parse(row.input) as unknown,
-    record: recordOf(row.status, row.reason, row.state),
-    mail,
-    mailCount: Number(row.mail_count),
-  };
 }
