@@ -26,7 +26,7 @@ export { pushSource, type PushSource } from './sync/push-source.js';
 export { reconcile, type ReconcileOptions, type Reconciliation } from './sync/reconcile.js';
 export { sqlTable, type SqlTable, type SqlTableOptions, type TableOptions } from './sync/sql-table.js';
 export { sqlTables, type SqlTablesOptions } from './sync/sql-tables.js';
-export { startSync, type StartSyncOptions, type Sync } from './sync/start-sync.js';
+export { startSync, type StartSyncOptions, type Sync, type SyncHealth } from './sync/start-sync.js';
 export { synchronize, type SynchronizeOptions, type SyncProgress } from './sync/synchronize.js';
 export { syncSchema } from './sync/schema.js';
 export type { TableNames } from './sync/table-layout.js';

@@ -33,6 +33,8 @@ export interface SourceTable {
   readonly columns: readonly string[];
   /** The columns that the source generates. It sends only those that are in `columns`, too. */
   readonly generated?: readonly string[];
+  /** From PostgreSQL's log: the type of each of `columns`. */
+  readonly types?: readonly string[];
 }
 
 /** Changes that travel together. */
@@ -40,7 +42,10 @@ export interface ChangeBatch<Row> {
   readonly changes: readonly Change<Row>[];
   /** The place in the source from which `collect` goes on after this batch. */
   readonly position: string;
-  /** Whether the target deletes all its records first, as after a TRUNCATE. */
+  /**
+   * Whether the target deletes all its records first, as after a TRUNCATE. If a full load begins with it, a target may instead
+   * merge the load into its records, and then delete the rest.
+   */
   readonly reset?: boolean;
   /** The `id`s of tables whose records the target deletes first. */
   readonly truncated?: readonly string[];
@@ -56,6 +61,23 @@ export interface ChangeBatch<Row> {
   readonly tables?: readonly SourceTable[];
   /** The identity of the source's history, if `position` does not hold it. The target saves it with the position. */
   readonly history?: string;
+  /**
+   * Only for a target with `reloads`: the `id`s of the tables that wait for a reload. Their changes may not fit the records, and
+   * may be skipped.
+   */
+  readonly outdated?: readonly string[];
+  /** Only for a target with `reloads`: the source loads a table again if the target rejects this batch with `COPY_DIFFERS`. */
+  readonly repairable?: boolean;
+  /**
+   * Only for a target with `reloads`: the batch belongs to a reload of some tables. Its batches come in a call of `receiveWhole`
+   * of their own, while other calls go on. They are collected apart from the records, and replace those at the `end`, which must
+   * follow the saved position `after`. The step `cancel` is for the run: it gives up every call that has not ended.
+   */
+  readonly reload?: {
+    readonly step: 'rows' | 'changes' | 'end' | 'cancel';
+    readonly tables: readonly string[];
+    readonly after?: string | undefined;
+  };
 }
 
 /** The limits of a call of a target. */
@@ -74,6 +96,10 @@ export interface SyncRun {
   readonly history: () => Promise<string | undefined>;
   /** Makes the health of the source's connection a part of the run's. */
   readonly watch: (connection: HealthSource) => void;
+  /** Present if the target merges a new load into its records: only `whole` ones, or also single `tables` beside the changes. */
+  readonly reloads?: 'whole' | 'tables';
+  /** The `id`s of the tables whose copy the target found wrong, with the reasons. The source loads them again. */
+  readonly differing?: ReadonlyMap<string, string>;
 }
 
 /** A change that differs from the stored record and is not newer, or whose `base` is missing. */
@@ -120,4 +146,6 @@ export interface SyncTarget<Row> {
     after: string | undefined,
     call?: TargetCall,
   ) => Promise<readonly Conflict<Row>[]>;
+  /** Says that `receiveWhole` understands the `reload` and `outdated` of batches, as those of `sqlTables` and `sqlTable` do. */
+  readonly reloads?: boolean;
 }

@@ -20,6 +20,9 @@ const FLOAT_TYPES = [700, 701];
 
 type Name = Pick<PgTable, 'schema' | 'name'>;
 
+/** The `id` of a table. */
+export const idOf = ({ schema, name }: Name): string => (schema === 'public' ? name : `${schema}.${name}`);
+
 /** Finds `name` or `schema.name`. Of several tables with a bare name, it is the one that SQL would find. */
 export function pickTable(published: readonly PgPublishedTable[], wanted: string): PgPublishedTable {
   const matches = ({ schema, name }: Name): boolean => wanted === name || wanted === `${schema}.${name}`;
@@ -47,8 +50,8 @@ export class LogTable {
     types: PgChangesOptions['types'],
     named?: { readonly key: string; readonly version: string },
   ) {
-    const { schema, name, primaryKey, columns } = published;
-    this.id = schema === 'public' ? name : `${schema}.${name}`;
+    const { primaryKey, columns } = published;
+    this.id = idOf(published);
     this.#types = types;
     this.#key = keyColumns(named?.key, primaryKey);
     this.#version = named?.version;
@@ -77,7 +80,7 @@ export class LogTable {
 
   /** The table as a target checks it. */
   describe(): SourceTable {
-    const { schema, name, columns, generated = [] } = this.published;
+    const { schema, name, columns, generated = [], types } = this.published;
     return {
       id: this.id,
       schema,
@@ -85,6 +88,7 @@ export class LogTable {
       key: this.#key,
       columns: columns.map((column) => column.name),
       ...(generated.length > 0 && { generated }),
+      ...(types && { types }),
     };
   }
 

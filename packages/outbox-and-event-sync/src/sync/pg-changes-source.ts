@@ -6,14 +6,15 @@ import {
   type PgChangeBatch,
   pgChanges,
   type PgChangesOptions,
+  type PgChangeStream,
   type PgPublishedTable,
 } from '@quorate/sql/pg-changes';
 import type { ChangeBatch, SyncSource } from './contract.js';
-import { LogTable, pickTable } from './log-table.js';
+import { idOf, LogTable, pickTable } from './log-table.js';
 
 type StreamOptions = Omit<
   PgChangesOptions,
-  'signal' | 'checkpoint' | 'restorable' | 'tables' | 'timeZone' | 'combine'
+  'signal' | 'checkpoint' | 'restorable' | 'reloadTables' | 'tables' | 'timeZone' | 'combine'
 >;
 
 /** Options of {@link pgChangesSource}: those of `pgChanges`, and the table. */
@@ -39,7 +40,7 @@ export interface PgTablesSourceOptions extends StreamOptions {
  * A source that never ends: all rows of a table, then its transactions, each exactly once. Small ones share a batch. When the
  * target or the server has gone back in time, the load begins anew.
  *
- * The target has to hold nothing but this copy: a TRUNCATE empties it, and so does a full load that begins anew. Updates lack
+ * The target has to hold nothing but this copy: a TRUNCATE empties it, and a new load removes what the source lacks. Updates lack
  * large values that did not change; set `replica identity full` if the validation needs them.
  */
 export function pgChangesSource(options: PgChangesSourceOptions): SyncSource<SqlRow> {
@@ -83,15 +84,21 @@ function logSource(
       let position = after;
       let tables: readonly LogTable[] = [];
       let isReload = false;
-      const batches = pgChanges({
+      const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
+      const batches: PgChangeStream = pgChanges({
         ...stream,
         ...(signal && { signal }),
         timeZone: 'UTC',
         combine: true,
+        reloadTables,
         checkpoint: async () => (position = run === undefined ? position : await run.position()),
         tables(published) {
           const isFirst = tables.length === 0;
           tables = pick(published);
+          for (const table of isFirst ? tables : []) {
+            const why = run?.differing?.get(table.id);
+            if (why !== undefined) batches.reload(table.published, why);
+          }
           const unpublished = tables[0]?.published.unpublished ?? [];
           if (isFirst && unpublished.length > 0)
             report(
@@ -106,9 +113,24 @@ function logSource(
       });
       run?.watch(batches);
       for await (const batch of batches) {
+        const outdated = batch.outdated?.map(idOf);
+        const described = tables.map((table) => table.describe());
+        if (batch.reload !== undefined) {
+          const { step } = batch.reload;
+          yield {
+            ...changesOf(batch, tables, form),
+            reload: { step, tables: batch.reload.tables.map(idOf) },
+            ...(outdated && { outdated }),
+            more: step !== 'end',
+            log: step === 'rows' ? 'rows' : 'changes',
+            tables: described,
+            position: batch.checkpoint ?? position ?? '',
+          };
+          continue;
+        }
         const begins = batch.snapshot && batch.first;
         // A whole copy stays readable until the next one is whole. A first load is stored batch by batch.
-        if (begins) isReload = position !== undefined && !position.includes(' copying ');
+        if (begins) isReload = position !== undefined && (run?.reloads !== undefined || !position.includes(' copying '));
         yield {
           ...changesOf(batch, tables, form),
           // Rows of an earlier load may have been deleted since, and no change will say so.
@@ -119,7 +141,9 @@ function logSource(
           more: batch.position === undefined && (isReload || !batch.snapshot),
           ...(batch.snapshot && batch.position === undefined && { provisional: true }),
           log: batch.snapshot ? 'rows' : 'changes',
-          tables: tables.map((table) => table.describe()),
+          tables: described,
+          ...(outdated && { outdated }),
+          ...(run?.reloads !== undefined && stream.snapshot !== false && !batch.snapshot && { repairable: true }),
           position: (position = batch.checkpoint ?? ''),
         };
         batch.acknowledge();
@@ -140,8 +164,15 @@ function changesOf(
       const ids = tables.filter((table) => change.tables.some((one) => table.is(one))).map(({ id }) => id);
       for (const id of ids) truncated.add(id);
       changes = changes.filter(({ table }) => table !== undefined && !ids.includes(table));
-    } else if (change.kind !== 'message')
-      tables.find((table) => table.is(change.table))?.convert(change, changes);
+    } else if (change.kind !== 'message') {
+      const table = tables.find((one) => one.is(change.table));
+      try {
+        table?.convert(change, changes);
+      } catch (error) {
+        // A change from before a migration may lack what is the key now. The reload brings its row.
+        if (batch.reload !== undefined || batch.outdated?.some((one) => table?.is(one)) !== true) throw error;
+      }
+    }
   }
   return form === 'one' ? { changes, reset: truncated.size > 0 } : { changes, truncated: [...truncated] };
 }

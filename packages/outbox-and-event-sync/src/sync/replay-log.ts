@@ -32,7 +32,14 @@ interface Net {
 
 const INSUFFICIENT_PRIVILEGE = '42501';
 
+type MayBeGone = (table: Table) => boolean;
+
 class RowMissing extends Error {}
+
+/** Whether tables that are ordered parents first refer to themselves or each other. */
+export function isCyclic(tables: readonly Table[]): boolean {
+  return tables.some(({ layout }, index) => tables.slice(index).some((later) => layout.parents.includes(later.layout.id)));
+}
 
 /** Stores the rows of a full load. */
 export async function loadRows(
@@ -41,9 +48,7 @@ export async function loadRows(
   changes: Changes,
 ): Promise<void> {
   // In a cycle of foreign keys no order of rows is right. The source has checked them.
-  const hasCycle = tables.some(({ layout }, index) =>
-    tables.slice(index).some((later) => layout.parents.includes(later.layout.id)),
-  );
+  const hasCycle = isCyclic(tables);
   if (hasCycle && tx.dialect === 'postgres')
     await tx
       .savepoint((inner) => inner.query('set local session_replication_role = replica'))
@@ -61,31 +66,36 @@ export async function loadRows(
   }
 }
 
-/** Stores changes. A change of a row that the copy lacks is a conflict. */
+/**
+ * Stores changes. A change of a row that the copy lacks is a conflict, and so is an insert of one that it has. `deleting` has the
+ * `id`s of the tables with deletions in this transaction: those may have cascaded to rows whose own deletions follow.
+ */
 export async function replayChanges(
   tx: SqlTransaction,
   copy: Copy,
   changes: Changes,
+  deleting: ReadonlySet<string> = new Set(),
 ): Promise<readonly Conflict<SqlRow>[]> {
+  const mayBeGone: MayBeGone = ({ layout }) => layout.cascadingParents.some((id) => deleting.has(id));
   const needsOrder = (change: Change<SqlRow>): boolean =>
     change.formerKey !== undefined || (change.row === undefined && copy.tableOf(change).key.length === 0);
   if (changes.length === 0) return [];
   if (!changes.some(needsOrder)) {
     try {
-      await tx.savepoint((inner) => together(inner, copy, changes));
+      await tx.savepoint((inner) => together(inner, copy, changes, mayBeGone));
       return [];
     } catch (error) {
       if (!(error instanceof RowMissing) && !isUniqueViolation(error) && !isForeignKeyViolation(error))
         throw error;
     }
   }
-  if (tx.dialect === 'postgres') return inOrder(tx, copy.tableOf, changes);
+  if (tx.dialect === 'postgres') return inOrder(tx, copy.tableOf, changes, mayBeGone);
   try {
-    return await tx.savepoint((inner) => inOrder(inner, copy.tableOf, changes));
+    return await tx.savepoint((inner) => inOrder(inner, copy.tableOf, changes, mayBeGone));
   } catch (error) {
     // MySQL checks foreign keys after each row; the source has checked them after a statement or at its commit.
     if (!isForeignKeyViolation(error) || !isClosed(copy)) throw error;
-    return inOrder(tx, (change) => copy.tableOf(change).unchecked(), changes);
+    return inOrder(tx, (change) => copy.tableOf(change).unchecked(), changes, mayBeGone);
   }
 }
 
@@ -99,6 +109,7 @@ async function inOrder(
   tx: SqlTransaction,
   tableOf: Copy['tableOf'],
   changes: Changes,
+  mayBeGone: MayBeGone,
 ): Promise<readonly Conflict<SqlRow>[]> {
   const conflicts: Conflict<SqlRow>[] = [];
   let moved: string | undefined;
@@ -110,13 +121,13 @@ async function inOrder(
     const conflict = await alone(tx, table, change).catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
-    if (conflict !== undefined) conflicts.push(conflict);
+    if (conflict !== undefined && !(change.row === undefined && mayBeGone(table))) conflicts.push(conflict);
   }
   return conflicts;
 }
 
 /** Deletions come last, so that none cascades to a row that got another parent. */
-async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: Changes): Promise<void> {
+async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: Changes, mayBeGone: MayBeGone): Promise<void> {
   const nets = new Map(tables.map((table) => [table, new Map<unknown, Net>()]));
   for (const change of changes) {
     const table = tableOf(change);
@@ -137,12 +148,10 @@ async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: 
     await insertRows(tx, table, pick(table, false, true));
     if (!(await updateRows(tx, table, pick(table, true, true)))) throw new RowMissing();
   }
-  for (const table of tables.toReversed())
-    await deleteRows(
-      tx,
-      table,
-      pick(table, true, false).map(({ key }) => key),
-    );
+  for (const table of tables.toReversed()) {
+    const keys = pick(table, true, false).map(({ key }) => key);
+    if ((await deleteRows(tx, table, keys)) !== keys.length && !mayBeGone(table)) throw new RowMissing();
+  }
 }
 
 async function alone(
@@ -155,16 +164,15 @@ async function alone(
   if (table.key.length === 0 && row === undefined)
     return (await deleteOne(tx, table, JSON.parse(key) as SqlRow)) ? undefined : missing;
   if (table.key.length === 0) await insertRows(tx, table, [incoming]);
-  else if (row === undefined) await deleteRows(tx, table, [key]);
+  else if (row === undefined) return (await deleteRows(tx, table, [key])) === 1 ? undefined : missing;
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
     // A collation may find the row of another key.
-    const exists = (await readRows(tx, table, [key], 'for update')).some(
-      (stored) => stored.key === table.normalKey(key),
-    );
+    const stored = (await readRows(tx, table, [key], 'for update')).filter((one) => one.key === table.normalKey(key));
+    const exists = stored.length > 0;
     if (!exists && base !== undefined) return missing;
     await (exists ? updateRows : insertRows)(tx, table, [incoming]);
-    if (!exists && inserted !== true) return { ...missing, kept: incoming };
+    if (stored.length !== (inserted === true ? 0 : 1)) return { stored: stored[0], incoming, kept: incoming };
   }
   return undefined;
 }

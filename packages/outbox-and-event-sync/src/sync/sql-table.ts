@@ -18,15 +18,16 @@ import {
   type SqlTransaction,
 } from '@quorate/sql';
 import { databaseOption, transactionOption } from '@quorate/sql/internal';
+import { clearTables } from './clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SyncSource, SyncTarget, Version } from './contract.js';
+import { copyWriter } from './copy-writer.js';
 import { mergeRows, type Rule } from './merge-rows.js';
 import type { Merge } from './merge.js';
-import { loadRows, replayChanges } from './replay-log.js';
-import { clearTables, explainConstraint, sqlTarget, TIMEOUT_MS } from './sql-target.js';
+import { explainConstraint, sqlTarget, TIMEOUT_MS, type Writer, type Writing } from './sql-target.js';
 import { borrowingSettings, useExactText } from './statements.js';
 import { ALL_KEYS, readDigests, readHashes } from './table-hashes.js';
 import { checkHistory } from './table-history.js';
-import type { TableNames } from './table-layout.js';
+import { readStamp, type TableNames } from './table-layout.js';
 import { readPage, readRows } from './table-rows.js';
 import { Table } from './table.js';
 import { versionOf } from './version.js';
@@ -161,16 +162,18 @@ export function sqlTable(options: TableOptions): SqlTable {
   const report = errorReporter(systemRuntime, options);
 
   let isWarned = allowTriggers;
+  function warnOfTriggers(table: Table): void {
+    if (isWarned || table.layout.triggers.length === 0) return;
+    isWarned = true;
+    report(table.triggerError(), `writing to ${table.path} fires triggers`);
+  }
   function mergeInto(
     tx: SqlTransaction,
     table: Table,
     changes: readonly Change<SqlRow>[],
     rule: Rule,
   ): Promise<readonly Conflict<SqlRow>[]> {
-    if (!isWarned && table.layout.triggers.length > 0) {
-      isWarned = true;
-      report(table.triggerError(), `writing to ${table.path} fires triggers`);
-    }
+    warnOfTriggers(table);
     return mergeRows(tx, table, changes, rule);
   }
 
@@ -183,6 +186,12 @@ export function sqlTable(options: TableOptions): SqlTable {
       known = undefined;
       throw error;
     }
+  }
+  /** Values are cast to the types of the layout, so one from before a migration would change them. */
+  async function toWrite<T>(tx: SqlConnection, work: (table: Table) => Promise<T>): Promise<T> {
+    const last = known;
+    if (last?.dialect === 'postgres' && (await readStamp(tx, [last.path])) !== last.layout.stamp) known = undefined;
+    return withTable(tx, work);
   }
   function exactly<T>(
     work: (tx: SqlTransaction) => Promise<T>,
@@ -201,29 +210,50 @@ export function sqlTable(options: TableOptions): SqlTable {
     signal?: AbortSignal,
   ): Promise<T> => exactly((tx) => withTable(tx, (table) => work(tx, table)), limitMs, signal);
   const write = (changes: readonly Change<SqlRow>[], rule: Rule): Promise<readonly Conflict<SqlRow>[]> =>
-    inTable((tx, table) => mergeInto(tx, table, changes, rule)).catch(explainConstraint);
+    exactly((tx) => toWrite(tx, (table) => mergeInto(tx, table, changes, rule))).catch(explainConstraint);
 
-  async function store(
-    tx: SqlTransaction,
-    table: Table,
-    batch: ChangeBatch<SqlRow>,
-  ): Promise<readonly Conflict<SqlRow>[]> {
-    const { tables = [], log, changes, truncated = [] } = batch;
+  function checkSources(table: Table, { tables = [], log, changes }: ChangeBatch<SqlRow>): void {
     if (tables.length > 1)
       throw new InvalidOptionError('to', options.table, 'sqlTables, for a source of several tables');
     // A log sends whole rows, to which a step on the way may add fields. Other sources may leave listed columns out.
     const row = log === undefined ? undefined : changes.find((change) => change.row !== undefined)?.row;
     const excused = options.columns?.filter((name) => row === undefined || name in row) ?? [];
     for (const source of tables) table.checkSource({ ...source, columns: [...source.columns, ...excused] });
-    const merges = log === undefined || table.version !== undefined || typeof merge === 'function';
-    if (!merges && !allowTriggers) table.checkNoTriggers();
-    await clearTables(tx, [table], batch, () => truncated.length > 0);
-    if (merges) return mergeInto(tx, table, changes, merge);
-    const copy = { tables: [table], tableOf: () => table };
-    return log === 'rows' ? loadRows(tx, copy, changes).then(() => []) : replayChanges(tx, copy, changes);
   }
 
+  const merges = options.version !== undefined || typeof merge === 'function';
+  const logWriter = copyWriter(
+    async (tx, [source]) => new Map([[source?.id ?? '', await Table.read(tx, options)]]),
+    {
+      check(table, batch) {
+        checkSources(table, batch);
+        if (!merges && !allowTriggers) table.checkNoTriggers();
+        if (merges) warnOfTriggers(table);
+      },
+      ...(merges && { merge: (tx, table, changes) => mergeInto(tx, table, changes, merge) }),
+    },
+  );
+
   let sourceColumns: string | undefined;
+  function begin(writing: Writing): Writer {
+    const { tx } = writing;
+    const ofLog = logWriter(writing);
+    return {
+      failed: (error) => ofLog.failed?.(error),
+      write(batch) {
+        if (batch.log !== undefined) return ofLog.write({ tables: [], ...batch });
+        // A column that the source gains may be new in the copy, too.
+        const described = JSON.stringify(batch.tables);
+        if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
+        return toWrite(tx, async (table) => {
+          checkSources(table, batch);
+          await clearTables(tx, [table], batch, () => (batch.truncated ?? []).length > 0);
+          return mergeInto(tx, table, batch.changes, merge);
+        });
+      },
+    };
+  }
+
   const contents: Contents = {
     describe: async () => (known = await exactly((tx) => Table.read(tx, options))),
     scan: exactly,
@@ -231,12 +261,7 @@ export function sqlTable(options: TableOptions): SqlTable {
     isMerged: typeof merge === 'function',
   };
   const table: SqlTable = {
-    ...sqlTarget(db, timeoutMs, (tx, batch) => {
-      // A column that the source gains may be new in the copy, too.
-      const described = JSON.stringify(batch.tables);
-      if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];
-      return withTable(tx, (target) => store(tx, target, batch));
-    }),
+    ...sqlTarget(db, timeoutMs, begin),
     async *collect(start, signal, run) {
       let history = start === undefined ? undefined : await run?.history();
       known = undefined;
@@ -260,7 +285,7 @@ export function sqlTable(options: TableOptions): SqlTable {
       transactionOption('tx', outer, db.dialect);
       return outer
         .savepoint((tx) =>
-          borrowingSettings(tx, () => withTable(tx, (target) => mergeInto(tx, target, changes, merge))),
+          borrowingSettings(tx, () => toWrite(tx, (target) => mergeInto(tx, target, changes, merge))),
         )
         .catch(explainConstraint);
     },

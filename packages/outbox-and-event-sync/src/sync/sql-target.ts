@@ -6,7 +6,6 @@ import { describeValue } from '@quorate/runtime/internal';
 import {
   isForeignKeyViolation,
   isUniqueViolation,
-  type SqlConnection,
   type SqlDatabase,
   type SqlRow,
   sqlStateOf,
@@ -18,21 +17,41 @@ import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.j
 import { uniqueConflict } from './merge-rows.js';
 import { useExactText, verb } from './statements.js';
 import { historyToSave, savedHistory } from './table-history.js';
-import type { Table } from './table.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];
 
 /** The default deadline of a statement or a batch, in milliseconds. */
 export const TIMEOUT_MS = 30_000;
 
-/** The history of a run has a row of its own, which earlier releases never read. No name has a control character. */
-const historyName = (name: string): string => `\u0001${createHash('sha256').update(name).digest('hex')}`;
+/** One transaction of a target. */
+export interface Writing {
+  readonly tx: SqlTransaction;
+  /** Whether it goes on until a batch without `more`. */
+  readonly isWhole: boolean;
+  /** A text that is kept beside the run's position. */
+  readonly note: { read(): Promise<string | undefined>; save(text: string): Promise<void> };
+}
 
-/** A target that has `store` write each batch. */
+/** Writes the batches of one transaction. */
+export interface Writer {
+  write(batch: ChangeBatch<SqlRow>): Promise<Conflicts>;
+  /** Gets the error that ended the transaction, also at its commit, and may return a better one. */
+  failed?(error: unknown): Error | undefined;
+}
+
+const hashOf = (name: string): string => createHash('sha256').update(name).digest('hex');
+/** The history and the note of a run have rows of their own, which earlier releases never read. No name has a control character. */
+const historyName = (name: string): string => `\u0001${hashOf(name)}`;
+const noteName = (name: string): string => `\u0002${hashOf(name)}`;
+
+/** The names of all rows that a run has in `sync_position`. */
+export const rowsOfRun = (name: string): string[] => [name, historyName(name), noteName(name)];
+
+/** A target that has a writer from `begin` for each transaction. */
 export function sqlTarget(
   db: SqlDatabase,
   timeoutMs: number,
-  store: (tx: SqlTransaction, batch: ChangeBatch<SqlRow>) => Promise<Conflicts>,
+  begin: (writing: Writing) => Writer,
 ): Required<SyncTarget<SqlRow>> {
   const sql = (text: string): string => withPlaceholders(db.dialect, text);
   const READ = sql('select position from sync_position where name = ?');
@@ -56,32 +75,40 @@ export function sqlTarget(
     name: string,
     batches: AsyncIterable<ChangeBatch<SqlRow>> | Iterable<ChangeBatch<SqlRow>>,
     after: string | undefined,
+    writer: Writer,
   ): Promise<Conflicts> {
+    const conflicts: Conflict<SqlRow>[] = [];
+    let last: ChangeBatch<SqlRow> | undefined;
+    for await (const batch of batches) {
+      // A reload leaves the position to the other calls until its end.
+      if (batch.reload?.step === 'end') await lock(tx, name, batch.reload.after);
+      else if (batch.reload === undefined && last === undefined) await lock(tx, name, after);
+      if (last === undefined) await useExactText(tx);
+      if (last === undefined && batch.log !== undefined && db.dialect === 'postgres')
+        await tx.query('set constraints all deferred');
+      for (const conflict of await writer.write(batch)) conflicts.push(conflict);
+      last = batch;
+    }
+    if (last === undefined) return conflicts;
+    // The last commit of the load waits for the disk, and with that for all before it.
+    if (last.provisional === true && db.dialect === 'postgres')
+      await tx.query('set local synchronous_commit = off');
+    await ours(tx, db).query(UPDATE, [last.position, name]);
+    if (last.history !== undefined) await save(tx, historyName(name), await historyToSave(tx, last.history));
+    return conflicts;
+  }
+
+  /** Checks that the target still has what earlier transactions stored. After a fail-over it may not. */
+  async function lock(tx: SqlTransaction, name: string, after: string | undefined): Promise<void> {
     const saved = await read(tx, name, 'for update');
     if (saved !== after) throw overtaken(name, saved);
     // Two first runs meet at this row, before either has changed another.
     if (saved === undefined) await claim(tx, name);
-    await useExactText(tx);
-    const conflicts: Conflict<SqlRow>[] = [];
-    let last: ChangeBatch<SqlRow> | undefined;
-    for await (const batch of batches) {
-      if (last === undefined && batch.log !== undefined && db.dialect === 'postgres')
-        await tx.query('set constraints all deferred');
-      for (const conflict of await store(tx, batch)) conflicts.push(conflict);
-      last = batch;
-    }
-    // The last commit of the load waits for the disk, and with that for all before it.
-    if (last?.provisional === true && db.dialect === 'postgres')
-      await tx.query('set local synchronous_commit = off');
-    await ours(tx, db).query(UPDATE, [last?.position ?? after, name]);
-    if (last?.history !== undefined) {
-      const isNew = (await read(tx, historyName(name), 'for update')) === undefined;
-      await ours(tx, db).query(isNew ? INSERT : UPDATE, [
-        await historyToSave(tx, last.history),
-        historyName(name),
-      ]);
-    }
-    return conflicts;
+  }
+
+  async function save(tx: SqlTransaction, row: string, text: string): Promise<void> {
+    const isNew = (await read(tx, row, 'for update')) === undefined;
+    await ours(tx, db).query(isNew ? INSERT : UPDATE, [text, row]);
   }
 
   async function claim(tx: SqlTransaction, name: string): Promise<void> {
@@ -98,16 +125,30 @@ export function sqlTarget(
     idleTimeoutMs: call?.timeoutMs ?? timeoutMs,
     ...(call && { signal: call.signal }),
   });
+  async function receive(
+    name: string,
+    batches: Parameters<typeof storeAll>[2],
+    after: string | undefined,
+    options: TransactionOptions,
+  ): Promise<Conflicts> {
+    let writer: Writer | undefined;
+    try {
+      return await db.transaction((tx) => {
+        const note = { read: () => read(tx, noteName(name), ''), save: (text: string) => save(tx, noteName(name), text) };
+        return storeAll(tx, name, batches, after, (writer = begin({ tx, isWhole: !Array.isArray(batches), note })));
+      }, options);
+    } catch (error) {
+      return explainConstraint(writer?.failed?.(error) ?? error);
+    }
+  }
+
   return {
     position: (name, call) => read(db, name, '', call ?? { timeoutMs }),
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
-    receive: (name, batch, after, call) =>
-      db.transaction((tx) => storeAll(tx, name, [batch], after), limits(call)).catch(explainConstraint),
-    receiveWhole: (name, batches, after, call) =>
-      db
-        .transaction((tx) => storeAll(tx, name, batches, after), { ...limits(call), retry: 0 })
-        .catch(explainConstraint),
+    receive: (name, batch, after, call) => receive(name, [batch], after, limits(call)),
+    receiveWhole: (name, batches, after, call) => receive(name, batches, after, { ...limits(call), retry: 0 }),
+    reloads: true,
   };
 }
 
@@ -142,24 +183,3 @@ function overtaken(name: string, saved: string | undefined): OutboxError {
   );
 }
 
-/** Empties the tables that a batch says, children first. Refuses tables that should be empty and are not. */
-export async function clearTables(
-  tx: SqlConnection,
-  tables: readonly Table[],
-  { reset, expectsEmpty }: ChangeBatch<SqlRow>,
-  isTruncated: (table: Table) => boolean = () => false,
-): Promise<void> {
-  for (const table of tables.toReversed()) {
-    const { path, scope, layout, dialect } = table;
-    if (expectsEmpty === true && (await tx.query(`select 1 from ${scope} limit 1`)).rowCount > 0)
-      throw new OutboxError(
-        'TARGET_NOT_EMPTY',
-        `${path} has rows, but no position says that they are a copy of this source. Check the address and the run's name; ` +
-          'if both are right, empty the table',
-      );
-    // MySQL checks foreign keys row by row, so it cannot empty a table that refers to itself.
-    const settings = layout.parents.includes(layout.id) ? ['foreign_key_checks = 0'] : [];
-    if (reset === true || isTruncated(table))
-      await tx.query(`${verb(dialect, 'delete', settings)} from ${scope}`);
-  }
-}

@@ -1,12 +1,15 @@
 /** A synchronisation in the background of a service. */
 import {
+  describeError,
   errorReporter,
   type ErrorReportOptions,
+  type Health,
   type HealthSource,
   numberOption,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, startLoop, worstHealth } from '@quorate/runtime/internal';
+import { drainOption, type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
+import type { PgChangesHealth } from '@quorate/sql/pg-changes';
 import { Run, type SynchronizeOptions } from './synchronize.js';
 
 /** Options of {@link startSync}. */
@@ -18,8 +21,13 @@ export interface StartSyncOptions<Row> extends Omit<SynchronizeOptions<Row>, 'si
   readonly pollMs?: number;
 }
 
+/** The health of a synchronisation. A source that follows PostgreSQL's log adds the state of each table, and the lag. */
+export type SyncHealth = Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagMs'>>;
+
 /** A synchronisation that runs until it is closed. */
 export interface Sync extends HealthSource, AsyncDisposable {
+  /** Its condition at the moment. Asks no server, and never throws. */
+  health(): SyncHealth;
   /** Gives the batch under way `drainMs` milliseconds (default 5_000), and then abandons it. Never rejects. Idempotent. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
@@ -37,7 +45,9 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   numberOption('pollMs', pollMs, { min: 1 });
   // This checks the options.
   let run = new Run(steps);
-  const loop = startLoop({
+  /** The tables of the last run, which wait for the next. */
+  let waiting: SyncHealth['tables'];
+  const loop: Loop = startLoop({
     runtime,
     what: `synchronizing ${name}`,
     report: errorReporter(runtime, { onError, logger }),
@@ -48,14 +58,32 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
         onProgress?.(counts);
       };
       run = new Run({ ...steps, signal: stopping, onProgress: stored }, signal);
-      await run.run().finally(() => (run.connection = undefined));
+      try {
+        await run.run();
+      } catch (error) {
+        const waitingFor = stopping.aborted ? 'a new start' : `a cure of ${describeError(error)}`;
+        const { tables = [] }: SyncHealth = run.connection?.health() ?? loop.health();
+        const known = tables.length > 0 ? tables : waiting;
+        waiting = known?.map(({ table }) => ({ table, state: 'waiting', waitingFor }));
+        throw error;
+      } finally {
+        run.connection = undefined;
+      }
       return pollMs;
     },
   });
   let closed: Promise<void> | undefined;
   const close: Sync['close'] = ({ drainMs } = {}) => (closed ??= loop.stop(drainOption(drainMs)));
   return {
-    health: () => worstHealth(loop.health(), run.connection?.health()),
+    health() {
+      const source: SyncHealth | undefined = run.connection?.health();
+      const tables = source?.tables === undefined || source.tables.length === 0 ? waiting : source.tables;
+      return {
+        ...worstHealth(loop.health(), source),
+        ...(tables && { tables }),
+        ...(source?.lagMs !== undefined && { lagMs: source.lagMs }),
+      };
+    },
     close,
     [Symbol.asyncDispose]: () => close(),
   };

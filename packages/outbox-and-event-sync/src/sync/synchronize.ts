@@ -10,22 +10,21 @@
  */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import {
-  abortable,
-  deadline,
-  type Deadline,
+  DeadlineError,
   functionOption,
   type HealthSource,
   identifierOption,
   linkSignals,
   numberOption,
-  onAbort,
   optionNames,
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from './contract.js';
+import { CopyDiffersError } from './copy-differs.js';
 import { type ValidationOptions, validator } from './validation.js';
+import { WholeCall } from './whole-call.js';
 
 /** The progress of {@link synchronize}. */
 export interface SyncProgress {
@@ -52,7 +51,7 @@ export interface SynchronizeOptions<Row> extends ValidationOptions<Row> {
   /** Called after each batch. A source that waits for changes may send empty ones. */
   readonly onProgress?: (progress: SyncProgress) => void;
   /**
-   * The milliseconds that the target has for a batch; twenty times as many for one that empties it. Then the call is abandoned,
+   * The milliseconds that the target has for a batch; twenty times as many for one that empties it or ends a new load. Then the call is abandoned,
    * and the run rejects with a `DeadlineError`.
    * @defaultValue 30_000
    */
@@ -86,6 +85,8 @@ const OPTIONS = {
   runtime: true,
 } as const;
 const EMPTYING_FACTOR = 20;
+/** Targets that timed out during a reload, as one with a single connection does. Their next load is a whole one. */
+const crowded = new WeakSet<object>();
 
 /** One call of {@link synchronize}. */
 export class Run<Row> {
@@ -99,8 +100,12 @@ export class Run<Row> {
   readonly #began: number;
   readonly #counts = { collected: 0, received: 0, conflicts: 0 };
   #position: string | undefined;
-  /** The target has an open transaction, which is ahead of its saved position. */
-  #isOpen = false;
+  /** The call with the parts of a transaction or load. While it is open, the target is ahead of its saved position. */
+  #parts: WholeCall<Row> | undefined;
+  /** The call with a reload, beside the others. */
+  #reload: WholeCall<Row> | undefined;
+  /** The tables that the target found wrong since the last batch that it stored. */
+  readonly #differing = new Map<string, string>();
 
   /** `abandon` also ends the batch under way. */
   constructor(options: SynchronizeOptions<Row>, abandon?: AbortSignal) {
@@ -116,12 +121,28 @@ export class Run<Row> {
   }
 
   async run(): Promise<SyncProgress> {
+    for (;;) {
+      try {
+        return await this.#follow();
+      } catch (error) {
+        const found = error instanceof CopyDiffersError ? error.tables.filter((id) => !this.#differing.has(id)) : [];
+        if (found.length === 0) throw error;
+        // The batch was not stored. It comes again with a position that says which tables need a reload.
+        for (const id of found) this.#differing.set(id, (error as CopyDiffersError).reason);
+      }
+    }
+  }
+
+  /** Stores the batches behind the target's position. */
+  async #follow(): Promise<SyncProgress> {
     const { name, from, to, onConflict, signal } = this.#options;
     const run: SyncRun = {
       position: async () =>
-        this.#isOpen ? this.#position : (this.#position = await this.#ask((call) => to.position(name, call))),
+        this.#parts === undefined ? (this.#position = await this.#ask((call) => to.position(name, call))) : this.#position,
       history: () => this.#ask(async (call) => to.history?.(name, call)),
       watch: (connection) => (this.connection = connection),
+      ...(to.reloads === true && to.receiveWhole !== undefined && { reloads: crowded.has(to) ? 'whole' : 'tables' }),
+      differing: new Map(this.#differing),
     };
     using collecting = linkSignals(signal, this.#abandon);
     const source = from.collect(await run.position(), collecting.signal, run);
@@ -131,81 +152,68 @@ export class Run<Row> {
     try {
       for (let next = await batches.next(); next.done !== true; next = await batches.next()) {
         signal?.throwIfAborted();
-        const { receiveWhole } = to;
-        const conflicts = await (next.value.more === true && receiveWhole !== undefined
-          ? this.#storeWhole(next.value, batches, receiveWhole.bind(to))
-          : this.#store(next.value));
+        const conflicts = await this.#store(await this.#validated(next.value));
         for (const conflict of conflicts) await onConflict?.(conflict);
         this.#counts.conflicts += conflicts.length;
         this.#options.onProgress?.(this.#progress());
       }
+      if (this.#parts !== undefined)
+        throw new OutboxError('SYNC_INTERRUPTED', 'the source ended after a batch with `more`');
       return this.#progress();
+    } catch (error) {
+      if (error instanceof DeadlineError && this.#reload?.isWaiting === true) crowded.add(to);
+      throw error;
     } finally {
+      this.#cancel();
       collecting.abort();
       await settleWithin(this.#runtime, CLOSE_GRACE_MS, batches.return());
     }
   }
 
-  async #store(collected: ChangeBatch<Row>): Promise<readonly Conflict<Row>[]> {
+  async #store(batch: ChangeBatch<Row>): Promise<readonly Conflict<Row>[]> {
     const { name, to } = this.#options;
-    const batch = await this.#validated(collected);
-    const conflicts = await this.#ask(
-      (call) => to.receive(name, batch, this.#position, call),
-      this.#timeFor(batch),
-    );
+    const { reload, more = false } = batch;
+    const timeoutMs = this.#timeFor(batch);
+    let conflicts: readonly Conflict<Row>[];
+    if (reload?.step === 'cancel') {
+      this.#cancel();
+      return [];
+    } else if (reload !== undefined) {
+      this.#reload ??= this.#open(timeoutMs);
+      conflicts = await this.#reload.add({ ...batch, reload: { ...reload, after: this.#position } }, timeoutMs);
+      if (more) return conflicts;
+      this.#reload = undefined;
+    } else if (this.#parts !== undefined || (more && to.receiveWhole !== undefined)) {
+      conflicts = await (this.#parts ??= this.#open(timeoutMs)).add(batch, timeoutMs);
+      if (!more) this.#parts = undefined;
+    } else conflicts = await this.#ask((call) => to.receive(name, batch, this.#position, call), timeoutMs);
     this.#position = batch.position;
+    if (more) return conflicts;
+    this.#differing.clear();
+    if (batch.log === 'rows') crowded.delete(to);
     return conflicts;
   }
 
-  /** Stores batches up to one without `more` in one call. The deadline runs only while the target has a batch. */
-  async #storeWhole(
-    first: ChangeBatch<Row>,
-    batches: AsyncIterator<ChangeBatch<Row>, void>,
-    receiveWhole: NonNullable<SyncTarget<Row>['receiveWhole']>,
-  ): Promise<readonly Conflict<Row>[]> {
-    const { name, signal, onProgress } = this.#options;
-    using ended = linkSignals(this.#abandon);
-    let limit: Deadline | undefined;
-    const allow = (timeoutMs: number): void => {
-      limit?.[Symbol.dispose]();
-      const started = (limit = deadline(this.#runtime, timeoutMs, { what: 'a call of the target' }));
-      onAbort(started.signal, () => ended.abort(started.signal.reason));
-    };
-    async function* parts(run: Run<Row>): AsyncGenerator<ChangeBatch<Row>> {
-      for (let collected = first; ;) {
-        limit?.[Symbol.dispose]();
-        const batch = await run.#validated(collected);
-        ended.signal.throwIfAborted();
-        allow(run.#timeFor(batch));
-        yield batch;
-        run.#position = batch.position;
-        if (batch.more !== true) return;
-        limit?.[Symbol.dispose]();
-        onProgress?.(run.#progress());
-        const next = await batches.next();
-        signal?.throwIfAborted();
-        if (next.done === true)
-          throw new OutboxError('SYNC_INTERRUPTED', 'the source ended after a batch with `more`');
-        collected = next.value;
-      }
-    }
-    this.#isOpen = true;
-    allow(this.#timeoutMs);
-    try {
-      const call = { signal: ended.signal, timeoutMs: this.#timeFor(first) };
-      return await abortable(receiveWhole(name, parts(this), this.#position, call), ended.signal);
-    } finally {
-      this.#isOpen = false;
-      limit?.[Symbol.dispose]();
-      ended.abort();
-    }
+  #open(timeoutMs: number): WholeCall<Row> {
+    const { name, to } = this.#options;
+    const after = this.#position;
+    return new WholeCall(this.#runtime, this.#abandon, async (batches, signal) =>
+      (await to.receiveWhole?.(name, batches, after, { signal, timeoutMs })) ?? [],
+    );
+  }
+
+  #cancel(): void {
+    for (const call of [this.#parts, this.#reload]) call?.cancel();
+    [this.#parts, this.#reload] = [undefined, undefined];
   }
 
   async #validated(batch: ChangeBatch<Row>): Promise<ChangeBatch<Row>> {
     const changes = await this.#valid(batch.changes);
     this.#counts.collected += batch.changes.length;
     this.#counts.received += changes.length;
-    return { ...batch, changes };
+    // A copy that lacks refused rows differs from its source on purpose.
+    const isFiltered = (this.#options.schema ?? this.#options.validate) !== undefined;
+    return { ...batch, changes, ...(isFiltered && batch.repairable === true && (batch.outdated ?? []).length === 0 && { repairable: false }) };
   }
 
   #ask<T>(work: (call: TargetCall) => Promise<T>, timeoutMs = this.#timeoutMs): Promise<T> {
@@ -213,8 +221,10 @@ export class Run<Row> {
     return withDeadline(this.#runtime, limits, (signal) => work({ signal, timeoutMs }));
   }
 
-  #timeFor({ reset, truncated = [] }: ChangeBatch<Row>): number {
-    return this.#timeoutMs * (reset === true || truncated.length > 0 ? EMPTYING_FACTOR : 1);
+  #timeFor({ reset, truncated = [], reload, log, more }: ChangeBatch<Row>): number {
+    const endsLoad = log === 'rows' && more !== true && this.#parts !== undefined;
+    const isLarge = reset === true || truncated.length > 0 || reload !== undefined || endsLoad;
+    return this.#timeoutMs * (isLarge ? EMPTYING_FACTOR : 1);
   }
 
   #progress(): SyncProgress {

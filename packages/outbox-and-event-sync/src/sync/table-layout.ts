@@ -35,6 +35,22 @@ export interface Layout {
   readonly parents: readonly string[];
   /** The `id`s of the tables whose foreign keys refer to it. */
   readonly children: readonly string[];
+  /** The `id`s of the tables from which a deletion cascades to it. */
+  readonly cascadingParents: readonly string[];
+  /** The tables whose foreign keys refer to it, without their partitions. */
+  readonly referrers: readonly {
+    readonly id: string;
+    /** Without its schema, as errors name it. */
+    readonly name: string;
+    /** In PostgreSQL: the table in a statement, the columns that it refers to, and its columns that refer. */
+    readonly path?: string;
+    readonly columns?: readonly string[];
+    readonly ownColumns?: readonly string[];
+  }[];
+  /** The names of the columns that may be null. */
+  readonly nullable: readonly string[];
+  /** In PostgreSQL: changes with its columns and keys. See {@link readStamp}. */
+  readonly stamp: string;
   /** Whether row-level security hides rows from this role. */
   readonly isFiltered: boolean;
   /** Whether other tables inherit from it. Partitions do not count. */
@@ -83,9 +99,23 @@ function lengthOf(type: string): number | undefined {
   return length === undefined ? undefined : Number(length);
 }
 
+const columnNames = (table: string, numbers: string): string => `array(select a.attname
+  from unnest(${numbers}) with ordinality as u (number, place) join pg_attribute a on a.attrelid = ${table} and a.attnum = u.number order by u.place)`;
+
+/** Of table `c`. Every change of the catalog gives its row another `xmin`. */
+const STAMP = `concat(c.oid, ' ', c.xmin, ' ', (select sum(xmin::text::int8) from pg_attribute where attrelid = c.oid),
+  ' ', (select sum(oid::int8) from pg_trigger where tgrelid = c.oid), ' ', (select sum(indexrelid::int8) from pg_index where indrelid = c.oid))`;
+
 const POSTGRES = `
   select json_build_object('id', c.oid::text, 'isFiltered', row_security_active(c.oid),
     'children', array(select conrelid::text from pg_constraint where confrelid = c.oid),
+    'cascadingParents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f' and confdeltype = 'c'),
+    'referrers', array(select json_build_object('id', k.conrelid::text, 'path', k.conrelid::regclass::text,
+        'name', (select relname from pg_class where oid = k.conrelid),
+        'columns', ${columnNames('c.oid', 'k.confkey')}, 'ownColumns', ${columnNames('k.conrelid', 'k.conkey')})
+      from pg_constraint k where k.confrelid = c.oid and k.conparentid = 0),
+    'nullable', array(select attname from pg_attribute where attrelid = c.oid and attnum > 0 and not attnotnull and not attisdropped),
+    'stamp', ${STAMP},
     'isInherited', c.relkind = 'r' and exists (select from pg_inherits where inhparent = c.oid),
     'triggers', array(select distinct tgname from pg_trigger where not tgisinternal and tgenabled in ('O', 'A')
       and c.relkind <> 'v' and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))),
@@ -124,6 +154,16 @@ export async function readLayout(
     'TABLE_MISSING',
     `there is no table ${path}; create it, or grant this role access to it`,
   );
+}
+
+/** The `stamp`s of PostgreSQL's tables, joined by commas. Much cheaper than their layouts. */
+export async function readStamp(db: SqlConnection, paths: readonly string[]): Promise<string> {
+  const { rows } = await db.query<{ stamp: string | null }>(
+    `select string_agg(${STAMP}, ',' order by place) as stamp
+     from json_array_elements_text($1::text::json) with ordinality as t (path, place) join pg_class c on c.oid = to_regclass(path)`,
+    [JSON.stringify(paths)],
+  );
+  return rows[0]?.stamp ?? '';
 }
 
 /** The name of a table in a statement. */
@@ -170,7 +210,7 @@ async function mysqlLayout(
   };
   const ours = 'table_schema = coalesce(?, database()) and table_name = ?';
   const columns = await select(
-    'column_name, column_type, extra',
+    'column_name, column_type, extra, is_nullable',
     'columns',
     `${ours} order by ordinal_position`,
   );
@@ -183,7 +223,7 @@ async function mysqlLayout(
   const keyOf = (index: string | undefined): string[] =>
     indexed.flatMap(([name, column = '']) => (name === index ? [column] : []));
   const references = await select(
-    'table_name, referenced_table_name',
+    'table_name, referenced_table_name, delete_rule',
     'referential_constraints',
     'constraint_schema = coalesce(?, database()) and ? in (table_name, referenced_table_name)',
   );
@@ -203,6 +243,10 @@ async function mysqlLayout(
     uniqueKeys: [...new Set(indexed.map(([name]) => name))].map(keyOf),
     parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
     children: references.flatMap(([child = '', parent]) => (parent === table ? [child] : [])),
+    cascadingParents: references.flatMap(([child, parent = '', rule]) => (child === table && rule === 'CASCADE' ? [parent] : [])),
+    referrers: references.flatMap(([child = '', parent]) => (parent === table ? [{ id: child, name: child }] : [])),
+    nullable: columns.flatMap(([name = '', , , nullable]) => (nullable === 'YES' ? [name] : [])),
+    stamp: '',
     isFiltered: false,
     isInherited: false,
     triggers: triggers.flat(),

@@ -118,10 +118,10 @@ export async function readRows(
   return rows.map((row) => toChange(table, row));
 }
 
-/** Deletes the rows of some keys. */
-export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<void> {
+/** Deletes the rows of some keys, and resolves with their number. */
+export async function deleteRows(tx: SqlConnection, table: Table, keys: readonly string[]): Promise<number> {
   const start = `${table.verb('delete')} from ${table.scope} where (${listOf(table.key)})`;
-  await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`);
+  return (await overRows(tx, table, keysOf(table, keys), (wanted) => `${start} in (${wanted})`)).rowCount;
 }
 
 /** Deletes one row of a table without a key, by all of its values. Resolves with whether there was one. */
@@ -205,7 +205,7 @@ export async function updateRows(tx: SqlConnection, table: Table, changes: Chang
     const { columns } = group;
     const isKey = ({ name }: Column): boolean => table.key.some((column) => column.name === name);
     const others = columns.filter((column) => !isKey(column));
-    if (others.length === 0) count += group.rows.length;
+    if (others.length === 0) count += (await readRows(tx, table, group.keys)).length;
     else if (table.dialect === 'postgres') count += await updateInPostgres(tx, table, group, others);
     else if (columns.length === table.layout.columns.filter(({ generated }) => !generated).length) {
       // For a missing row, `on duplicate key` could change another one that has one of its unique values.

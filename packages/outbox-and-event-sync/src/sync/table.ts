@@ -102,6 +102,18 @@ export class Table {
     return new Table(this.dialect, { ...this.naming, unchecked: true }, this.layout);
   }
 
+  /** A temporary table with the same key and the synchronised columns, and with no other constraint. */
+  scratch(name: string): Table {
+    const isKey = (column: Column): boolean => this.key.some((one) => one.name === column.name);
+    const columns = this.columns
+      .filter((column) => !column.generated || isKey(column))
+      .map((column) => ({ ...column, generated: false, isIdentity: false }));
+    const key = this.key.map((column) => column.name);
+    const naming = { table: name, schema: this.dialect === 'postgres' ? 'pg_temp' : undefined, key, version: this.naming.version };
+    const unrelated = { parents: [], children: [], cascadingParents: [], referrers: [], isInherited: false };
+    return new Table(this.dialect, naming, { ...this.layout, ...unrelated, id: name, columns, primaryKey: key, uniqueKeys: [key] });
+  }
+
   /** The first word of a statement that writes. */
   verb(word: 'insert' | 'update' | 'delete'): string {
     return verb(this.dialect, word, this.naming.unchecked === true ? ['foreign_key_checks = 0'] : []);

@@ -37,6 +37,8 @@ export const newDisk = (system: string): Disk => ({
 
 /** All transactions are as long, so that two histories use the same positions, and so long that idle slots move on. */
 const RECORD_BYTES = 10_000;
+const WITHOUT_ROWS =
+  /^(?:begin|commit|savepoint|rollback to|declare|select 1|select from pg_(?:class|locks))|from pg_stat_activity|limit 0$/;
 const lsn = (position: number) => `0/${position.toString(16)}`;
 
 export class SimulatedPostgres {
@@ -197,7 +199,7 @@ class Connection {
       disk.slot = { confirmed: this.#snapshot.position, flushed: this.#snapshot.position };
     else if (sql.includes('pg_drop_replication_slot'))
       disk.slot = sql.includes(`'quorate_`) ? disk.slot : undefined;
-    else if (!/^(?:begin|commit|declare|close|select 1|select from pg_stat_activity)|limit 0$/.test(sql))
+    else if (!WITHOUT_ROWS.test(sql))
       server.simulation.fail('model', `unknown statement: ${sql}`);
     return [];
   }

@@ -1,8 +1,11 @@
 /** The options, batches and errors of `pgChanges`. */
-import type { ErrorReportOptions, HealthSource, Runtime } from '@quorate/runtime';
+import type { ErrorReportOptions, Health, HealthSource, Runtime } from '@quorate/runtime';
 import { SqlError } from '@quorate/sql';
 import type { PgChange, PgTable } from '../core/pgoutput.js';
 import type { PgReplicationClient } from './pg-replication-client.js';
+
+/** The name of a table. */
+export type PgTableName = Pick<PgTable, 'schema' | 'name'>;
 
 /** A table of a publication, with the columns that are published. */
 export interface PgPublishedTable extends PgTable {
@@ -16,6 +19,8 @@ export interface PgPublishedTable extends PgTable {
   readonly unpublished: readonly string[];
   /** The names of its generated columns, also of those that are not published. */
   readonly generated?: readonly string[];
+  /** The type of each of `columns` as SQL, without a length. */
+  readonly types?: readonly string[];
 }
 
 /** Options of {@link pgChanges}. */
@@ -51,6 +56,12 @@ export interface PgChangesOptions extends ErrorReportOptions {
    * @defaultValue true
    */
   readonly restorable?: boolean;
+  /**
+   * Loads only the table that changed in a way that the log does not show, while the others go on streaming. The consumer must
+   * then handle the `outdated` and `reload` of batches. Needs `checkpoint`, and a second slot while it loads.
+   * @defaultValue false: all tables are copied again, and the stream waits
+   */
+  readonly reloadTables?: boolean;
   /**
    * Picks the tables to read among those of the publication, or refuses them by throwing. Called before anything is read, and
    * whenever the tables are checked again.
@@ -124,6 +135,21 @@ export interface PgChangeBatch {
   /** Begins a transaction or copy. Parts of one that was interrupted come again, from this one on, unless their `checkpoint` was stored. */
   readonly first: boolean;
   /**
+   * With `reloadTables`: the tables whose copy may be wrong until a reload ends. Their changes still come where they fit the
+   * present columns. Apply them to keep the copy close, or skip them.
+   */
+  readonly outdated?: readonly PgTableName[];
+  /**
+   * With `reloadTables`: the batch is a step of a reload, and comes between two transactions of the stream. Collect the `rows` of
+   * the `tables` apart from the copy, and apply the `changes` to them. At the `end` they are as new as the other tables:
+   * make the copy equal to them, and store the `checkpoint`, which only this step has. At `cancel`, forget everything that has not
+   * ended: a reload, and the parts of a transaction or copy.
+   */
+  readonly reload?: {
+    readonly step: 'rows' | 'changes' | 'end' | 'cancel';
+    readonly tables: readonly PgTableName[];
+  };
+  /**
    * Says that this batch and all before it are done: they need not come again, and the server may delete its log. Nothing
    * else says so.
    */
@@ -134,14 +160,42 @@ export interface PgChangeBatch {
  * Changes cannot be read until somebody does what the message says. Codes: `WAL_LEVEL_TOO_LOW`, `PUBLICATION_MISSING`,
  * `SLOT_LOST` (the server has deleted log that the consumer needed, or went back in time; a new copy is the way on),
  * `SLOT_UNSUITABLE`, `SOURCE_CHANGED` (the server or database is another one), `TABLE_UNREADABLE` (a missing grant, or row-level
- * security).
+ * security), `KEY_UNSUITABLE` (updates and deletions of a partitioned table do not identify their rows).
  */
 export class PgChangesError extends SqlError {
   static override readonly brand: string = '@quorate/sql#PgChangesError';
 }
 
+/** The state of one table of a change stream. */
+export interface PgTableStatus {
+  /** Its name, after its schema and a dot unless that is `public`. */
+  readonly table: string;
+  readonly state: 'streaming' | 'loading' | 'waiting';
+  /** While it is loading: the rows that were read. */
+  readonly rows?: number;
+  /** While it is loading: the server's estimate of all its rows, if it has one. */
+  readonly estimatedRows?: number;
+  /** While it is waiting: a phrase that follows "waiting for". */
+  readonly waitingFor?: string;
+}
+
+/** The health of a change stream. */
+export interface PgChangesHealth extends Health {
+  /** Empty until the tables are known. Without `checkpoint` and `tables`, only a copy makes them known. */
+  readonly tables: readonly PgTableStatus[];
+  /** The age of the oldest transaction that has arrived and is not done, in milliseconds; zero if there is none. */
+  readonly lagMs: number;
+}
+
 /** The batches of {@link pgChanges}. It is `stalled` before the first batch is asked for, and after its end. */
 export interface PgChangeStream extends AsyncGenerator<PgChangeBatch, void, undefined>, HealthSource {
+  /** Its condition, with the state of each table and the lag. */
+  health(): PgChangesHealth;
+  /**
+   * Asks for a table to be loaded again, because the consumer found its copy wrong. Needs `checkpoint` and `snapshot`. Without
+   * `reloadTables` all tables are copied. The request is lost if the stream ends before the next checkpoint is stored.
+   */
+  reload(table: PgTableName, reason?: string): void;
   /** Ends the reading and its connection within a second, also if the server is silent. Never rejects. */
   close(): Promise<void>;
 }

@@ -13,11 +13,14 @@ import {
 } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
 import { quoteIdentifier } from '@quorate/sql';
-import type { PgChangesOptions } from './pg-changes-contract.js';
+import type { PgChangesOptions, PgTableName } from './pg-changes-contract.js';
+import { LoadHistory } from './pg-load-history.js';
+import { TableStates } from './pg-table-states.js';
 
 /** The settings of one reader. */
 export interface ReaderSettings extends PgChangesOptions {
   readonly restorable: boolean;
+  readonly reloadTables: boolean;
   readonly maxChanges: number;
   readonly maxBufferedBytes: number;
   readonly timeoutMs: number;
@@ -25,6 +28,10 @@ export interface ReaderSettings extends PgChangesOptions {
   readonly signal: AbortSignal;
   readonly report: ErrorReporter;
   readonly health: HealthTracker;
+  readonly states: TableStates;
+  readonly loads: LoadHistory;
+  /** The tables that the consumer wants loaded again, with the reasons. */
+  readonly requests: Map<PgTableName, string>;
   readonly limit?: { readonly slots: Set<string>; readonly exceeded: AbortSignal } | undefined;
 }
 
@@ -35,6 +42,7 @@ const OPTIONS = {
   snapshot: true,
   checkpoint: true,
   restorable: true,
+  reloadTables: true,
   tables: true,
   timeZone: true,
   types: true,
@@ -64,8 +72,12 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
   if (options.onAlive !== undefined) functionOption('onAlive', options.onAlive);
   if (timeZone !== undefined) identifierOption('timeZone', timeZone);
   if (maxRetainedBytes !== undefined) integerOption('maxRetainedBytes', maxRetainedBytes, { min: 1 });
+  const reloadTables = booleanOption('reloadTables', options.reloadTables ?? false);
+  if (reloadTables && (checkpoint === undefined || options.snapshot === false))
+    throw new InvalidOptionError('reloadTables', true, 'used with `checkpoint` and `snapshot`');
   return {
     ...options,
+    reloadTables,
     runtime,
     restorable: booleanOption('restorable', options.restorable ?? true) && checkpoint !== undefined,
     combine: booleanOption('combine', options.combine ?? false),
@@ -74,5 +86,8 @@ export function readerSettings(options: PgChangesOptions): Omit<ReaderSettings, 
     timeoutMs: integerOption('timeoutMs', options.timeoutMs ?? 30_000, { min: 1, max: 2 ** 31 - 1 }),
     report: errorReporter(runtime, options),
     health: new HealthTracker(runtime),
+    states: new TableStates(runtime),
+    loads: new LoadHistory(),
+    requests: new Map(),
   };
 }

@@ -7,6 +7,8 @@
  *    └────────────── lost, silent, or another history ◄─────────────────┘
  * ```
  *
+ * `pg-follow.ts` has the stream, and the reload of single tables beside it.
+ *
  * @packageDocumentation
  */
 import {
@@ -14,17 +16,16 @@ import {
   backoff,
   DeadlineError,
   errorCode,
+  InvalidOptionError,
   linkSignals,
   QuorateError,
   sleep,
 } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
-import { quoteIdentifier, sqlStateOf } from '@quorate/sql';
+import { describeValue, worstHealth } from '@quorate/runtime/internal';
+import { sqlStateOf } from '@quorate/sql';
 import {
   type Checkpoint,
   decodeCheckpoint,
-  encodeCheckpoint,
-  Replay,
   restingPlace,
   restsAt,
   startingAt,
@@ -36,11 +37,13 @@ import {
   PgChangesError,
   type PgChangesOptions,
   type PgChangeStream,
+  type PgTableName,
 } from './pg-changes-contract.js';
 import { type ReaderSettings, readerSettings } from './pg-changes-settings.js';
+import { CANCEL, followLog } from './pg-follow.js';
 import { Publication } from './pg-publication.js';
-import { literal, ReplicationSession } from './pg-replication-session.js';
-import { OutdatedError, type Progress, ReplicationStream, SET_BACK } from './pg-replication-stream.js';
+import { ReplicationSession } from './pg-replication-session.js';
+import { OutdatedError, type Progress, SET_BACK } from './pg-replication-stream.js';
 import {
   checkSource,
   createSlot,
@@ -56,9 +59,12 @@ import { copyTables } from './pg-snapshot.js';
 export {
   type PgChangeBatch,
   PgChangesError,
+  type PgChangesHealth,
   type PgChangesOptions,
   type PgChangeStream,
   type PgPublishedTable,
+  type PgTableName,
+  type PgTableStatus,
 } from './pg-changes-contract.js';
 export type { PgReplicationClient } from './pg-replication-client.js';
 export {
@@ -71,9 +77,6 @@ export {
 } from '../core/pgoutput.js';
 
 const RECONNECT = { minMs: 50, maxMs: 2_000 };
-/** A version of the server, as in `server_version_num`. */
-const MESSAGES_SINCE = 140_000;
-const RESHAPED = 'tables, partitions or columns were added, changed or dropped';
 
 type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
 
@@ -95,7 +98,7 @@ type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
  */
 export function pgChanges(options: PgChangesOptions): PgChangeStream {
   const settings = readerSettings(options);
-  const { slot, maxRetainedBytes, health } = settings;
+  const { slot, maxRetainedBytes, health, states } = settings;
   const closing = new AbortController();
   health.stopped();
 
@@ -113,13 +116,19 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
       throw error;
     } finally {
       health.stopped();
+      states.disconnected('the stream to be started');
       await limit?.stop();
     }
   }
 
   const batches = read();
   return Object.assign(batches, {
-    health: () => health.health(),
+    health: () => ({ ...worstHealth(health.health(), states.health()), ...states.status() }),
+    reload({ schema, name }: PgTableName, reason = 'the consumer asked for it') {
+      if (options.checkpoint === undefined || options.snapshot === false)
+        throw new InvalidOptionError('checkpoint', options.checkpoint, 'given, with `snapshot`, to load a table again');
+      settings.requests.set({ schema, name }, reason);
+    },
     async close() {
       closing.abort();
       await batches.return().catch(() => undefined);
@@ -141,9 +150,10 @@ class SlotReader {
   }
 
   async *read(): Batches {
-    const { slot, signal, runtime, report, health, checkpoint } = this.#settings;
+    const { slot, signal, runtime, report, health, states, checkpoint, reloadTables, requests } = this.#settings;
     const pauses = backoff(runtime, RECONNECT);
-    let wasInUse = false;
+    // A consumer that asks for a reload has just closed a stream, whose slot may not be free yet.
+    let wasInUse = requests.size > 0;
     for (;;) {
       signal.throwIfAborted();
       const session = new ReplicationSession(this.#settings);
@@ -167,18 +177,22 @@ class SlotReader {
         if (error instanceof OutdatedError) {
           if (checkpoint === undefined) throw lostSlot(slot, error.message);
           this.#outdated = error.message;
+          wasInUse = true;
         } else if (errorCode(error) === 'SLOT_IN_USE') {
           // Standing by is no failure, and is told once.
           if (!wasInUse) report(error, `reading the changes of slot ${slot} has to wait`);
           wasInUse = true;
+          states.disconnected('another process that reads the slot');
           health.succeeded();
         } else if (isInterruption(error)) {
           health.failed(error);
+          states.disconnected('a new connection');
           report(error, `reading the changes of slot ${slot} was interrupted`);
         } else throw error;
       } finally {
         await session.end();
       }
+      if (reloadTables) yield CANCEL;
       await sleep(runtime, pauses.nextMs(), { signal });
     }
   }
@@ -203,8 +217,9 @@ class SlotReader {
     server: Server,
     text: string | undefined,
   ): Batches<Start> {
-    const { slot, snapshot = true, report } = this.#settings;
-    const { shape } = await Publication.read(session, this.#settings);
+    const { slot, snapshot = true, report, states } = this.#settings;
+    const publication = await Publication.read(session, this.#settings);
+    states.list(publication.tables);
     const confirmed = server.slot;
     const hasNone = text === undefined || text === '';
     const trustsSlot = hasNone ? !snapshot : /^\d+$/.test(text);
@@ -214,7 +229,7 @@ class SlotReader {
     let why = this.#outdated;
     if (typeof confirmed !== 'bigint') why ??= `the slot is ${confirmed}`;
     else if (why === undefined) {
-      if (trustsSlot) return { checkpoint: trustedAt(server, shape, confirmed), confirmed };
+      if (trustsSlot) return { checkpoint: trustedAt(server, publication.shape(), confirmed), confirmed };
       if (saved === undefined) why = 'the consumer has no checkpoint';
       else if (saved.copying !== undefined) why = 'the last copy was interrupted';
       else if (confirmed > saved.position)
@@ -232,6 +247,7 @@ class SlotReader {
     // A consumer without a checkpoint may refuse the copy, and then the slot stays for the one that it belongs to.
     if (text !== undefined) await dropSlot(session, slot);
     this.#outdated = undefined;
+    this.#settings.requests.clear();
     return yield* this.#begin(session, server);
   }
 
@@ -242,83 +258,18 @@ class SlotReader {
       const checkpoint = yield* copyTables(session, server, this.#settings);
       return { checkpoint, confirmed: checkpoint.position };
     }
-    const shape = isKept === undefined ? '' : (await Publication.read(session, this.#settings)).shape;
-    const confirmed = await createSlot(session, slot, false);
+    const shape = isKept === undefined ? '' : (await Publication.read(session, this.#settings)).shape();
+    const confirmed = await createSlot(session, slot, false, this.#settings);
     await surviveFailOver(session, slot, server);
     return { checkpoint: startingAt(server, shape, confirmed), confirmed };
   }
 
   /** Streams the transactions behind a checkpoint. */
-  async *#follow(session: ReplicationSession, server: Server, start: Start): Batches {
-    const settings = this.#settings;
-    const { slot, signal, runtime } = settings;
-    const isKept = settings.checkpoint !== undefined;
-    const copiesAnew = isKept && settings.snapshot !== false;
-    let checkpoint = { ...start.checkpoint, timeline: server.timeline };
-    let publication: Publication | undefined;
-    let checkedAt = 0;
-    const partitions = new Set<string>();
-    const checkTables = async (on: ReplicationSession): Promise<void> => {
-      const written = [...partitions];
-      partitions.clear();
-      publication = await Publication.read(on, settings);
-      checkedAt = runtime.monotonic();
-      if (copiesAnew && !publication.continues(checkpoint.shape, written)) throw new OutdatedError(RESHAPED);
-      checkpoint = { ...checkpoint, shape: publication.shape };
-    };
-    if (isKept || settings.tables !== undefined) await checkTables(session);
-
+  #follow(session: ReplicationSession, server: Server, start: Start): Batches {
+    const checkpoint = { ...start.checkpoint, timeline: server.timeline };
     const progress = this.#progressAt(checkpoint, server);
-    const names = literal(quoteIdentifier('postgres', settings.publication));
-    const messages = server.version >= MESSAGES_SINCE ? `, messages 'true'` : '';
-    const stream = new ReplicationStream(settings, {
-      // From the slot's own position, so that the stream shows whether the histories agree.
-      command: `START_REPLICATION SLOT ${slot} LOGICAL 0/0 (proto_version '1', publication_names ${names}${messages})`,
-      senderTimeoutMs: session.senderTimeoutMs,
-      replay: new Replay(checkpoint, start.confirmed),
-      progress,
-      publication,
-      partitions,
-      copiesAnew,
-    });
-    await session.stream(stream);
-    try {
-      for (;;) {
-        const next = await abortable(stream.next(), signal);
-        if (next === undefined) return;
-        const { changes, first, position, commit, count, surprises } = next;
-        if (publication !== undefined && (surprises || runtime.monotonic() - checkedAt >= stream.statusMs))
-          await ReplicationSession.once(settings, checkTables);
-        if (position === undefined)
-          checkpoint = { ...checkpoint, part: commit && { ...commit, changes: count } };
-        else {
-          this.#reached = checkpoint = {
-            ...checkpoint,
-            position,
-            last: commit ?? checkpoint.last,
-            part: undefined,
-          };
-          progress.delivered = position;
-        }
-        const reached = checkpoint;
-        yield {
-          changes,
-          first,
-          position,
-          committedAtMs: commit?.committedAtMs,
-          snapshot: false,
-          ...(isKept && { checkpoint: encodeCheckpoint(checkpoint) }),
-          acknowledge() {
-            if (position === undefined || position <= progress.acknowledged) return;
-            progress.acknowledged = position;
-            if (progress.resting !== undefined) progress.resting = restingPlace(reached);
-            stream.acknowledged();
-          },
-        };
-      }
-    } finally {
-      await stream.close();
-    }
+    const onReached = (reached: Checkpoint): void => void (this.#reached = reached);
+    return followLog(session, this.#settings, { checkpoint, confirmed: start.confirmed, progress, onReached });
   }
 
   /** Whether the slot stays behind, to prove its history. Commits that wait for the slot would then never end. */
@@ -358,6 +309,7 @@ function checkpointOption(text: string): Checkpoint {
  * still reads the slot.
  */
 export function isInterruption(error: unknown): boolean {
+  if (errorCode(error) === 'LOAD_INTERRUPTED') return true;
   const state = sqlStateOf(error);
   // 25P03: the server gave a silent copy up. 40001: a standby cancelled it.
   if (state !== undefined) return /^(?:08|53|57|55006|25P03|40001)/.test(state);

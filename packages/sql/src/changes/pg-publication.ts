@@ -3,13 +3,14 @@ import { createHash } from 'node:crypto';
 import { quoteIdentifier } from '@quorate/sql';
 import { parentsFirst } from '../core/parents-first.js';
 import type { PgTable } from '../core/pgoutput.js';
-import { PgChangesError, type PgChangesOptions, type PgPublishedTable } from './pg-changes-contract.js';
+import { PgChangesError, type PgChangesOptions, type PgPublishedTable, type PgTableName } from './pg-changes-contract.js';
 import { literal, type ReplicationSession } from './pg-replication-session.js';
 
 interface CatalogColumn {
   readonly name: string;
   readonly typeOid: number;
   readonly key: boolean;
+  readonly type: string;
   /** Its number and the modifier of its type. */
   readonly definition: string;
   /** A hash of the labels of the enums in its type, if there are any. */
@@ -28,7 +29,8 @@ interface CatalogPartition {
   readonly isLogged: boolean;
 }
 
-interface CatalogTable extends PgPublishedTable {
+/** A table as the catalog has it. */
+export interface CatalogTable extends PgPublishedTable {
   readonly oid: string;
   readonly columns: readonly CatalogColumn[];
   readonly partitioned: boolean;
@@ -39,6 +41,12 @@ interface CatalogTable extends PgPublishedTable {
   /** At all levels, in the order of their object ids. */
   readonly partitions: readonly CatalogPartition[];
   readonly defersKey: boolean;
+  /** Changes whenever it may have been out of the publication, however briefly. */
+  readonly membership: string;
+  /** Whether updates and deletions of its partitions fail to say which of its rows they mean. */
+  readonly lacksIdentity: boolean;
+  /** Negative if the server has none. */
+  readonly estimatedRows: number;
 }
 
 /** Of column `a`, through arrays, domains, composite types and ranges. Types below 16384 are built in. */
@@ -69,8 +77,31 @@ const PARTITIONS = `case when c.relkind <> 'p' then '{}' else array(
     when l.relkind = 'r' and l.relpages = 0 then pg_relation_size(l.oid) = 0 else false end)
   from tree join pg_class l on l.oid = id where id <> c.oid order by l.oid) end`;
 
+/**
+ * Of table `c` in publication `p`: the catalog's rows that make it a member. They are new after it has left and joined again.
+ *
+ * A table that is not listed by name can also leave by becoming unlogged. That rewrites it and gives it a new TOAST table, which
+ * TRUNCATE and VACUUM FULL do not. Without a TOAST table only the new file shows it.
+ */
+const membership = (version: number): string => `concat(p.oid, ' ', p.xmin, ' ', coalesce(
+  (select oid::text from pg_publication_rel where prpubid = p.oid and prrelid = c.oid),
+  (with recursive line (id, attached) as (select c.oid, '' union
+      select inhparent, i.xmin::text from line join pg_inherits i on inhrelid = id where c.relispartition)
+    select string_agg(concat_ws('/', attached, coalesce(nullif(l.reltoastrelid, 0), l.relfilenode),
+      (select oid from pg_publication_rel where prpubid = p.oid and prrelid = id),
+      ${version >= 150_000 ? '(select oid from pg_publication_namespace where pnpubid = p.oid and pnnspid = l.relnamespace),' : ''}
+      (select min(xmin::text) from pg_depend where classid = 'pg_class'::regclass and objid = id and refclassid = 'pg_namespace'::regclass)
+    ), ' ' order by id) from line join pg_class l on l.oid = id)))`;
+
+/** Of table `c`. The log has the replica identity of each partition, but describes that of the partitioned table. */
+const LACKS_IDENTITY = `c.relkind = 'p' and not exists (select from pg_index where indrelid = c.oid and (indisprimary or indisreplident))
+  and (c.relreplident <> 'f' or exists (
+    with recursive tree (id) as (select c.oid union select inhrelid from tree join pg_inherits on inhparent = id)
+    select from tree join pg_class l on l.oid = id where l.relkind = 'r' and l.relreplident <> 'f'
+      and exists (select from pg_index where indrelid = id and (indisprimary or indisreplident))))`;
+
 /** `attnames` and `rowfilter` exist from PostgreSQL 15 on, and stored generated columns can be published from 18 on. */
-const catalog = (publication: string): string => `
+const catalog = (publication: string, version: number): string => `
   select (select json_agg(json_build_object(
     'oid', c.oid::text, 'schema', t.schemaname, 'name', t.tablename, 'visible', pg_table_is_visible(c.oid),
     'partitioned', c.relkind = 'p', 'filter', to_jsonb(t) ->> 'rowfilter',
@@ -80,11 +111,13 @@ const catalog = (publication: string): string => `
       join pg_namespace rn on rn.oid = r.relnamespace where c.relispartition and r.oid = pg_partition_root(c.oid)),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
     'files', ${FILES}, 'partitions', ${PARTITIONS},
+    'membership', ${membership(version)}, 'lacksIdentity', ${LACKS_IDENTITY}, 'estimatedRows', c.reltuples,
     'defersKey', exists (select from pg_constraint where conrelid = c.oid and contype = 'p' and condeferrable),
     'generated', array(select attname from pg_attribute where attrelid = c.oid and attgenerated <> '' and not attisdropped order by attnum),
     'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
       where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
     'columns', array(select json_build_object('name', a.attname, 'typeOid', a.atttypid::int8,
+        'type', (select format_type(coalesce(nullif(typbasetype, 0), oid), -1) from pg_type where oid = a.atttypid),
         'definition', concat(a.attnum, ' ', a.atttypmod), 'labels', ${LABELS}, 'alteredBy', a.xmin::text,
         'filled', a.atthasdef or a.atthasmissing or a.attnotnull or (select typtype = 'd' from pg_type where oid = a.atttypid),
         'key', c.relreplident = 'f' or exists (select from pg_index i where i.indrelid = c.oid
@@ -98,7 +131,7 @@ const catalog = (publication: string): string => `
     join pg_class c on c.relnamespace = n.oid and c.relname = t.tablename where t.pubname = p.pubname) as tables
   from pg_publication p where p.pubname = ${literal(publication)}`;
 
-const nameOf = ({ schema, name }: PgTable): string => `${schema}\0${name}`;
+const nameOf = ({ schema, name }: PgTableName): string => `${schema}\0${name}`;
 
 const hashOf = (value: unknown, digits: number): string =>
   createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, digits);
@@ -133,6 +166,50 @@ function keepsPartitions({ partitions }: CatalogTable, [count = '0', hash]: read
   return (hash ?? now) === now && partitions.slice(Number(count)).every(({ isLogged }) => isLogged);
 }
 
+/** The definition of a table with its first columns. */
+const definitionOf = (table: CatalogTable, width: number | undefined): unknown => [
+  [table.oid, table.schema, table.name, table.filter, table.primaryKey, table.unpublished],
+  table.columns
+    .slice(0, width)
+    .map(({ name, typeOid, definition, labels }) => [name, typeOid, definition + (labels ?? '')]),
+];
+
+const tableHash = (table: CatalogTable, width: number | undefined): string =>
+  hashOf([definitionOf(table, width), table.membership, table.lacksIdentity], 12);
+
+/** Whether a table that had `width` columns and some marks has only got rows that the log has, and columns without values. */
+function keepsRows(table: CatalogTable, width: number | undefined, marks: readonly string[] | undefined): boolean {
+  const now = rewriteMarks(table);
+  const isRewritten = marks?.slice(0, 2).every((mark, place) => mark !== now[place]) === true;
+  // A label that is new here may have had another name in the log, so new labels count like renamed ones.
+  const hasValues = table.columns.slice(width).some(({ filled, labels }) => filled || labels !== null);
+  return !isRewritten && !hasValues && keepsPartitions(table, marks?.slice(2) ?? []);
+}
+
+/** Stands for a hash in the shape of a copy that waits for a reload. */
+const OUTDATED = 'outdated';
+
+/** The parts of a shape. Earlier releases wrote no `hashes`, and ignore them. */
+function parseShape(shape: string): {
+  readonly layout: string;
+  readonly widths: readonly number[];
+  readonly marks: readonly (readonly string[])[];
+  readonly hashes: ReadonlyMap<string, { readonly index: number; readonly hash: string }> | undefined;
+} {
+  const [common = '', own] = shape.split(';2=');
+  const [layout = '', ...marks] = common.split(';');
+  const entries = own?.split(',').filter(Boolean).map((entry, index) => {
+    const [oid = '', hash = ''] = entry.split(':');
+    return [oid, { index, hash }] as const;
+  });
+  return {
+    layout,
+    widths: layout.split(',').slice(1).map(Number),
+    marks: marks.map((text) => text.split(',')),
+    hashes: entries && new Map(entries),
+  };
+}
+
 /** The error for a publication that does not exist. */
 export function missingPublication(publication: string): PgChangesError {
   return new PgChangesError(
@@ -144,104 +221,107 @@ export function missingPublication(publication: string): PgChangesError {
 
 /** The tables that are read, as the catalog has them at one moment. */
 export class Publication {
-  readonly #tables: ReadonlyMap<string, CatalogTable>;
+  /** In the order of their names. */
+  readonly tables: readonly CatalogTable[];
+  readonly #byName: ReadonlyMap<string, CatalogTable>;
+  readonly #byOid: ReadonlyMap<string, CatalogTable>;
   /** Published tables that the consumer did not pick. */
   readonly #ignored: ReadonlySet<string>;
-  readonly #deferring: readonly PgTable[];
-  /** A fingerprint: a hash, the number of columns of each table, and after semicolons the marks of each table. */
-  readonly shape: string;
 
   private constructor(all: readonly CatalogTable[], picked: readonly PgPublishedTable[]) {
     const names = new Set(picked.map(nameOf));
-    const tables = all.filter((table) => names.has(nameOf(table)));
-    this.#tables = new Map(tables.map((table) => [nameOf(table), table]));
+    this.tables = all.filter((table) => names.has(nameOf(table)));
+    this.#byName = new Map(this.tables.map((table) => [nameOf(table), table]));
+    this.#byOid = new Map(this.tables.map((table) => [table.oid, table]));
     this.#ignored = new Set(all.map(nameOf).filter((name) => !names.has(name)));
-    this.#deferring = tables.filter(({ defersKey }) => defersKey);
-    this.shape = [
-      this.#shapeWith(tables.map(({ columns }) => columns.length)),
-      ...tables.map((table) =>
-        [...rewriteMarks(table), ...(table.partitioned ? partitionMarks(table.partitions) : [])].join(),
-      ),
-    ].join(';');
   }
 
   static async read(
     session: ReplicationSession,
     { publication, tables: pick }: Pick<PgChangesOptions, 'publication' | 'tables'>,
   ): Promise<Publication> {
-    const [found] = await session.query(catalog(publication));
+    const [found] = await session.query(catalog(publication, session.version));
     if (found === undefined) throw missingPublication(publication);
-    const tables = JSON.parse(found['tables'] ?? '[]') as CatalogTable[];
-    const all = tables.map((table) => ({ ...table, root: table.root ?? undefined }));
+    const all = (JSON.parse(found['tables'] ?? '[]') as CatalogTable[]).map((table) => ({
+      ...table,
+      root: table.root ?? undefined,
+      types: table.columns.map(({ type }) => type),
+    }));
     return new Publication(all, pick?.(all) ?? all);
   }
 
+  /** A fingerprint of the tables, as `docs/formats.md` describes. `outdated` has the object ids of those that need a reload. */
+  shape(outdated: ReadonlySet<string> = new Set()): string {
+    const { tables } = this;
+    const widths = tables.map(({ columns }) => columns.length);
+    const hashes = tables.map(
+      (table) => `${table.oid}:${outdated.has(table.oid) ? OUTDATED : tableHash(table, undefined)}`,
+    );
+    return [
+      outdated.size > 0 ? [OUTDATED, ...widths].join() : this.#layoutWith(widths),
+      ...tables.map((table) =>
+        [...rewriteMarks(table), ...(table.partitioned ? partitionMarks(table.partitions) : [])].join(),
+      ),
+      `2=${hashes.join()}`,
+    ].join(';');
+  }
+
   /**
-   * Whether a copy of that shape only lacks columns that were added without values. `written` are partitions that the stream
-   * has met, which may have come and gone between two checks.
+   * The tables whose copy of that shape the log cannot continue. `written` has the partitions that the stream has met, each with
+   * its table: they may have come and gone between two checks.
    */
-  continues(shape: string, written: readonly string[]): boolean {
-    const [layout = '', ...rest] = shape.split(';');
-    const marks = rest.map((text) => text.split(','));
-    const widths = layout.split(',').slice(1).map(Number);
-    const tables = [...this.#tables.values()];
-    const added = tables.flatMap(({ columns }, index) => columns.slice(widths[index]));
-    const isRewritten = tables.some((table, index) =>
-      marks[index]?.slice(0, 2).every((mark, place) => mark !== rewriteMarks(table)[place]),
-    );
-    const present = new Set(
-      tables.flatMap(({ oid, partitions }) => [oid, ...partitions.map((one) => one.oid)]),
-    );
-    const hasPartitions =
-      written.every((oid) => present.has(oid)) &&
-      tables.every((table, index) => keepsPartitions(table, marks[index]?.slice(2) ?? []));
-    // A label that is new here may have had another name in the log, so new labels count like renamed ones.
-    const hasValues = added.some(({ filled, labels }) => filled || labels !== null);
-    return this.#shapeWith(widths) === layout && !hasValues && !isRewritten && hasPartitions;
+  changedSince(shape: string, written: ReadonlyMap<string, string>): readonly CatalogTable[] {
+    const { layout, widths, marks, hashes } = parseShape(shape);
+    if (hashes === undefined && this.#layoutWith(widths) !== layout) return this.tables;
+    const lostPartition = ({ oid, partitions }: CatalogTable): boolean =>
+      [...written].some(([partition, root]) => root === oid && !partitions.some((one) => one.oid === partition));
+    return this.tables.filter((table, place) => {
+      const { index = place, hash } = hashes?.get(table.oid) ?? {};
+      if (hashes !== undefined && hash !== tableHash(table, widths[index])) return true;
+      return !keepsRows(table, widths[index], marks[index]) || lostPartition(table);
+    });
+  }
+
+  /** Whether a copy of that shape has a table that is no longer read. */
+  lostTableSince(shape: string): boolean {
+    const { widths, hashes } = parseShape(shape);
+    return hashes === undefined
+      ? widths.length > this.tables.length
+      : [...hashes.keys()].some((oid) => !this.#byOid.has(oid));
   }
 
   /** Whether the stream describes a table as the catalog did. */
   knows(table: PgTable): boolean {
-    const known = this.#tables.get(nameOf(table));
+    const known = this.named(table);
     if (known === undefined) return this.#ignored.has(nameOf(table));
-    const list = ({ columns }: PgTable): string =>
-      JSON.stringify(columns.map(({ name, typeOid }) => [name, typeOid]));
-    return list(known) === list(table);
+    return known.columns.length === table.columns.length && sharesColumns(known, table);
   }
 
-  isPartitioned(table: PgTable): boolean {
-    return this.#tables.get(nameOf(table))?.partitioned === true;
+  /** The table of that name, if it is read. */
+  named(table: PgTableName): CatalogTable | undefined {
+    return this.#byName.get(nameOf(table));
   }
 
-  /** Whether the primary key of a table is deferrable. */
-  defersKey({ schema, name }: PgTable): boolean {
-    return this.#deferring.some((table) => table.name === name && table.schema === schema);
+  /** The table with that object id, if it is read. */
+  withOid(oid: string): CatalogTable | undefined {
+    return this.#byOid.get(oid);
   }
 
-  /** The primary key of a table that is read; undefined for other tables. */
-  primaryKeyOf(table: PgTable): readonly string[] | undefined {
-    return this.#tables.get(nameOf(table))?.primaryKey;
+  /** The tables in an order that foreign keys accept. */
+  parentsFirst(): CatalogTable[] {
+    return parentsFirst(this.tables, (child, { oid }) => child.parents.includes(oid));
   }
 
-  /** Each table with the query that reads it as the publication has it, in an order that foreign keys accept. */
-  queries(): { readonly table: PgTable; readonly query: string }[] {
-    const tables = parentsFirst([...this.#tables.values()], (child, { oid }) => child.parents.includes(oid));
-    return tables.map(({ schema, name, primaryKey, partitioned, filter, columns: all }) => {
-      const columns = all.map((column) => ({ name: column.name, typeOid: column.typeOid, key: column.key }));
-      const list = columns.map((column) => quoteIdentifier('postgres', column.name)).join(', ');
-      const from = `${partitioned ? '' : 'only '}${quoteIdentifier('postgres', schema, name)}`;
-      const query = `select ${list} from ${from}${filter === null ? '' : ` where ${filter}`}`;
-      return { table: { schema, name, columns, primaryKey }, query };
-    });
-  }
-
-  #shapeWith(widths: readonly number[]): string {
-    const described = [...this.#tables.values()].map((table, index) => [
-      [table.oid, table.schema, table.name, table.filter, table.primaryKey, table.unpublished],
-      table.columns
-        .slice(0, widths[index])
-        .map(({ name, typeOid, definition, labels }) => [name, typeOid, definition + (labels ?? '')]),
-    ]);
+  #layoutWith(widths: readonly number[]): string {
+    const described = this.tables.map((table, index) => definitionOf(table, widths[index]));
     return [hashOf(described, 16), ...widths].join();
   }
+}
+
+/** Whether two descriptions of a table differ at most in columns that one has added. */
+export function sharesColumns(a: PgTable, b: PgTable): boolean {
+  return a.columns.every(({ name, typeOid }, index) => {
+    const other = b.columns[index];
+    return other === undefined || (other.name === name && other.typeOid === typeOid);
+  });
 }

@@ -16,6 +16,14 @@ export interface SessionSettings {
 /** A row as the server wrote it, whatever parsers the client has. */
 export type TextRow = Readonly<Record<string, string | null | undefined>>;
 
+interface QueryOptions {
+  readonly parserOf?: ParserOf;
+  /** Runs it although the reader was told to stop. */
+  readonly finishing?: boolean;
+  /** Called after each `timeoutMs` in which the server works on it, with the sessions that it waits for, if there are any. */
+  readonly onSlow?: (blockers: string | undefined) => void;
+}
+
 const AS_TEXT: ParserOf = () => (text) => text;
 const END_MS = 200;
 
@@ -44,6 +52,7 @@ export function literal(text: string): string {
 export class ReplicationSession {
   readonly #settings: SessionSettings;
   readonly #client: PgReplicationClient;
+  #version = 0;
   #pid: string | null | undefined;
   #queue: Promise<unknown> = Promise.resolve();
   #running = 0;
@@ -84,6 +93,11 @@ export class ReplicationSession {
     return this.#senderTimeoutMs;
   }
 
+  /** The version of the server, as in `server_version_num`. */
+  get version(): number {
+    return this.#version;
+  }
+
   async open(): Promise<void> {
     const { runtime, timeoutMs, signal, timeZone } = this.#settings;
     await withDeadline(runtime, { timeoutMs, signal, what: 'connecting to PostgreSQL' }, () =>
@@ -95,28 +109,23 @@ export class ReplicationSession {
     ];
     // The join leaves out settings that this version lacks.
     const [found] = await this.query(
-      `select pg_backend_pid() as pid, (select count(set_config(name, wanted, false)) from pg_settings
+      `select pg_backend_pid() as pid, current_setting('server_version_num') as version, (select count(set_config(name, wanted, false)) from pg_settings
          join (values ${settings.map((pair) => `(${pair.map(literal).join()})`).join()}) as s (name, wanted) using (name)),
        least(nullif(setting::int, 0), ${timeoutMs}) as sender_timeout,
        set_config(name, least(nullif(setting::int, 0), ${timeoutMs})::text, false)
        from pg_settings where name = 'wal_sender_timeout'`,
     );
     this.#pid = found?.['pid'];
+    this.#version = Number(found?.['version'] ?? 0);
     this.#senderTimeoutMs = Number(found?.['sender_timeout'] ?? timeoutMs);
     this.#beat();
   }
 
-  /** Runs a statement. With `finishing` it runs although the reader was told to stop. */
-  query<Row = TextRow>(
-    text: string,
-    {
-      parserOf = AS_TEXT,
-      finishing = false,
-    }: { readonly parserOf?: ParserOf; readonly finishing?: boolean } = {},
-  ): Promise<Row[]> {
+  /** Runs a statement. */
+  query<Row = TextRow>(text: string, options: QueryOptions = {}): Promise<Row[]> {
     this.#running++;
     const result = this.#queue
-      .then(() => this.#run(text, parserOf, finishing))
+      .then(() => this.#run(text, options))
       .finally(() => this.#running--);
     this.#queue = result.catch(() => undefined);
     return result as Promise<Row[]>;
@@ -141,7 +150,7 @@ export class ReplicationSession {
     connection?.stream?.destroy();
   }
 
-  async #run(text: string, parserOf: ParserOf, finishing: boolean): Promise<unknown[]> {
+  async #run(text: string, { parserOf = AS_TEXT, finishing = false, onSlow }: QueryOptions): Promise<unknown[]> {
     const { runtime, timeoutMs } = this.#settings;
     const signal = finishing ? undefined : this.#settings.signal;
     signal?.throwIfAborted();
@@ -152,21 +161,25 @@ export class ReplicationSession {
     );
     // Making a slot waits for open transactions, and a filter may scan for long. Neither is silence.
     while (!(await settleWithin(runtime, timeoutMs, answer)))
-      if (!(await this.#isAtWork()) && !(await settleWithin(runtime, END_MS, answer)))
+      if (!(await this.#isAtWork(onSlow)) && !(await settleWithin(runtime, END_MS, answer)))
         throw (this.#lost = new DeadlineError(timeoutMs, 'a statement on PostgreSQL'));
     return (await answer).rows;
   }
 
   /** Asks the server, on another connection, whether it still works on our statement. */
-  async #isAtWork(): Promise<boolean> {
+  async #isAtWork(onSlow: QueryOptions['onSlow']): Promise<boolean> {
     const pid = Number(this.#pid);
     if (!Number.isInteger(pid)) return false;
     const rows = await ReplicationSession.once(this.#settings, (other) => {
       other.#pid = undefined;
       return other.query(
-        `select from pg_stat_activity where pid = ${pid} and state = 'active' and wait_event is distinct from 'ClientWrite'`,
+        `select (select string_agg(case when id = 0 then 'a prepared transaction' else
+             concat('process ', id, ' in database ', (select datname from pg_stat_activity where pid = id)) end, ', ')
+           from unnest(pg_blocking_pids(${pid})) as id) as blockers
+         from pg_stat_activity where pid = ${pid} and state = 'active' and wait_event is distinct from 'ClientWrite'`,
       );
     }).catch(() => []);
+    for (const { blockers } of rows) onSlow?.(blockers ?? undefined);
     return rows.length > 0;
   }
 

@@ -1,11 +1,13 @@
 /** The stream that the server sends after START_REPLICATION. */
 import { DeadlineError, type Deferred, deferred, type Timer } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
+import { quoteIdentifier } from '@quorate/sql';
 import type { Commit, Replay } from '../core/pg-checkpoint.js';
-import { SharedKeys } from '../core/pg-shared-keys.js';
 import { MalformedMessageError, type PgChange, PgoutputDecoder, type PgTable } from '../core/pgoutput.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
+import { type Findings, LogWatch } from './pg-log-watch.js';
 import type { Publication } from './pg-publication.js';
+import { literal } from './pg-replication-session.js';
 
 /** The connection below a client of `pg`, as it is given to a query. */
 interface CopyConnection {
@@ -26,7 +28,7 @@ export interface Progress {
 }
 
 /** Committed transactions, or a part of a large one. */
-interface Part {
+export interface Part {
   /** The last transaction; undefined if the log has only moved on. */
   commit: Commit | undefined;
   readonly changes: PgChange[];
@@ -36,20 +38,18 @@ interface Part {
   /** The changes of the transaction up to the end of this part. */
   readonly count: number;
   readonly bytes: number;
-  /** Whether a table differs from what the catalog said. */
-  surprises: boolean;
+  /** Present if the catalog has to be checked before the part is handed over. */
+  findings: Findings | undefined;
 }
 
 interface StreamStart {
-  readonly command: string;
+  readonly slot: string;
+  /** Whether the server sends the messages of `pg_logical_emit_message`. */
+  readonly messages: boolean;
   readonly senderTimeoutMs: number;
   readonly replay: Replay;
   readonly progress: Progress;
   readonly publication: Publication | undefined;
-  /** Gets the object ids of the partitions that changes come from. */
-  readonly partitions: Set<string>;
-  /** Whether the consumer takes a new copy in the place of changes that it cannot follow. */
-  readonly copiesAnew: boolean;
 }
 
 /** The stream cannot continue what the consumer has. The message says why. */
@@ -58,7 +58,6 @@ export class OutdatedError extends Error {}
 export const SET_BACK =
   'the server went back in time, as after a restore or a fail-over to a standby that was behind';
 
-const SHARED_KEY = 'rows may have shared a deferrable primary key, so their changes cannot be told apart';
 const STATUS_MS = 10_000;
 /** A consumer that is behind loses no more progress than this with its connection. */
 const ACKNOWLEDGE_MS = 50;
@@ -78,6 +77,7 @@ export class ReplicationStream {
   readonly #settings: ReaderSettings;
   readonly #start: StreamStart;
   readonly #decoder: PgoutputDecoder;
+  readonly watch: LogWatch;
   #waiting: Part[] = [];
   #waitingBytes = 0;
   #paused = false;
@@ -92,6 +92,8 @@ export class ReplicationStream {
   /** The server has sent every transaction before this position. */
   #sent = 0n;
   #isIdleDue = false;
+  /** An empty part is due as soon as the server has sent everything before this position. */
+  #awaited: bigint | undefined;
 
   /** The transaction that is being received. */
   #commit: Commit | undefined;
@@ -99,39 +101,50 @@ export class ReplicationStream {
   #bytes = 0;
   #count = 0;
   #isFirst = true;
-  #surprises = false;
-  #keys: SharedKeys | undefined;
-  /** The server describes a partition right after the table under whose name it is published. */
-  #awaitsPartition = false;
 
   constructor(settings: ReaderSettings, start: StreamStart) {
     this.#settings = settings;
     this.#start = start;
     this.statusMs = Math.min(STATUS_MS, start.senderTimeoutMs / 3);
     const { types } = settings;
+    this.watch = new LogWatch(start.publication);
     this.#decoder = new PgoutputDecoder(
       types && ((typeOid) => types.getTypeParser(typeOid)),
-      (table, oid) => {
-        if (start.publication?.knows(table) === false) this.#surprises = true;
-        const isRoot = start.publication?.isPartitioned(table) === true;
-        if (this.#awaitsPartition && !isRoot) start.partitions.add(String(oid));
-        this.#awaitsPartition = isRoot;
-        return start.publication?.primaryKeyOf(table);
-      },
+      (table, oid) => this.watch.described(table, String(oid)),
     );
   }
 
+  /** The commit time of the oldest transaction that waits here. */
+  get oldestCommitMs(): number | undefined {
+    return this.#waiting[0]?.commit?.committedAtMs;
+  }
+
+  /** Picks and describes the following changes by a newer reading of the catalog. */
+  use(publication: Publication): void {
+    this.watch.publication = publication;
+    this.#decoder.updateKeys((table) => publication.named(table)?.primaryKey);
+  }
+
+  /** Makes sure that a part with at least this position comes soon, also if nothing changes. */
+  reach(position: bigint): void {
+    this.#awaited = position;
+    this.#sendStatus(true);
+  }
+
   /** The next part, in order; undefined once the server has ended the stream. Rejects when the connection is lost. */
-  async next(): Promise<Part | undefined> {
+  async next(isInterrupted?: () => boolean): Promise<Part | 'interrupted' | undefined> {
     const { progress } = this.#start;
     while (this.#waiting.length === 0) {
       if (this.#ended?.error !== undefined) throw this.#ended.error;
       if (this.#ended !== undefined) return undefined;
-      if (this.#isIdleDue && this.#isIdle()) {
+      if ((this.#isIdleDue || this.#hasReachedAwaited()) && this.#isIdle()) {
         this.#isIdleDue = false;
+        if (this.#hasReachedAwaited()) this.#awaited = undefined;
         const position = this.#sent > progress.delivered ? this.#sent : progress.delivered;
-        return { commit: undefined, changes: [], first: true, position, count: 0, bytes: 0, surprises: true };
+        const findings = this.watch.take() ?? { partitions: new Map(), broken: new Map() };
+        return { commit: undefined, changes: [], first: true, position, count: 0, bytes: 0, findings };
       }
+      if (isInterrupted?.() === true) return 'interrupted';
       this.#sendStatus();
       this.#consumer = deferred();
       await this.#consumer.promise;
@@ -168,7 +181,12 @@ export class ReplicationStream {
 
   submit(connection: CopyConnection): void {
     this.#connection = connection;
-    connection.query(this.#start.command);
+    const { slot, messages } = this.#start;
+    const names = literal(quoteIdentifier('postgres', this.#settings.publication));
+    // From the slot's own position, so that the stream shows whether the histories agree.
+    connection.query(
+      `START_REPLICATION SLOT ${slot} LOGICAL 0/0 (proto_version '1', publication_names ${names}${messages ? `, messages 'true'` : ''})`,
+    );
     this.#keepStatus();
   }
 
@@ -206,16 +224,19 @@ export class ReplicationStream {
     let taken = 1;
     for (let next = this.#waiting[1]; combine === true && next !== undefined; next = this.#waiting[++taken]) {
       const fits = part.changes.length + next.changes.length <= maxChanges && bytes < maxBufferedBytes / 4;
-      if (!fits || part.position === undefined || next.position === undefined) break;
+      if (!fits || part.position === undefined || next.position === undefined || next.findings !== undefined) break;
       for (const change of next.changes) part.changes.push(change);
       ({ commit: part.commit, position: part.position } = next);
-      part.surprises ||= next.surprises;
       bytes += next.bytes;
     }
     if (taken === 1) this.#waiting.shift();
     else this.#waiting.splice(0, taken);
     this.#waitingBytes -= bytes;
     return part;
+  }
+
+  #hasReachedAwaited(): boolean {
+    return this.#awaited !== undefined && this.#sent >= this.#awaited;
   }
 
   /** Whether the consumer has been handed everything that the server has sent. */
@@ -228,6 +249,7 @@ export class ReplicationStream {
     if (this.#commit === undefined) {
       if (!replay.sent(end)) throw new OutdatedError(SET_BACK);
       this.#sent = end;
+      if (this.#hasReachedAwaited()) this.wake();
     }
     const isDone =
       this.#isIdle() && progress.acknowledged >= progress.delivered && end >= progress.acknowledged;
@@ -272,7 +294,7 @@ export class ReplicationStream {
       this.#sendStatus(!this.#paused);
       this.#keepStatus();
       this.#isIdleDue = checkpoint !== undefined;
-      if (this.#isIdleDue) this.#wake();
+      if (this.#isIdleDue) this.wake();
     });
   }
 
@@ -282,10 +304,11 @@ export class ReplicationStream {
     this.#ended ??= { error };
     this.#statusTimer?.cancel();
     this.#finished.resolve();
-    this.#wake();
+    this.wake();
   }
 
-  #wake(): void {
+  /** Makes a waiting `next` look at `isInterrupted` again. */
+  wake(): void {
     this.#consumer?.resolve();
     this.#consumer = undefined;
   }
@@ -294,17 +317,20 @@ export class ReplicationStream {
     // Three numbers of 64 bits come before the message.
     const message = this.#decoder.decode(chunk, 25);
     if (message === undefined) return;
-    this.#awaitsPartition = false;
     if (message.kind === 'begin') {
-      this.#keys = undefined;
       this.#commit = { commitPosition: message.commitPosition, committedAtMs: message.committedAtMs };
+      this.#start.replay.begin(this.#commit);
+      this.watch.begin(message.commitPosition >= this.#start.progress.delivered);
       this.#isFirst = true;
       this.#count = 0;
     } else if (this.#commit === undefined) throw new MalformedMessageError('it belongs to no transaction');
     else if (message.kind === 'commit') {
       if (this.#changes.length > 0 || !this.#isFirst) this.#hand(message.position);
       this.#commit = undefined;
-    } else this.#add(this.#picked(message), this.#commit, chunk.length);
+    } else {
+      this.watch.change(message);
+      this.#add(this.#picked(message), this.#commit, chunk.length);
+    }
   }
 
   #add(change: PgChange | undefined, commit: Commit, bytes: number): void {
@@ -312,7 +338,6 @@ export class ReplicationStream {
     const { replay, progress } = this.#start;
     const verdict = replay.change(commit);
     if (verdict === 'diverged') throw new OutdatedError(SET_BACK);
-    if (this.#sharesKey(change)) throw new OutdatedError(SHARED_KEY);
     this.#count++;
     if (verdict === 'repeated') {
       // The consumer has the first parts of this transaction, and needs its end.
@@ -323,12 +348,6 @@ export class ReplicationStream {
     this.#bytes += bytes + CHANGE_OVERHEAD_BYTES;
     const { maxChanges, maxBufferedBytes } = this.#settings;
     if (this.#changes.length >= maxChanges || this.#bytes >= maxBufferedBytes / 4) this.#hand(undefined);
-  }
-
-  #sharesKey(change: PgChange): boolean {
-    const { copiesAnew, publication } = this.#start;
-    if (!copiesAnew || change.kind === 'message' || change.kind === 'truncate') return false;
-    return publication?.defersKey(change.table) === true && (this.#keys ??= new SharedKeys()).add(change);
   }
 
   /** Leaves out tables that the consumer did not pick. Only those that it picked have a `primaryKey`. */
@@ -348,14 +367,14 @@ export class ReplicationStream {
       position,
       count: this.#count,
       bytes: this.#bytes,
-      surprises: this.#surprises,
+      findings: this.watch.take(),
     });
     this.#waitingBytes += this.#bytes;
-    [this.#changes, this.#bytes, this.#isFirst, this.#surprises] = [[], 0, false, false];
+    [this.#changes, this.#bytes, this.#isFirst] = [[], 0, false];
     if (!this.#paused && this.#waitingBytes >= this.#settings.maxBufferedBytes) {
       this.#paused = true;
       this.#connection?.stream.pause();
     }
-    this.#wake();
+    this.wake();
   }
 }

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { type Checkpoint, endOfTimeline, type History, positionOf, reachOf } from '../core/pg-checkpoint.js';
 import { PgChangesError, type PgChangesOptions } from './pg-changes-contract.js';
+import type { ReaderSettings } from './pg-changes-settings.js';
 import { missingPublication } from './pg-publication.js';
 import { literal, type ReplicationSession } from './pg-replication-session.js';
 
@@ -102,15 +103,34 @@ export async function reaches(
   return reachOf(checkpoint) <= endOfTimeline(file?.['content'] ?? '', checkpoint.timeline);
 }
 
-/** Makes a slot in the old syntax, which every version understands. Resolves with the position at which it begins. */
+/**
+ * Makes a slot in the old syntax, which every version understands. Resolves with the position at which it begins.
+ *
+ * The server first waits for the end of every transaction that has written, in any of its databases. A long wait is reported.
+ */
 export async function createSlot(
   session: ReplicationSession,
   slot: string,
   forCopy: boolean,
+  { states, report }: Pick<ReaderSettings, 'states' | 'report'>,
 ): Promise<bigint> {
   const how = forCopy ? 'TEMPORARY LOGICAL pgoutput USE_SNAPSHOT' : 'LOGICAL pgoutput NOEXPORT_SNAPSHOT';
-  const [created] = await session.query(`CREATE_REPLICATION_SLOT ${slot} ${how}`);
-  return positionOf(created?.['consistent_point'] ?? '0/0');
+  let reported: string | undefined;
+  const onSlow = (blockers = 'a session that the server does not name'): void => {
+    const error = new PgChangesError(
+      'LOAD_WAITS',
+      `a new slot waits for the open transaction of ${blockers}; commit it or roll it back`,
+    );
+    states.blocked(`the open transaction of ${blockers}`, error);
+    if (reported !== blockers) report(error, 'loading tables has to wait');
+    reported = blockers;
+  };
+  try {
+    const [created] = await session.query(`CREATE_REPLICATION_SLOT ${slot} ${how}`, { onSlow });
+    return positionOf(created?.['consistent_point'] ?? '0/0');
+  } finally {
+    states.unblocked();
+  }
 }
 
 /** Lets standbys keep a copy of the slot, where the server can. */

@@ -157,6 +157,11 @@ export class Replay {
     return this.#isPast && !this.#awaitsLast && this.#partLeft === 0;
   }
 
+  /** Notes the beginning of a transaction. The last one counts although its tables are no longer read. */
+  begin(commit: Commit): void {
+    if (isSame(commit, this.#checkpoint.last)) this.#awaitsLast = false;
+  }
+
   /** Judges the next change, which belongs to `commit`. */
   change(commit: Commit): 'new' | 'repeated' | 'diverged' {
     const { position, last, part } = this.#checkpoint;

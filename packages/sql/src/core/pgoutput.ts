@@ -161,6 +161,15 @@ export class PgoutputDecoder {
     }
   }
 
+  /** Replaces the primary keys of the tables that were described so far. */
+  updateKeys(primaryKeyOf: (table: PgTable) => readonly string[] | undefined): void {
+    for (const [id, { schema, name, columns, parsers }] of this.#tables) {
+      const table = { schema, name, columns, parsers };
+      const primaryKey = primaryKeyOf(table);
+      this.#tables.set(id, primaryKey === undefined ? table : { ...table, primaryKey });
+    }
+  }
+
   #describe(): void {
     const id = this.#int32();
     const schema = this.#name();

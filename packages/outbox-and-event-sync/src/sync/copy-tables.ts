@@ -1,0 +1,79 @@
+/** The tables of a copy as the catalog has them, each with its table of the source. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import type { SqlConnection, SqlRow } from '@quorate/sql';
+import { parentsFirst } from '@quorate/sql/internal';
+import type { Change, SourceTable } from './contract.js';
+import type { Copy } from './replay-log.js';
+import { readStamp } from './table-layout.js';
+import type { Table } from './table.js';
+
+/** For each table by its `id`, the types of the columns whose type is not the source's. */
+type Conversions = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
+
+/** One reading of the catalog. */
+export class CopyTables implements Copy {
+  readonly tables: readonly Table[];
+  readonly #ids: ReadonlyMap<Table, string>;
+
+  constructor(
+    readonly sources: readonly SourceTable[],
+    private readonly byId: ReadonlyMap<string, Table>,
+  ) {
+    this.tables = parentsFirst([...byId.values()], (child, parent) => child.layout.parents.includes(parent.layout.id));
+    this.#ids = new Map([...byId].map(([id, table]) => [table, id]));
+  }
+
+  /** A source of one table names none. */
+  readonly tableOf = ({ table }: Pick<Change<SqlRow>, 'table'>): Table => {
+    const found = table === undefined && this.tables.length === 1 ? this.tables[0] : this.byId.get(table ?? '');
+    if (found === undefined)
+      throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
+    return found;
+  };
+
+  idOf(table: Table): string {
+    return this.#ids.get(table) ?? '';
+  }
+
+  /** The tables with some `id`s, parents first. */
+  named(ids: readonly string[] = []): Table[] {
+    return ids.length === 0 ? [] : this.tables.filter((table) => ids.includes(this.idOf(table)));
+  }
+
+  parentsOf(tables: readonly Table[]): Table[] {
+    return this.tables.filter(({ layout }) => tables.some((table) => table.layout.parents.includes(layout.id)));
+  }
+
+  childrenOf(tables: readonly Table[]): Table[] {
+    return this.tables.filter(({ layout }) => tables.some((table) => layout.parents.includes(table.layout.id)));
+  }
+
+  /** Whether no table was altered since. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
+  async isCurrent(tx: SqlConnection): Promise<boolean> {
+    if (tx.dialect !== 'postgres') return true;
+    const stamp = await readStamp(tx, this.tables.map(({ path }) => path));
+    return stamp === this.tables.map(({ layout }) => layout.stamp).join();
+  }
+
+  /** The columns that convert their values, as a text to keep. */
+  conversions(): string {
+    const entries = this.sources.flatMap(({ id, columns, types = [] }) => {
+      const own = this.byId.get(id)?.layout.columns.filter(({ name, type, dialect }) => {
+        const original = types[columns.indexOf(name)];
+        return dialect === 'postgres' && original !== undefined && original !== type;
+      });
+      return own === undefined || own.length === 0 ? [] : [[id, Object.fromEntries(own.map(({ name, type }) => [name, type]))]];
+    });
+    return JSON.stringify(Object.fromEntries(entries));
+  }
+
+  /** The tables with a column that converted values and has another type now: `'01067'` stays `1067` when `int` becomes `text`. */
+  retypedSince(conversions: string): Table[] {
+    const before = (conversions.startsWith('{') ? JSON.parse(conversions) : {}) as Conversions;
+    return this.tables.filter((table) =>
+      Object.entries(before[this.idOf(table)] ?? {}).some(([name, type]) =>
+        table.layout.columns.some((column) => column.name === name && column.type !== type),
+      ),
+    );
+  }
+}

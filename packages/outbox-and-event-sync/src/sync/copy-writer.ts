@@ -1,0 +1,217 @@
+/**
+ * Writes the batches of a log to a copy: a first load, changes, and new loads, which are merged into the rows.
+ *
+ * When a batch shows that a table is wrong, its transaction ends with `COPY_DIFFERS` and stores nothing. The batch comes again
+ * with that table as outdated, and with a position that says so. A crash therefore cannot lose the evidence.
+ */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { describeError, InvalidOptionError } from '@quorate/runtime';
+import { describeValue } from '@quorate/runtime/internal';
+import {
+  isForeignKeyViolation,
+  isUniqueViolation,
+  type SqlConnection,
+  type SqlRow,
+  type SqlTransaction,
+} from '@quorate/sql';
+import { checkUnreferenced, clearTables } from './clear-tables.js';
+import type { Change, ChangeBatch, Conflict, SourceTable } from './contract.js';
+import { CopyDiffersError } from './copy-differs.js';
+import { CopyTables } from './copy-tables.js';
+import { loadRows, replayChanges } from './replay-log.js';
+import type { Writer, Writing } from './sql-target.js';
+import { Staging } from './staging.js';
+import type { Table } from './table.js';
+
+type Batch = ChangeBatch<SqlRow>;
+type Conflicts = readonly Conflict<SqlRow>[];
+
+/** Reads the copy of each table from the catalog. The keys are the `id`s. */
+type Describe = (tx: SqlConnection, sources: readonly SourceTable[]) => Promise<ReadonlyMap<string, Table>>;
+
+interface Hooks {
+  /** Refuses a batch that does not fit a table. */
+  readonly check?: (table: Table, batch: Batch) => void;
+  /** Stores changes in a table whose rows may differ from the source's on purpose. */
+  readonly merge?: (tx: SqlTransaction, table: Table, changes: Batch['changes']) => Promise<Conflicts>;
+}
+
+/** The last reading of the catalog that a transaction has stored batches with. */
+interface Memory {
+  known?: { readonly key: string; readonly copy: CopyTables } | undefined;
+}
+
+/** Makes the writers of one target. */
+export function copyWriter(describe: Describe, hooks: Hooks = {}): (writing: Writing) => Writer {
+  const memory: Memory = {};
+  return (writing) => new CopyWriter(writing, describe, hooks, memory);
+}
+
+class CopyWriter implements Writer {
+  #known: Memory['known'];
+  #last: Batch | undefined;
+  #staging: Staging | undefined;
+  /** The `id`s in the catalog of the tables that this transaction changes, and of those that it deletes from. */
+  readonly #touched = new Set<string>();
+  readonly #deleting = new Set<string>();
+
+  constructor(
+    private readonly writing: Writing,
+    private readonly describe: Describe,
+    private readonly hooks: Hooks,
+    private readonly memory: Memory,
+  ) {}
+
+  async write(batch: Batch): Promise<Conflicts> {
+    const { tx, isWhole } = this.writing;
+    const { log, reload, reset = false, more = false, provisional = false } = batch;
+    const copy = await this.#read(batch);
+    this.#last = batch;
+    for (const table of copy.tables) this.hooks.check?.(table, batch);
+
+    if (reload !== undefined) this.#staging ??= await Staging.create(tx, copy, copy.named(reload.tables));
+    else if (log === 'rows' && reset) {
+      await this.#staging?.drop(tx);
+      const endsHere = more ? isWhole : !provisional;
+      this.#staging = endsHere ? await Staging.create(tx, copy, copy.tables) : undefined;
+      if (!endsHere) await checkUnreferenced(tx, copy.tables);
+    }
+    if (this.#staging !== undefined) {
+      await this.#staging.add(tx, batch);
+      if (!more && !provisional) await this.#merge(this.#staging, batch);
+      return [];
+    }
+    if (log === 'changes') return this.#change(copy, batch);
+    await clearTables(tx, copy.tables, batch);
+    const [table] = copy.tables;
+    if (this.hooks.merge !== undefined && table !== undefined) return this.hooks.merge(tx, table, batch.changes);
+    await loadRows(tx, copy, batch.changes);
+    return [];
+  }
+
+  /** A constraint that refuses what the source has accepted is evidence too. A reload also gets past a wrong order of changes. */
+  failed(error: unknown): Error | undefined {
+    // The catalog is read again, because somebody may have changed the tables.
+    this.memory.known = undefined;
+    const [copy, batch] = [this.#known?.copy, this.#last];
+    const cause = error instanceof OutboxError && error.code === 'UNIQUE_CONFLICT' ? error.cause : error;
+    const isForeign = isForeignKeyViolation(cause);
+    if (copy === undefined || batch === undefined || !(isForeign || isUniqueViolation(cause))) return undefined;
+    if (batch.reload === undefined ? batch.repairable !== true || this.hooks.merge !== undefined : !isForeign) return undefined;
+
+    const name = violatedTable(cause);
+    const named = copy.tables.filter(({ naming }) => naming.table === name);
+    // A table of the copy's own refuses a deletion. No reload changes that.
+    if (named.length === 0 && copy.tables.some(({ layout }) => layout.referrers.some((one) => one.name === name)))
+      return undefined;
+    const outdated = copy.named(batch.outdated);
+    const suspects = [
+      named,
+      isForeign ? copy.parentsOf(named) : [],
+      copy.tables.filter(({ layout }) => this.#touched.has(layout.id)),
+      isForeign && named.length === 0 ? [...copy.parentsOf(outdated), ...copy.childrenOf(outdated)] : [],
+    ]
+      .map((tables) => tables.filter((table) => !outdated.includes(table)))
+      .find((tables) => tables.length > 0);
+    return suspects && differs(copy, suspects, `the copy refused a change: ${describeError(cause)}`, cause);
+  }
+
+  /** The tables as they are now. Nothing from before a migration of either side is trusted. */
+  async #read(batch: Batch, isFresh = false): Promise<CopyTables> {
+    const { tables: sources, log, outdated, reload, reset, more, repairable } = batch;
+    if (sources === undefined || log === undefined) throw new InvalidOptionError('from', log, 'a pgTablesSource');
+    const { tx, note } = this.writing;
+    const key = JSON.stringify([sources, outdated]);
+    const isLoad = (log === 'rows' && reset === true) || (reload !== undefined && this.#last === undefined);
+    if (!isFresh && !isLoad) {
+      if (this.#known?.key === key) return this.#known.copy;
+      const { known } = this.memory;
+      if (known?.key === key && (await known.copy.isCurrent(tx))) return (this.#known = known).copy;
+    }
+    const copy = new CopyTables(sources, await this.describe(tx, sources));
+    this.#known = { key, copy };
+    // Only a transaction that holds the position may write the note.
+    if (reload !== undefined && more === true) return copy;
+    this.memory.known = this.#known;
+    const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
+    const retyped = copy.retypedSince(before).filter((table) => outdated?.includes(copy.idOf(table)) !== true);
+    if (retyped.length > 0 && (repairable === true || reload !== undefined))
+      throw differs(copy, retyped, "a column that had another type than the source's was altered");
+    if (now !== before) await note.save(now);
+    return copy;
+  }
+
+  /** Makes the tables equal to a new load. */
+  async #merge(staging: Staging, batch: Batch): Promise<void> {
+    const copy = await this.#read(batch, true);
+    const loaded = copy.named(staging.ids);
+    const others = (tables: readonly Table[]): Table[] => tables.filter((table) => !loaded.includes(table));
+    const neighbours = others([...copy.parentsOf(loaded), ...copy.childrenOf(loaded)]);
+    if (copy.named(batch.outdated).some((table) => neighbours.includes(table)))
+      throw differs(copy, loaded, 'a related table has to be loaded, too');
+    if (!staging.fits(copy)) throw differs(copy, loaded, 'the copy was altered during the load');
+    const grown = await staging.mergeInto(this.writing.tx, copy);
+    // A row may have been missing because a deletion cascaded to it while its table was behind. Then it went further.
+    const endangered = others(copy.childrenOf(grown.filter(({ layout }) => layout.cascadingParents.length > 0)));
+    if (endangered.length > 0) throw differs(copy, endangered, 'a deletion may have cascaded to rows that the source has');
+    this.#staging = undefined;
+  }
+
+  /** Applies changes. Those of outdated tables are tried, so that rows can refer to their new rows, and skipped if they fail. */
+  async #change(copy: CopyTables, batch: Batch): Promise<Conflicts> {
+    const { tx } = this.writing;
+    const truncated = batch.reset === true ? copy.tables : copy.named(batch.truncated);
+    const outdated = copy.named(batch.outdated);
+    const changed = new Set(truncated);
+    for (const { layout } of truncated) this.#deleting.add(layout.id);
+    for (const [index, change] of batch.changes.entries()) {
+      const table = copy.tableOf(change);
+      changed.add(table);
+      const endsMove = batch.changes[index - 1]?.formerKey !== undefined;
+      if (change.row === undefined && !endsMove) this.#deleting.add(table.layout.id);
+    }
+    for (const { layout } of changed) this.#touched.add(layout.id);
+
+    const apply = async (on: SqlTransaction, skipped: readonly Table[]): Promise<Conflicts> => {
+      await clearTables(on, copy.tables, {}, (table) => truncated.includes(table) && !skipped.includes(table));
+      const changes = skipped.length === 0 ? batch.changes : batch.changes.filter((change) => !skipped.includes(copy.tableOf(change)));
+      const [table] = copy.tables;
+      if (this.hooks.merge !== undefined && table !== undefined) return this.hooks.merge(on, table, changes);
+      return replayChanges(on, copy, changes, this.#deleting);
+    };
+    const unsafe = this.#cascadingToOutdated(copy, outdated);
+    const current = unsafe.filter((table) => !outdated.includes(table));
+    if (current.length > 0) throw differs(copy, current, 'its deletions would cascade to a table that is outdated');
+    const skipped = outdated.filter((table) => table.key.length === 0 || unsafe.includes(table));
+    const conflicts = outdated.some((table) => changed.has(table) && !skipped.includes(table))
+      ? await tx.savepoint((inner) => apply(inner, skipped)).catch(() => apply(tx, outdated))
+      : await apply(tx, outdated);
+
+    const evidence = conflicts.map(({ incoming }) => incoming).filter((change) => !outdated.includes(copy.tableOf(change)));
+    if (evidence[0] === undefined || batch.repairable !== true || this.hooks.merge !== undefined) return conflicts;
+    throw differs(copy, [...new Set(evidence.map(copy.tableOf))], evidenceOf(evidence[0]));
+  }
+
+  /** A row of an outdated table may refer to its former parent. A cascade would take it, and the rows that refer to it. */
+  #cascadingToOutdated(copy: CopyTables, outdated: readonly Table[]): Table[] {
+    const parents = outdated.flatMap(({ layout }) => (layout.children.length > 0 ? layout.cascadingParents : []));
+    return copy.tables.filter(({ layout: { id } }) => parents.includes(id) && this.#deleting.has(id));
+  }
+}
+
+function differs(copy: CopyTables, tables: readonly Table[], reason: string, cause?: unknown): CopyDiffersError {
+  return new CopyDiffersError(tables.map((table) => copy.idOf(table)), reason, cause);
+}
+
+function evidenceOf({ key, row, inserted }: Change<SqlRow>): string {
+  if (inserted === true) return `the source inserted row ${describeValue(key)}, which the copy already had`;
+  return `the source ${row === undefined ? 'deleted' : 'updated'} row ${describeValue(key)}, which the copy did not have exactly once`;
+}
+
+/** The table that has a violated constraint, as `pg`, `postgres` and `mysql2` name it. */
+function violatedTable(error: unknown): string | undefined {
+  if (typeof error !== 'object' || error === null) return undefined;
+  const { table, table_name, message, cause } = error as Readonly<Record<string, unknown>>;
+  const name = table ?? table_name ?? /`\.`(.+?)`, CONSTRAINT/.exec(String(message))?.[1];
+  return typeof name === 'string' ? name : violatedTable(cause);
+}

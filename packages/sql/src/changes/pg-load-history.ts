@@ -1,0 +1,18 @@
+/** A load begins again this often for a statement that waits for its lock. After that, the statement has to wait. */
+const MAX_YIELDS = 3;
+
+/** The interruptions of a reader's loads since its last whole one. They make sure that a load ends at last. */
+export class LoadHistory {
+  /** The object ids of tables that changed before their turn. The next load locks them from its start. */
+  readonly volatile = new Set<string>();
+  yields = 0;
+
+  get mayYield(): boolean {
+    return this.yields < MAX_YIELDS;
+  }
+
+  finished(): void {
+    this.volatile.clear();
+    this.yields = 0;
+  }
+}
