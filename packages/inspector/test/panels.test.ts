@@ -7,6 +7,7 @@ import { createRing } from '@quorate/hash-ring';
 import { eventFeed, type Panel } from '@quorate/inspector';
 import { configPanel, registryPanel } from '@quorate/inspector/config';
 import { consumerPanel } from '@quorate/inspector/consumers';
+import { copyPanel } from '@quorate/inspector/copies';
 import { lockPanel } from '@quorate/inspector/locks';
 import { membersPanel } from '@quorate/inspector/members';
 import { replicaPanel } from '@quorate/inspector/replicas';
@@ -117,6 +118,21 @@ it('replicas: shows the lag of a replica that is away', async () => {
     .poll(async () => (await cells(panel)).filter((row) => Number(row['lag, entries']) > 0))
     .toMatchObject([{ node: 'c', role: 'replica' }]);
   await Promise.all([a.close(), b.close()]);
+});
+
+it('copies: shows each table with its progress or what it waits for, and the lag', async () => {
+  const tables = [
+    { table: 'a', state: 'loading', rows: 25, estimatedRows: 100 },
+    { table: 'b', state: 'waiting', waitingFor: 'process 7' },
+  ] as const;
+  const panel = copyPanel({
+    shop: () => ({ status: 'degraded', sinceMs: 0, lastError: new Error('blocked'), tables, lagMs: 40 }),
+  });
+  expect(await cells(panel)).toMatchObject([
+    { copy: 'shop', state: 'degraded', 'lag, ms': 40, trouble: expect.stringContaining('blocked') },
+    { table: 'a', state: 'loading', progress: 0.25 },
+    { table: 'b', state: 'waiting', 'waiting for': 'process 7' },
+  ]);
 });
 
 it('configuration: shows what changed, never a secret, and rolls back', async () => {

@@ -1,50 +1,36 @@
 /** The command `quorate-outbox sync`. */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import {
-  pgTablesSource,
   reconcile,
   type ReconcileOptions,
   sqlTable,
-  sqlTables,
-  startSync,
   synchronize,
   syncSchema,
 } from '@quorate/outbox-and-event-sync/sync';
-import {
-  deferred,
-  describeError,
-  errorCode,
-  InvalidOptionError,
-  randomId,
-  systemRuntime,
-} from '@quorate/runtime';
+import { InvalidOptionError, randomId, systemRuntime } from '@quorate/runtime';
 import type { CliCommand, CliOutput } from '@quorate/runtime/internal/cli';
-import { isDataError, isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
+import { isForeignKeyViolation, migrate, type SqlDatabase } from '@quorate/sql';
 import { databaseOption, withPlaceholders } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
 import { Table } from '../sync/table.js';
+import { endCopy, followLog, progressBar, type Show } from './sync-follow.js';
+import { type Preparation, prepareCopy } from './sync-prepare.js';
 
 type Values = Readonly<Record<string, string>>;
-type Show = (line: string) => void;
-
-const BAR_WIDTH = 30;
-/** Errors that no further attempt cures. */
-const REFUSALS =
-  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|FOREIGN_KEY_|INVALID_)/;
 
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
   const redraw: Show = (line) => {
-    if (process.stderr.isTTY) process.stderr.write(`\r\u001b[K${line}`);
+    if (process.stderr.isTTY) process.stderr.write(`\r\u001b[K${line.slice(0, (process.stderr.columns || Infinity) - 1)}`);
   };
   const show = output?.error ?? redraw;
   return {
     summary:
       'Makes tables of one database equal to those of another, or compares them.\n' +
-      'The tables must exist in both, with the same primary keys.',
+      'The tables must exist in both, with the same primary keys; --prepare prints their definitions.',
     options: {
       from: { value: 'URL', required: true, help: 'the source: postgres://… or mysql://…' },
-      to: { value: 'URL', required: true, help: 'the copy' },
+      to: { value: 'URL', help: 'the copy; required, except with --end' },
       tables: {
         value: 'NAMES',
         help: 'such as customer,shop.order, parents first; with --follow all published ones by default',
@@ -56,31 +42,29 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       },
       follow: { value: 'SLOT', help: "goes on with every change of PostgreSQL's log until it is stopped" },
       publication: { value: 'NAME', help: 'the publication to follow; by default it is named as the slot' },
+      name: { value: 'NAME', help: "the name of the copy's position; by default that of the slot" },
+      prepare: { help: 'with --follow: prints the statements that create the tables, and lists all obstacles' },
+      end: { help: 'with --follow: ends a stopped copy for good by dropping its slot; the rows stay' },
     },
     async run(values) {
-      const { from = '', to = '', follow, tables } = values;
-      for (const name of follow === undefined ? ['publication'] : ['compare', 'max-removed-share'])
-        if (name in values)
-          throw new InvalidOptionError(
-            `--${name}`,
-            values[name],
-            `used ${follow === undefined ? 'with' : 'without'} --follow`,
-          );
+      const { from = '', to, follow, tables } = values;
+      const refuse = (names: readonly string[], rule: string): void => {
+        for (const name of names) if (name in values) throw new InvalidOptionError(`--${name}`, values[name], rule);
+      };
+      if (follow === undefined) refuse(['publication', 'name', 'prepare', 'end'], 'used with --follow');
+      else refuse(['compare', 'max-removed-share'], 'used without --follow');
+      if ('end' in values) refuse(['prepare'], 'used without --end');
+      else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
       await using source = await openDatabase(from, { option: '--from' });
-      await using copy = await openDatabase(to, { option: '--to' });
-      const [original, target] = [
-        databaseOption('--from', source.database),
-        databaseOption('--to', copy.database),
-      ];
+      await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
+      const original = follow === undefined ? databaseOption('--from', source.database) : databaseOption('--from', source.database, 'postgres');
+      const slot = follow ?? '';
+      const names = { name: values['name'] ?? slot, slot, publication: values['publication'] ?? slot, tables: tables?.split(',') };
+      if ('end' in values) return await endCopy(original, copy && databaseOption('--to', copy.database), names);
+      const target = databaseOption('--to', copy?.database);
+      if ('prepare' in values) return present(await prepareCopy(original, target, names), 'json' in values, output);
       try {
-        if (follow !== undefined)
-          return await followLog(
-            databaseOption('--from', original, 'postgres'),
-            target,
-            values,
-            show,
-            output?.error,
-          );
+        if (follow !== undefined) return await followLog(from, target, names, show, output?.error);
         if (tables === undefined)
           throw new InvalidOptionError('--tables', tables, 'names separated by commas');
         return await copyTables(original, target, values, show);
@@ -89,6 +73,14 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       }
     },
   };
+}
+
+/** The statements go to standard output, also if there are obstacles. Those make the command fail. */
+function present({ statements, obstacles }: Preparation, isJson: boolean, output: CliOutput | undefined): string | Record<string, unknown> {
+  const script = statements.length === 0 ? '-- The copy has all tables and columns.' : statements.map((one) => `${one};`).join('\n\n');
+  if (obstacles.length === 0) return isJson ? { statements, obstacles } : script;
+  (output?.out ?? console.log)(isJson ? JSON.stringify({ statements, obstacles }) : script);
+  throw new OutboxError('COPY_NOT_READY', `the copy cannot run yet:${obstacles.map((one) => `\n- ${one}`).join('')}`);
 }
 
 async function copyTables(
@@ -164,62 +156,4 @@ async function copyTables(
 /** A load that is never resumed saves no history. */
 async function* withoutHistory<Batch extends object>(batches: AsyncIterable<Batch>): AsyncGenerator<Batch> {
   for await (const batch of batches) yield { ...batch, history: undefined };
-}
-
-/** Runs until SIGINT or SIGTERM. */
-async function followLog(
-  source: SqlDatabase,
-  copy: SqlDatabase,
-  { from = '', follow: slot = '', publication = slot, tables }: Values,
-  show: Show,
-  warn: Show = (line) => console.error(`\r${line}`),
-): Promise<Record<string, unknown>> {
-  const { default: pg } = await import('pg');
-  await migrate(copy, syncSchema);
-  const { rows } = await source.query(
-    `select sum(greatest(reltuples, 0)) as total from pg_publication_tables, pg_class
-     where pubname = $1 and oid = format('%I.%I', schemaname, tablename)::regclass`,
-    [publication],
-  );
-  const estimate = Number(rows[0]?.['total']);
-  const ended = deferred();
-  const onError = (error: Error): void => {
-    if (REFUSALS.test(errorCode(error.cause) ?? '') || isDataError(error.cause)) ended.reject(error.cause);
-    else warn(describeError(error));
-  };
-  const log = pgTablesSource({
-    connect: () => new pg.Client({ connectionString: from, replication: 'database' } as object),
-    slot,
-    publication,
-    ...(tables !== undefined && { tables: tables.split(',') }),
-    onError,
-  });
-  let [received, isLoading] = [0, false];
-  await using sync = startSync({
-    name: slot,
-    from: {
-      async *collect(...args) {
-        for await (const batch of log.collect(...args)) {
-          isLoading = batch.log === 'rows';
-          yield batch;
-        }
-      },
-    },
-    to: sqlTables({ db: copy }),
-    onError,
-    onProgress(progress) {
-      ({ received } = progress);
-      show(isLoading ? `loading: ${progressBar(received, estimate)}` : `following: ${received} rows so far`);
-    },
-  });
-  const stop = (): void => ended.resolve();
-  process.once('SIGINT', stop).once('SIGTERM', stop);
-  await ended.promise.finally(() => process.off('SIGINT', stop).off('SIGTERM', stop));
-  await sync.close();
-  return { received };
-}
-
-function progressBar(done: number, expected: number): string {
-  const total = Math.max(1, done, Math.round(expected));
-  return `[${'#'.repeat(Math.floor((BAR_WIDTH * done) / total)).padEnd(BAR_WIDTH, '-')}] ${done}/${total}`;
 }

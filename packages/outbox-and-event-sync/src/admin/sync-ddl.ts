@@ -1,0 +1,116 @@
+/** The statements that create the copy of a publication's tables. */
+import { quoteIdentifier, type ServerDialect, type SqlConnection } from '@quorate/sql';
+
+/** A published or generated column. */
+export interface SourceColumn {
+  readonly name: string;
+  readonly typeOid: number;
+  /** As it was declared, with its schema. */
+  readonly type: string;
+  /** The same, but the base type for a domain. */
+  readonly baseType: string;
+  readonly isRequired: boolean;
+  readonly isSent: boolean;
+  /** The expression of a generated column. */
+  readonly expression: string | null;
+}
+
+/** A published table. */
+export interface PublishedTable {
+  readonly schema: string;
+  readonly name: string;
+  readonly primaryKey: readonly string[];
+  readonly columns: readonly SourceColumn[];
+  readonly isReadable: boolean;
+  /** Whether the log identifies its rows by the primary key, or by all values. */
+  readonly isIdentified: boolean;
+}
+
+const TABLES = `
+  select coalesce(json_agg(json_build_object('schema', t.schemaname, 'name', t.tablename,
+    'isReadable', has_any_column_privilege(c.oid, 'select') and not row_security_active(c.oid),
+    'isIdentified', not exists (select from pg_class l
+      where (l.oid = c.oid or l.oid in (select relid from pg_partition_tree(c.oid) where isleaf)) and l.relreplident <> 'f'
+        and not exists (select from pg_index k, pg_index i where k.indrelid = c.oid and k.indisprimary and i.indrelid = l.oid
+          and case l.relreplident when 'd' then i.indisprimary and i.indimmediate
+            else i.indisreplident and k.indkey::int2[] <@ i.indkey::int2[] end)),
+    'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
+      where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
+    'columns', array(select json_build_object('name', a.attname, 'typeOid', a.atttypid::int8, 'isRequired', a.attnotnull,
+        'type', format_type(a.atttypid, a.atttypmod),
+        'baseType', format_type(coalesce(nullif(y.typbasetype, 0), y.oid), greatest(a.atttypmod, y.typtypmod)),
+        'isSent', a.attgenerated = '' or (current_setting('server_version_num')::int >= 180000 and to_jsonb(t) -> 'attnames' ? a.attname::text),
+        'expression', (select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = c.oid and adnum = a.attnum and a.attgenerated <> ''))
+      from pg_attribute a join pg_type y on y.oid = a.atttypid where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+        and (a.attgenerated <> '' or coalesce(to_jsonb(t) -> 'attnames' ? a.attname::text, true)) order by a.attnum)
+  ) order by t.schemaname, t.tablename), '[]')::text as found
+  from pg_publication_tables t join pg_namespace n on n.nspname = t.schemaname
+    join pg_class c on c.relnamespace = n.oid and c.relname = t.tablename where t.pubname = $1`;
+
+/** The types that some types are made of, in the order in which they were created. Those below 16384 are built in. */
+const TYPES = `
+  with recursive part (id) as (
+    select value::oid from json_array_elements_text($1::text::json) union select unnest(array[y.typelem, y.typbasetype]
+      || array(select atttypid from pg_attribute where attrelid = y.typrelid and attnum > 0)
+      || array(select rngsubtype from pg_range where rngtypid = y.oid)) from part join pg_type y on y.oid = part.id)
+  select y.oid::regtype::text as name, (select nspname::text from pg_namespace where oid = y.typnamespace) as schema, coalesce(
+    (select format('create extension if not exists %I schema %s', extname, extnamespace::regnamespace)
+      from pg_depend join pg_extension e on e.oid = refobjid where classid = 'pg_type'::regclass and objid = y.oid and deptype = 'e'),
+    case y.typtype
+      when 'e' then format('create type %s as enum (%s)', y.oid::regtype,
+        (select string_agg(quote_literal(enumlabel), ', ' order by enumsortorder) from pg_enum where enumtypid = y.oid))
+      when 'd' then format('create domain %s as %s', y.oid::regtype, format_type(y.typbasetype, y.typtypmod))
+      when 'r' then format('create type %s as range (subtype = %s)', y.oid::regtype, (select rngsubtype::regtype from pg_range where rngtypid = y.oid))
+      when 'c' then format('create type %s as (%s)', y.oid::regtype, (select string_agg(format('%I %s', attname, format_type(atttypid, atttypmod)), ', ' order by attnum)
+        from pg_attribute where attrelid = y.typrelid and attnum > 0 and not attisdropped)) end) as statement
+  from part join pg_type y on y.oid = part.id where y.oid >= 16384 and (y.typcategory <> 'A' or y.typtype = 'd') order by y.oid`;
+
+/** The first pattern that fits a type of PostgreSQL gives that of MySQL. */
+const MYSQL_TYPES: readonly (readonly [RegExp, string])[] = [
+  [/^(smallint|integer|bigint|boolean|date|bit\((?:[1-5]?\d|6[0-4])\))$/, '$1'],
+  [/^numeric\(([1-5]?\d|6[0-5]),([12]?\d|30)\)$/, 'decimal($1, $2)'],
+  [/^real$/, 'float'],
+  [/^double precision$/, 'double'],
+  [/^character(?: varying)?\((\d{1,2}|1\d\d|2[0-4]\d|25[0-5])\)$/, 'varchar($1)'],
+  [/^uuid$/, 'char(36)'],
+  [/^bytea$/, 'longblob'],
+  [/^timestamp[^[]*$/, 'datetime(6)'],
+  [/^time(?:\(\d\))? without time zone$/, 'time(6)'],
+];
+/** MySQL indexes no value of unlimited length. */
+const MYSQL_KEYS: Readonly<Record<string, string>> = { longtext: 'varchar(255)', longblob: 'varbinary(255)' };
+
+/** The tables of a publication. `tx` must have an empty `search_path`, so that every type has its schema. */
+export async function readPublished(tx: SqlConnection, publication: string): Promise<PublishedTable[]> {
+  const { rows } = await tx.query<{ found: string }>(TABLES, [publication]);
+  return JSON.parse(rows[0]?.found ?? '[]') as PublishedTable[];
+}
+
+/** The source's own types that some columns need. `statement` is null for one that only its author can create. */
+export async function readTypes(
+  tx: SqlConnection,
+  columns: readonly SourceColumn[],
+): Promise<readonly { readonly name: string; readonly schema: string; readonly statement: string | null }[]> {
+  const oids = JSON.stringify(columns.map(({ typeOid }) => typeOid));
+  return (await tx.query<{ name: string; schema: string; statement: string | null }>(TYPES, [oids])).rows;
+}
+
+/** The definition of a column in the copy. */
+export function columnDefinition(dialect: ServerDialect, column: SourceColumn, isKey = false): string {
+  const { name, type, baseType, isSent, expression } = column;
+  const quoted = quoteIdentifier(dialect, name);
+  if (dialect === 'postgres') return `${quoted} ${type}${isSent ? '' : ` generated always as (${String(expression)}) stored`}`;
+  const [pattern, replacement] = MYSQL_TYPES.find(([one]) => one.test(baseType)) ?? [/.*/s, 'longtext'];
+  const own = baseType.replace(pattern, replacement);
+  return `${quoted} ${isKey ? (MYSQL_KEYS[own] ?? own) : own}`;
+}
+
+/** The copy of a table: its columns and its primary key. Defaults and triggers belong to the source alone. */
+export function createTable(dialect: ServerDialect, path: string, { primaryKey }: PublishedTable, columns: readonly SourceColumn[]): string {
+  const lines = columns.map(
+    (column) => columnDefinition(dialect, column, primaryKey.includes(column.name)) + (column.isRequired ? ' not null' : ''),
+  );
+  if (primaryKey.length > 0) lines.push(`primary key (${primaryKey.map((name) => quoteIdentifier(dialect, name)).join(', ')})`);
+  const options = dialect === 'mysql' ? ' character set utf8mb4 collate utf8mb4_bin' : '';
+  return `create table ${path} (\n  ${lines.join(',\n  ')}\n)${options}`;
+}

@@ -1,0 +1,115 @@
+/** `sync --follow`: runs a copy of PostgreSQL's log and shows its tables, or ends it for good. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { pgTablesSource, sqlTables, startSync, type SyncHealth, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
+import { isDataError, migrate, type SqlDatabase } from '@quorate/sql';
+import { withPlaceholders } from '@quorate/sql/internal';
+import { rowsOfRun } from '../sync/sql-target.js';
+import { type CopyNames, keepsPositions } from './sync-prepare.js';
+
+/** Writes a line for people. */
+export type Show = (line: string) => void;
+
+const BAR_WIDTH = 30;
+const REDRAW_MS = 1_000;
+/** More tables in one state are counted instead of named. */
+const MAX_NAMED = 3;
+/** Errors that no further attempt cures. */
+const REFUSALS =
+  /^(?:TABLE_|COLUMN_|KEY_|TARGET_|SOURCE_|PUBLICATION_MISSING|WAL_|SLOT_UNSUITABLE|VALUE_|UNIQUE_|FOREIGN_KEY_|INVALID_)/;
+
+/** Runs until SIGINT or SIGTERM. `show` gets the state, and `warn` the reports. */
+export async function followLog(
+  url: string,
+  copy: SqlDatabase,
+  { name, slot, publication, tables }: CopyNames,
+  show: Show,
+  warn: Show = (line) => console.error(`\r${line}`),
+): Promise<Record<string, unknown>> {
+  const { default: pg } = await import('pg');
+  await migrate(copy, syncSchema);
+  const ended = deferred();
+  const onError = (error: Error): void => {
+    if (REFUSALS.test(errorCode(error.cause) ?? '') || isDataError(error.cause)) ended.reject(error.cause);
+    else warn(describeError(error));
+  };
+  let received = 0;
+  await using sync = startSync({
+    name,
+    from: pgTablesSource({
+      connect: () => new pg.Client({ connectionString: url, replication: 'database' } as object),
+      slot,
+      publication,
+      ...(tables && { tables }),
+      onError,
+    }),
+    to: sqlTables({ db: copy }),
+    onError,
+    onProgress(progress) {
+      ({ received } = progress);
+      redraw();
+    },
+  });
+  let timer: Timer | undefined;
+  function redraw(): void {
+    show(describeCopy(sync.health(), received));
+    timer?.cancel();
+    timer = systemRuntime.setTimer(REDRAW_MS, redraw);
+  }
+  redraw();
+  const stop = (): void => ended.resolve();
+  process.once('SIGINT', stop).once('SIGTERM', stop);
+  try {
+    await ended.promise;
+  } finally {
+    process.off('SIGINT', stop).off('SIGTERM', stop);
+    await sync.close();
+    timer?.cancel();
+  }
+  return { received };
+}
+
+/** The state of every table, and the lag, on one line. */
+export function describeCopy({ tables = [], lagMs = 0 }: SyncHealth, received: number): string {
+  const groups = new Map<string, string[]>();
+  for (const { table, state, rows = 0, estimatedRows = 0, waitingFor = '' } of tables) {
+    const text = {
+      streaming: 'following:',
+      loading: `loading: ${progressBar(rows, estimatedRows)}`,
+      waiting: `waiting for ${waitingFor}:`,
+    }[state];
+    groups.set(text, [...(groups.get(text) ?? []), table]);
+  }
+  const parts = [...groups].map(([text, names]) => `${text} ${names.length > MAX_NAMED ? `${names.length} tables` : names.join(', ')}`);
+  return [...parts, `lag ${(lagMs / 1_000).toFixed(1)} s`, `${received} rows so far`].join('; ');
+}
+
+/** A bar with the counts beside it. */
+export function progressBar(done: number, expected: number): string {
+  const total = Math.max(1, done, Math.round(expected));
+  return `[${'#'.repeat(Math.floor((BAR_WIDTH * done) / total)).padEnd(BAR_WIDTH, '-')}] ${done}/${total}`;
+}
+
+/**
+ * Drops the slot of a copy, and then its position. The rows stay, and a run that is started by mistake refuses them instead of
+ * making them equal to the source again.
+ */
+export async function endCopy(source: SqlDatabase, copy: SqlDatabase | undefined, { name, slot }: CopyNames): Promise<Record<string, unknown>> {
+  const [found] = (
+    await source.query<{ reader: unknown; ours: boolean | null }>(
+      `select active_pid as reader, plugin = 'pgoutput' and database = current_database() as ours
+       from pg_replication_slots where slot_name = $1`,
+      [slot],
+    )
+  ).rows;
+  if (found !== undefined && found.ours !== true)
+    throw new OutboxError('SLOT_UNSUITABLE', `slot ${slot} belongs to another plugin or database; check its name and --from`);
+  if (found !== undefined && found.reader !== null)
+    throw new OutboxError('SLOT_IN_USE', `process ${Number(found.reader)} of the source reads slot ${slot}; stop the copy first`);
+  if (found !== undefined) await source.query('select pg_drop_replication_slot($1)::text', [slot]);
+  const result = { slot: found === undefined ? 'not found' : 'dropped' };
+  if (copy === undefined) return result;
+  const remove = withPlaceholders(copy.dialect, 'delete from sync_position where name in (?, ?, ?)');
+  const isRemoved = (await keepsPositions(copy)) && (await copy.query(remove, rowsOfRun(name))).rowCount > 0;
+  return { ...result, position: isRemoved ? 'deleted' : 'not found' };
+}

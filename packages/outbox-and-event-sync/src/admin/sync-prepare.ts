@@ -1,0 +1,141 @@
+/** `sync --prepare`: the statements that a copy lacks, and everything else that would stop it. It changes nothing. */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { describeError, errorCode } from '@quorate/runtime';
+import { quoteIdentifier, type SqlDatabase } from '@quorate/sql';
+import { withPlaceholders } from '@quorate/sql/internal';
+import type { SourceTable } from '../sync/contract.js';
+import { idOf } from '../sync/log-table.js';
+import { sameName } from '../sync/sql-tables.js';
+import { readLayout, tablePath } from '../sync/table-layout.js';
+import { keyColumns, Table } from '../sync/table.js';
+import { columnDefinition, createTable, type PublishedTable, readPublished, readTypes, type SourceColumn } from './sync-ddl.js';
+
+/** The names that a copy runs under. */
+export interface CopyNames {
+  readonly name: string;
+  readonly slot: string;
+  readonly publication: string;
+  readonly tables: readonly string[] | undefined;
+}
+
+/** The work that is left before a copy can start. */
+export interface Preparation {
+  /** To run in the copy, in this order. */
+  readonly statements: string[];
+  readonly obstacles: string[];
+}
+
+const SERVER = `
+  select current_setting('wal_level') <> 'logical' and not pg_is_in_recovery() as wal_level,
+    not exists (select from pg_publication where pubname = $1) as publication,
+    exists (select from pg_publication where pubname = $1 and not (pubinsert and pubupdate and pubdelete and pubtruncate)) as partial,
+    not exists (select from pg_roles where rolname = current_user and (rolsuper or rolreplication)
+      or rolname = 'rds_replication' and pg_has_role(oid, 'member')) as role,
+    (select count(*) from pg_replication_slots where slot_name <> $2) + 2 > current_setting('max_replication_slots')::int as slots`;
+const SERVER_OBSTACLES: Readonly<Record<string, string>> = {
+  wal_level: "the source's wal_level is not logical: run `alter system set wal_level = 'logical'`, and restart it",
+  publication: 'the source has no such publication: run `create publication … for table …`',
+  partial: 'the publication leaves out a kind of change, so the copy will not equal the source: set its `publish`',
+  role: "the source's role may not replicate: run `alter role … replication`",
+  slots: 'the source has fewer than two free slots: raise max_replication_slots',
+};
+
+/** Compares the copy with the publication. */
+export async function prepareCopy(source: SqlDatabase, copy: SqlDatabase, names: CopyNames): Promise<Preparation> {
+  const { dialect } = copy;
+  const [server = {}] = (await source.query(SERVER, [names.publication, names.slot])).rows;
+  const obstacles = Object.entries(SERVER_OBSTACLES).flatMap(([name, text]) => (server[name] === true ? [text] : []));
+  const qualified = <T>(work: Parameters<typeof source.transaction<T>>[0]): Promise<T> =>
+    source.transaction((tx) => tx.query(`set local search_path = ''`).then(() => work(tx)));
+  const published = await qualified((tx) => readPublished(tx, names.publication));
+  const isNamed = (table: PublishedTable, wanted: string): boolean => [table.name, `${table.schema}.${table.name}`].includes(wanted);
+  const tables = published.filter((table) => names.tables?.some((wanted) => isNamed(table, wanted)) ?? true);
+  for (const wanted of names.tables ?? [])
+    if (!tables.some((table) => isNamed(table, wanted))) obstacles.push(`table ${wanted} is not in the publication`);
+  if (published.length === 0 && server['publication'] !== true) obstacles.push('the publication has no tables');
+
+  const isNew = !(await hasPosition(copy, names.name));
+  const [statements, added, schemas] = [[] as string[], [] as SourceColumn[], new Set<string>()];
+  for (const table of tables) {
+    const id = idOf(table);
+    if (!table.isReadable) obstacles.push(`the source's role cannot read all of ${id}: grant it select, and bypassrls for row-level security`);
+    if (!table.isIdentified)
+      obstacles.push(`the log cannot identify the rows of ${id}: give it a primary key, or \`replica identity full\`, also on its partitions`);
+    const described = describe(table);
+    const naming = { ...sameName(copy.dialect, described), only: true };
+    const path = tablePath(dialect, naming.table, naming.schema);
+    const columns = table.columns.filter(({ isSent }) => isSent || dialect === 'postgres');
+    const existing = await copy.transaction((tx) => Table.read(tx, naming)).catch((error: unknown) => {
+      if (!(error instanceof OutboxError)) throw error;
+      return error;
+    });
+    if (existing instanceof Table) {
+      const lacking = columns.filter(({ name, isSent }) => isSent && !existing.layout.columns.some((one) => one.name === name));
+      added.push(...lacking);
+      statements.push(...lacking.map((column) => `alter table ${path} add ${columnDefinition(existing.dialect, column)}`));
+      const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
+      obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
+    } else if (existing.code === 'TABLE_MISSING') {
+      added.push(...columns);
+      if (naming.schema !== undefined) schemas.add(naming.schema);
+      statements.push(createTable(dialect, path, table, columns));
+    } else obstacles.push(existing.message);
+  }
+  if (dialect !== 'postgres') return { statements, obstacles };
+
+  const types = new Set<string>();
+  for (const { name, schema, statement } of await qualified((tx) => readTypes(tx, added))) {
+    if ((await copy.query('select 1 where to_regtype($1::text) is not null', [name])).rowCount > 0) continue;
+    if (schema !== 'public') schemas.add(schema);
+    if (statement === null) obstacles.push(`the copy has no type ${name}: create it`);
+    else types.add(statement);
+  }
+  if ((await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`)).rowCount === 0)
+    obstacles.push("the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`");
+  const createSchemas = [...schemas].map((schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`);
+  return { statements: [...createSchemas, ...types, ...statements], obstacles };
+}
+
+function describe(table: PublishedTable): SourceTable {
+  const { schema, name, primaryKey, columns } = table;
+  return {
+    id: idOf(table),
+    schema,
+    name,
+    key: keyColumns(undefined, primaryKey),
+    columns: columns.flatMap((column) => (column.isSent ? [column.name] : [])),
+    generated: columns.flatMap((column) => (column.expression === null ? [] : [column.name])),
+  };
+}
+
+async function obstaclesOf(copy: SqlDatabase, table: Table, source: SourceTable, isNew: boolean): Promise<string[]> {
+  const { path, scope, layout, dialect } = table;
+  const obstacles = layout.triggers.length > 0 ? [table.triggerError().message] : [];
+  try {
+    table.checkSource(source);
+  } catch (error) {
+    obstacles.push(describeError(error));
+  }
+  const rights = ['select', 'insert', 'update', 'delete'].map((right) => `has_table_privilege($1::text, '${right}')`);
+  if (dialect === 'postgres' && (await copy.query(`select 1 where ${rights.join(' and ')}`, [path])).rowCount === 0)
+    obstacles.push(`the copy's role cannot write ${path}: grant it select, insert, update and delete`);
+  else if (isNew && (await copy.query(`select 1 from ${scope} limit 1`)).rowCount > 0)
+    obstacles.push(`${path} has rows, and a copy begins with empty tables`);
+  return obstacles;
+}
+
+/** Whether the copy has the table of positions. */
+export async function keepsPositions(copy: SqlDatabase): Promise<boolean> {
+  try {
+    await copy.transaction((tx) => readLayout(tx, 'sync_position', undefined));
+    return true;
+  } catch (error) {
+    if (errorCode(error) === 'TABLE_MISSING') return false;
+    throw error;
+  }
+}
+
+async function hasPosition(copy: SqlDatabase, name: string): Promise<boolean> {
+  const query = withPlaceholders(copy.dialect, 'select 1 from sync_position where name = ?');
+  return (await keepsPositions(copy)) && (await copy.query(query, [name])).rowCount > 0;
+}

@@ -1,0 +1,40 @@
+// Copies random schemas through random writes, migrations and kills: `npm run fuzz -- sync --seed 1 --runs 100`.
+// The copy must end equal to the source with its own tables untouched, or stop with the code of a refusal that was provoked.
+import { parseArgs } from 'node:util';
+import { integerOption, systemRuntime } from '@quorate/runtime';
+import { startPostgres } from '@quorate/testing';
+import { planOf } from './sync-plan.js';
+import { play, shrink } from './sync-run.js';
+
+const { values } = parseArgs({
+  options: {
+    seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
+    runs: { type: 'string', default: '20' },
+    /** The time that a copy has to become equal. */
+    'patience-ms': { type: 'string', default: '60000' },
+    'no-shrink': { type: 'boolean', default: false },
+  },
+});
+const number = (name: 'seed' | 'runs' | 'patience-ms'): number => integerOption(`--${name}`, Number(values[name]), { min: 0 });
+const [first, runs, patienceMs] = [number('seed'), number('runs'), number('patience-ms')];
+
+await using source = await startPostgres();
+await using copy = await startPostgres();
+let [passed, reloads] = [0, 0];
+for (let seed = first; seed < first + runs; seed++) {
+  const plan = planOf(seed);
+  const { failure, reports } = await play({ source, copy }, plan, patienceMs);
+  reloads += reports.filter((report) => report.includes('COPY_OUTDATED')).length;
+  console.log(`seed ${seed}: ${failure ?? 'passed'}`);
+  if (failure === undefined) {
+    passed++;
+    continue;
+  }
+  process.exitCode = 1;
+  console.log([...new Set(reports)].join('\n'));
+  if (values['no-shrink']) continue;
+  const smallest = await shrink(plan, async (one) => (await play({ source, copy }, one, patienceMs)).failure !== undefined);
+  console.log(JSON.stringify(smallest, undefined, 2));
+  break;
+}
+console.log(`${passed} runs passed, with ${reloads} new loads`);
