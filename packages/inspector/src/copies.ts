@@ -1,4 +1,11 @@
-import { listPanel, type Panel, type PanelRow, type SourceOptions, type Sources, type Tone } from '@quorate/inspector';
+import {
+  listPanel,
+  type Panel,
+  type PanelRow,
+  type SourceOptions,
+  type Sources,
+  type Tone,
+} from '@quorate/inspector';
 import type { SyncHealth } from '@quorate/outbox-and-event-sync/sync';
 import { describeError } from '@quorate/runtime';
 import { askAll, byId } from './sources.js';
@@ -32,7 +39,12 @@ export function copyPanel(copies: Sources<SyncHealth>, options: SourceOptions = 
 function rowsOf(copy: string, { status, lastError, tables = [], lagMs }: SyncHealth): PanelRow[] {
   const trouble = status === 'working' || lastError === undefined ? undefined : describeError(lastError);
   return [
-    { id: copy, cells: { copy, state: status, 'lag, ms': lagMs, trouble }, detail: trouble, alert: status !== 'working' },
+    {
+      id: copy,
+      cells: { copy, state: status, 'lag, ms': lagMs, trouble },
+      detail: trouble,
+      alert: status !== 'working',
+    },
     ...tables.map(({ table, state, rows, estimatedRows, waitingFor }) => {
       const progress = rows === undefined || estimatedRows === undefined ? undefined : rows / estimatedRows;
       return {

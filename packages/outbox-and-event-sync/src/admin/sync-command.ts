@@ -21,7 +21,8 @@ type Values = Readonly<Record<string, string>>;
 /** The command. Its progress goes to `output`, or without one to standard error if that is a terminal. */
 export function syncCommand(output: CliOutput | undefined): CliCommand {
   const redraw: Show = (line) => {
-    if (process.stderr.isTTY) process.stderr.write(`\r\u001b[K${line.slice(0, (process.stderr.columns || Infinity) - 1)}`);
+    if (process.stderr.isTTY)
+      process.stderr.write(`\r\u001b[K${line.slice(0, (process.stderr.columns || Infinity) - 1)}`);
   };
   const show = output?.error ?? redraw;
   return {
@@ -43,13 +44,16 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       follow: { value: 'SLOT', help: "goes on with every change of PostgreSQL's log until it is stopped" },
       publication: { value: 'NAME', help: 'the publication to follow; by default it is named as the slot' },
       name: { value: 'NAME', help: "the name of the copy's position; by default that of the slot" },
-      prepare: { help: 'with --follow: prints the statements that create the tables, and lists all obstacles' },
+      prepare: {
+        help: 'with --follow: prints the statements that create the tables, and lists all obstacles',
+      },
       end: { help: 'with --follow: ends a stopped copy for good by dropping its slot; the rows stay' },
     },
     async run(values) {
       const { from = '', to, follow, tables } = values;
       const refuse = (names: readonly string[], rule: string): void => {
-        for (const name of names) if (name in values) throw new InvalidOptionError(`--${name}`, values[name], rule);
+        for (const name of names)
+          if (name in values) throw new InvalidOptionError(`--${name}`, values[name], rule);
       };
       if (follow === undefined) refuse(['publication', 'name', 'prepare', 'end'], 'used with --follow');
       else refuse(['compare', 'max-removed-share'], 'used without --follow');
@@ -57,12 +61,22 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
       else if (to === undefined) throw new InvalidOptionError('--to', to, 'the address of the copy');
       await using source = await openDatabase(from, { option: '--from' });
       await using copy = to === undefined ? undefined : await openDatabase(to, { option: '--to' });
-      const original = follow === undefined ? databaseOption('--from', source.database) : databaseOption('--from', source.database, 'postgres');
+      const original =
+        follow === undefined
+          ? databaseOption('--from', source.database)
+          : databaseOption('--from', source.database, 'postgres');
       const slot = follow ?? '';
-      const names = { name: values['name'] ?? slot, slot, publication: values['publication'] ?? slot, tables: tables?.split(',') };
-      if ('end' in values) return await endCopy(original, copy && databaseOption('--to', copy.database), names);
+      const names = {
+        name: values['name'] ?? slot,
+        slot,
+        publication: values['publication'] ?? slot,
+        tables: tables?.split(','),
+      };
+      if ('end' in values)
+        return await endCopy(original, copy && databaseOption('--to', copy.database), names);
       const target = databaseOption('--to', copy?.database);
-      if ('prepare' in values) return present(await prepareCopy(original, target, names), 'json' in values, output);
+      if ('prepare' in values)
+        return present(await prepareCopy(original, target, names), 'json' in values, output);
       try {
         if (follow !== undefined) return await followLog(from, target, names, show, output?.error);
         if (tables === undefined)
@@ -76,11 +90,21 @@ export function syncCommand(output: CliOutput | undefined): CliCommand {
 }
 
 /** The statements go to standard output, also if there are obstacles. Those make the command fail. */
-function present({ statements, obstacles }: Preparation, isJson: boolean, output: CliOutput | undefined): string | Record<string, unknown> {
-  const script = statements.length === 0 ? '-- The copy has all tables and columns.' : statements.map((one) => `${one};`).join('\n\n');
+function present(
+  { statements, obstacles }: Preparation,
+  isJson: boolean,
+  output: CliOutput | undefined,
+): string | Record<string, unknown> {
+  const script =
+    statements.length === 0
+      ? '-- The copy has all tables and columns.'
+      : statements.map((one) => `${one};`).join('\n\n');
   if (obstacles.length === 0) return isJson ? { statements, obstacles } : script;
   (output?.out ?? console.log)(isJson ? JSON.stringify({ statements, obstacles }) : script);
-  throw new OutboxError('COPY_NOT_READY', `the copy cannot run yet:${obstacles.map((one) => `\n- ${one}`).join('')}`);
+  throw new OutboxError(
+    'COPY_NOT_READY',
+    `the copy cannot run yet:${obstacles.map((one) => `\n- ${one}`).join('')}`,
+  );
 }
 
 async function copyTables(

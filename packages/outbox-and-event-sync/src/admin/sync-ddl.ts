@@ -99,18 +99,27 @@ export async function readTypes(
 export function columnDefinition(dialect: ServerDialect, column: SourceColumn, isKey = false): string {
   const { name, type, baseType, isSent, expression } = column;
   const quoted = quoteIdentifier(dialect, name);
-  if (dialect === 'postgres') return `${quoted} ${type}${isSent ? '' : ` generated always as (${String(expression)}) stored`}`;
+  if (dialect === 'postgres')
+    return `${quoted} ${type}${isSent ? '' : ` generated always as (${String(expression)}) stored`}`;
   const [pattern, replacement] = MYSQL_TYPES.find(([one]) => one.test(baseType)) ?? [/.*/s, 'longtext'];
   const own = baseType.replace(pattern, replacement);
   return `${quoted} ${isKey ? (MYSQL_KEYS[own] ?? own) : own}`;
 }
 
 /** The copy of a table: its columns and its primary key. Defaults and triggers belong to the source alone. */
-export function createTable(dialect: ServerDialect, path: string, { primaryKey }: PublishedTable, columns: readonly SourceColumn[]): string {
+export function createTable(
+  dialect: ServerDialect,
+  path: string,
+  { primaryKey }: PublishedTable,
+  columns: readonly SourceColumn[],
+): string {
   const lines = columns.map(
-    (column) => columnDefinition(dialect, column, primaryKey.includes(column.name)) + (column.isRequired ? ' not null' : ''),
+    (column) =>
+      columnDefinition(dialect, column, primaryKey.includes(column.name)) +
+      (column.isRequired ? ' not null' : ''),
   );
-  if (primaryKey.length > 0) lines.push(`primary key (${primaryKey.map((name) => quoteIdentifier(dialect, name)).join(', ')})`);
+  if (primaryKey.length > 0)
+    lines.push(`primary key (${primaryKey.map((name) => quoteIdentifier(dialect, name)).join(', ')})`);
   const options = dialect === 'mysql' ? ' character set utf8mb4 collate utf8mb4_bin' : '';
   return `create table ${path} (\n  ${lines.join(',\n  ')}\n)${options}`;
 }

@@ -1,6 +1,12 @@
 /** `sync --follow`: runs a copy of PostgreSQL's log and shows its tables, or ends it for good. */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
-import { pgTablesSource, sqlTables, startSync, type SyncHealth, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import {
+  pgTablesSource,
+  sqlTables,
+  startSync,
+  type SyncHealth,
+  syncSchema,
+} from '@quorate/outbox-and-event-sync/sync';
 import { deferred, describeError, errorCode, systemRuntime, type Timer } from '@quorate/runtime';
 import { isDataError, migrate, type SqlDatabase } from '@quorate/sql';
 import { withPlaceholders } from '@quorate/sql/internal';
@@ -80,7 +86,9 @@ export function describeCopy({ tables = [], lagMs = 0 }: SyncHealth, received: n
     }[state];
     groups.set(text, [...(groups.get(text) ?? []), table]);
   }
-  const parts = [...groups].map(([text, names]) => `${text} ${names.length > MAX_NAMED ? `${names.length} tables` : names.join(', ')}`);
+  const parts = [...groups].map(
+    ([text, names]) => `${text} ${names.length > MAX_NAMED ? `${names.length} tables` : names.join(', ')}`,
+  );
   return [...parts, `lag ${(lagMs / 1_000).toFixed(1)} s`, `${received} rows so far`].join('; ');
 }
 
@@ -94,7 +102,11 @@ export function progressBar(done: number, expected: number): string {
  * Drops the slot of a copy, and then its position. The rows stay, and a run that is started by mistake refuses them instead of
  * making them equal to the source again.
  */
-export async function endCopy(source: SqlDatabase, copy: SqlDatabase | undefined, { name, slot }: CopyNames): Promise<Record<string, unknown>> {
+export async function endCopy(
+  source: SqlDatabase,
+  copy: SqlDatabase | undefined,
+  { name, slot }: CopyNames,
+): Promise<Record<string, unknown>> {
   const [found] = (
     await source.query<{ reader: unknown; ours: boolean | null }>(
       `select active_pid as reader, plugin = 'pgoutput' and database = current_database() as ours
@@ -103,9 +115,15 @@ export async function endCopy(source: SqlDatabase, copy: SqlDatabase | undefined
     )
   ).rows;
   if (found !== undefined && found.ours !== true)
-    throw new OutboxError('SLOT_UNSUITABLE', `slot ${slot} belongs to another plugin or database; check its name and --from`);
+    throw new OutboxError(
+      'SLOT_UNSUITABLE',
+      `slot ${slot} belongs to another plugin or database; check its name and --from`,
+    );
   if (found !== undefined && found.reader !== null)
-    throw new OutboxError('SLOT_IN_USE', `process ${Number(found.reader)} of the source reads slot ${slot}; stop the copy first`);
+    throw new OutboxError(
+      'SLOT_IN_USE',
+      `process ${Number(found.reader)} of the source reads slot ${slot}; stop the copy first`,
+    );
   if (found !== undefined) await source.query('select pg_drop_replication_slot($1)::text', [slot]);
   const result = { slot: found === undefined ? 'not found' : 'dropped' };
   if (copy === undefined) return result;

@@ -8,7 +8,14 @@ import { idOf } from '../sync/log-table.js';
 import { sameName } from '../sync/sql-tables.js';
 import { readLayout, tablePath } from '../sync/table-layout.js';
 import { keyColumns, Table } from '../sync/table.js';
-import { columnDefinition, createTable, type PublishedTable, readPublished, readTypes, type SourceColumn } from './sync-ddl.js';
+import {
+  columnDefinition,
+  createTable,
+  type PublishedTable,
+  readPublished,
+  readTypes,
+  type SourceColumn,
+} from './sync-ddl.js';
 
 /** The names that a copy runs under. */
 export interface CopyNames {
@@ -33,46 +40,68 @@ const SERVER = `
       or rolname = 'rds_replication' and pg_has_role(oid, 'member')) as role,
     (select count(*) from pg_replication_slots where slot_name <> $2) + 2 > current_setting('max_replication_slots')::int as slots`;
 const SERVER_OBSTACLES: Readonly<Record<string, string>> = {
-  wal_level: "the source's wal_level is not logical: run `alter system set wal_level = 'logical'`, and restart it",
+  wal_level:
+    "the source's wal_level is not logical: run `alter system set wal_level = 'logical'`, and restart it",
   publication: 'the source has no such publication: run `create publication … for table …`',
-  partial: 'the publication leaves out a kind of change, so the copy will not equal the source: set its `publish`',
+  partial:
+    'the publication leaves out a kind of change, so the copy will not equal the source: set its `publish`',
   role: "the source's role may not replicate: run `alter role … replication`",
   slots: 'the source has fewer than two free slots: raise max_replication_slots',
 };
 
 /** Compares the copy with the publication. */
-export async function prepareCopy(source: SqlDatabase, copy: SqlDatabase, names: CopyNames): Promise<Preparation> {
+export async function prepareCopy(
+  source: SqlDatabase,
+  copy: SqlDatabase,
+  names: CopyNames,
+): Promise<Preparation> {
   const { dialect } = copy;
   const [server = {}] = (await source.query(SERVER, [names.publication, names.slot])).rows;
-  const obstacles = Object.entries(SERVER_OBSTACLES).flatMap(([name, text]) => (server[name] === true ? [text] : []));
+  const obstacles = Object.entries(SERVER_OBSTACLES).flatMap(([name, text]) =>
+    server[name] === true ? [text] : [],
+  );
   const qualified = <T>(work: Parameters<typeof source.transaction<T>>[0]): Promise<T> =>
     source.transaction((tx) => tx.query(`set local search_path = ''`).then(() => work(tx)));
   const published = await qualified((tx) => readPublished(tx, names.publication));
-  const isNamed = (table: PublishedTable, wanted: string): boolean => [table.name, `${table.schema}.${table.name}`].includes(wanted);
+  const isNamed = (table: PublishedTable, wanted: string): boolean =>
+    [table.name, `${table.schema}.${table.name}`].includes(wanted);
   const tables = published.filter((table) => names.tables?.some((wanted) => isNamed(table, wanted)) ?? true);
   for (const wanted of names.tables ?? [])
-    if (!tables.some((table) => isNamed(table, wanted))) obstacles.push(`table ${wanted} is not in the publication`);
-  if (published.length === 0 && server['publication'] !== true) obstacles.push('the publication has no tables');
+    if (!tables.some((table) => isNamed(table, wanted)))
+      obstacles.push(`table ${wanted} is not in the publication`);
+  if (published.length === 0 && server['publication'] !== true)
+    obstacles.push('the publication has no tables');
 
   const isNew = !(await hasPosition(copy, names.name));
   const [statements, added, schemas] = [[] as string[], [] as SourceColumn[], new Set<string>()];
   for (const table of tables) {
     const id = idOf(table);
-    if (!table.isReadable) obstacles.push(`the source's role cannot read all of ${id}: grant it select, and bypassrls for row-level security`);
+    if (!table.isReadable)
+      obstacles.push(
+        `the source's role cannot read all of ${id}: grant it select, and bypassrls for row-level security`,
+      );
     if (!table.isIdentified)
-      obstacles.push(`the log cannot identify the rows of ${id}: give it a primary key, or \`replica identity full\`, also on its partitions`);
+      obstacles.push(
+        `the log cannot identify the rows of ${id}: give it a primary key, or \`replica identity full\`, also on its partitions`,
+      );
     const described = describe(table);
     const naming = { ...sameName(copy.dialect, described), only: true };
     const path = tablePath(dialect, naming.table, naming.schema);
     const columns = table.columns.filter(({ isSent }) => isSent || dialect === 'postgres');
-    const existing = await copy.transaction((tx) => Table.read(tx, naming)).catch((error: unknown) => {
-      if (!(error instanceof OutboxError)) throw error;
-      return error;
-    });
+    const existing = await copy
+      .transaction((tx) => Table.read(tx, naming))
+      .catch((error: unknown) => {
+        if (!(error instanceof OutboxError)) throw error;
+        return error;
+      });
     if (existing instanceof Table) {
-      const lacking = columns.filter(({ name, isSent }) => isSent && !existing.layout.columns.some((one) => one.name === name));
+      const lacking = columns.filter(
+        ({ name, isSent }) => isSent && !existing.layout.columns.some((one) => one.name === name),
+      );
       added.push(...lacking);
-      statements.push(...lacking.map((column) => `alter table ${path} add ${columnDefinition(existing.dialect, column)}`));
+      statements.push(
+        ...lacking.map((column) => `alter table ${path} add ${columnDefinition(existing.dialect, column)}`),
+      );
       const present = described.columns.filter((name) => !lacking.some((column) => column.name === name));
       obstacles.push(...(await obstaclesOf(copy, existing, { ...described, columns: present }, isNew)));
     } else if (existing.code === 'TABLE_MISSING') {
@@ -90,9 +119,16 @@ export async function prepareCopy(source: SqlDatabase, copy: SqlDatabase, names:
     if (statement === null) obstacles.push(`the copy has no type ${name}: create it`);
     else types.add(statement);
   }
-  if ((await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`)).rowCount === 0)
-    obstacles.push("the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`");
-  const createSchemas = [...schemas].map((schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`);
+  if (
+    (await copy.query(`select 1 where has_database_privilege(current_database(), 'temporary')`)).rowCount ===
+    0
+  )
+    obstacles.push(
+      "the copy's role cannot create the temporary tables of a reload: run `grant temporary on database …`",
+    );
+  const createSchemas = [...schemas].map(
+    (schema) => `create schema if not exists ${quoteIdentifier('postgres', schema)}`,
+  );
   return { statements: [...createSchemas, ...types, ...statements], obstacles };
 }
 
@@ -108,7 +144,12 @@ function describe(table: PublishedTable): SourceTable {
   };
 }
 
-async function obstaclesOf(copy: SqlDatabase, table: Table, source: SourceTable, isNew: boolean): Promise<string[]> {
+async function obstaclesOf(
+  copy: SqlDatabase,
+  table: Table,
+  source: SourceTable,
+  isNew: boolean,
+): Promise<string[]> {
   const { path, scope, layout, dialect } = table;
   const obstacles = layout.triggers.length > 0 ? [table.triggerError().message] : [];
   try {
@@ -116,8 +157,13 @@ async function obstaclesOf(copy: SqlDatabase, table: Table, source: SourceTable,
   } catch (error) {
     obstacles.push(describeError(error));
   }
-  const rights = ['select', 'insert', 'update', 'delete'].map((right) => `has_table_privilege($1::text, '${right}')`);
-  if (dialect === 'postgres' && (await copy.query(`select 1 where ${rights.join(' and ')}`, [path])).rowCount === 0)
+  const rights = ['select', 'insert', 'update', 'delete'].map(
+    (right) => `has_table_privilege($1::text, '${right}')`,
+  );
+  if (
+    dialect === 'postgres' &&
+    (await copy.query(`select 1 where ${rights.join(' and ')}`, [path])).rowCount === 0
+  )
     obstacles.push(`the copy's role cannot write ${path}: grant it select, insert, update and delete`);
   else if (isNew && (await copy.query(`select 1 from ${scope} limit 1`)).rowCount > 0)
     obstacles.push(`${path} has rows, and a copy begins with empty tables`);

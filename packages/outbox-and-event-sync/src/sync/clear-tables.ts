@@ -30,10 +30,18 @@ export async function clearTables(
 /** Refuses to empty tables for a new load while other tables refer to their rows, which the source may still have. */
 export async function checkUnreferenced(tx: SqlConnection, tables: readonly Table[]): Promise<void> {
   for (const { path, layout, dialect } of tables)
-    for (const { id, name, path: other = quoteIdentifier(dialect, name), ownColumns = [] } of layout.referrers) {
+    for (const {
+      id,
+      name,
+      path: other = quoteIdentifier(dialect, name),
+      ownColumns = [],
+    } of layout.referrers) {
       if (tables.some((table) => table.layout.id === id)) continue;
       const refers = ownColumns.map((column) => `${quoteIdentifier(dialect, column)} is not null`);
-      if ((await tx.query(`select 1 from ${other} where ${['true', ...refers].join(' and ')} limit 1`)).rowCount > 0)
+      if (
+        (await tx.query(`select 1 from ${other} where ${['true', ...refers].join(' and ')} limit 1`))
+          .rowCount > 0
+      )
         throw new OutboxError(
           'TABLE_REFERENCED',
           `a new load that comes in parts has to empty ${path}, and rows of ${other} refer to it. Run the copy in the target's ` +

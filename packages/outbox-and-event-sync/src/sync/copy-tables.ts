@@ -19,13 +19,16 @@ export class CopyTables implements Copy {
     readonly sources: readonly SourceTable[],
     private readonly byId: ReadonlyMap<string, Table>,
   ) {
-    this.tables = parentsFirst([...byId.values()], (child, parent) => child.layout.parents.includes(parent.layout.id));
+    this.tables = parentsFirst([...byId.values()], (child, parent) =>
+      child.layout.parents.includes(parent.layout.id),
+    );
     this.#ids = new Map([...byId].map(([id, table]) => [table, id]));
   }
 
   /** A source of one table names none. */
   readonly tableOf = ({ table }: Pick<Change<SqlRow>, 'table'>): Table => {
-    const found = table === undefined && this.tables.length === 1 ? this.tables[0] : this.byId.get(table ?? '');
+    const found =
+      table === undefined && this.tables.length === 1 ? this.tables[0] : this.byId.get(table ?? '');
     if (found === undefined)
       throw new OutboxError('TABLE_MISSING', `the batch does not describe table ${String(table)}`);
     return found;
@@ -41,17 +44,24 @@ export class CopyTables implements Copy {
   }
 
   parentsOf(tables: readonly Table[]): Table[] {
-    return this.tables.filter(({ layout }) => tables.some((table) => table.layout.parents.includes(layout.id)));
+    return this.tables.filter(({ layout }) =>
+      tables.some((table) => table.layout.parents.includes(layout.id)),
+    );
   }
 
   childrenOf(tables: readonly Table[]): Table[] {
-    return this.tables.filter(({ layout }) => tables.some((table) => layout.parents.includes(table.layout.id)));
+    return this.tables.filter(({ layout }) =>
+      tables.some((table) => layout.parents.includes(table.layout.id)),
+    );
   }
 
   /** Whether no table was altered since. MySQL cannot tell cheaply; there no statement casts to a remembered type. */
   async isCurrent(tx: SqlConnection): Promise<boolean> {
     if (tx.dialect !== 'postgres') return true;
-    const stamp = await readStamp(tx, this.tables.map(({ path }) => path));
+    const stamp = await readStamp(
+      tx,
+      this.tables.map(({ path }) => path),
+    );
     return stamp === this.tables.map(({ layout }) => layout.stamp).join();
   }
 
@@ -62,7 +72,9 @@ export class CopyTables implements Copy {
         const original = types[columns.indexOf(name)];
         return dialect === 'postgres' && original !== undefined && original !== type;
       });
-      return own === undefined || own.length === 0 ? [] : [[id, Object.fromEntries(own.map(({ name, type }) => [name, type]))]];
+      return own === undefined || own.length === 0
+        ? []
+        : [[id, Object.fromEntries(own.map(({ name, type }) => [name, type]))]];
     });
     return JSON.stringify(Object.fromEntries(entries));
   }

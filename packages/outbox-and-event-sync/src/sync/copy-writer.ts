@@ -84,7 +84,8 @@ class CopyWriter implements Writer {
     if (log === 'changes') return this.#change(copy, batch);
     await clearTables(tx, copy.tables, batch);
     const [table] = copy.tables;
-    if (this.hooks.merge !== undefined && table !== undefined) return this.hooks.merge(tx, table, batch.changes);
+    if (this.hooks.merge !== undefined && table !== undefined)
+      return this.hooks.merge(tx, table, batch.changes);
     await loadRows(tx, copy, batch.changes);
     return [];
   }
@@ -96,13 +97,18 @@ class CopyWriter implements Writer {
     const [copy, batch] = [this.#known?.copy, this.#last];
     const cause = error instanceof OutboxError && error.code === 'UNIQUE_CONFLICT' ? error.cause : error;
     const isForeign = isForeignKeyViolation(cause);
-    if (copy === undefined || batch === undefined || !(isForeign || isUniqueViolation(cause))) return undefined;
-    if (batch.reload === undefined ? batch.repairable !== true || this.hooks.merge !== undefined : !isForeign) return undefined;
+    if (copy === undefined || batch === undefined || !(isForeign || isUniqueViolation(cause)))
+      return undefined;
+    if (batch.reload === undefined ? batch.repairable !== true || this.hooks.merge !== undefined : !isForeign)
+      return undefined;
 
     const name = violatedTable(cause);
     const named = copy.tables.filter(({ naming }) => naming.table === name);
     // A table of the copy's own refuses a deletion. No reload changes that.
-    if (named.length === 0 && copy.tables.some(({ layout }) => layout.referrers.some((one) => one.name === name)))
+    if (
+      named.length === 0 &&
+      copy.tables.some(({ layout }) => layout.referrers.some((one) => one.name === name))
+    )
       return undefined;
     const outdated = copy.named(batch.outdated);
     const suspects = [
@@ -119,7 +125,8 @@ class CopyWriter implements Writer {
   /** The tables as they are now. Nothing from before a migration of either side is trusted. */
   async #read(batch: Batch, isFresh = false): Promise<CopyTables> {
     const { tables: sources, log, outdated, reload, reset, more, repairable } = batch;
-    if (sources === undefined || log === undefined) throw new InvalidOptionError('from', log, 'a pgTablesSource');
+    if (sources === undefined || log === undefined)
+      throw new InvalidOptionError('from', log, 'a pgTablesSource');
     const { tx, note } = this.writing;
     const key = JSON.stringify([sources, outdated]);
     const isLoad = (log === 'rows' && reset === true) || (reload !== undefined && this.#last === undefined);
@@ -134,7 +141,9 @@ class CopyWriter implements Writer {
     if (reload !== undefined && more === true) return copy;
     this.memory.known = this.#known;
     const [before, now] = [(await note.read()) ?? '{}', copy.conversions()];
-    const retyped = copy.retypedSince(before).filter((table) => outdated?.includes(copy.idOf(table)) !== true);
+    const retyped = copy
+      .retypedSince(before)
+      .filter((table) => outdated?.includes(copy.idOf(table)) !== true);
     if (retyped.length > 0 && (repairable === true || reload !== undefined))
       throw differs(copy, retyped, "a column that had another type than the source's was altered");
     if (now !== before) await note.save(now);
@@ -152,8 +161,11 @@ class CopyWriter implements Writer {
     if (!staging.fits(copy)) throw differs(copy, loaded, 'the copy was altered during the load');
     const grown = await staging.mergeInto(this.writing.tx, copy);
     // A row may have been missing because a deletion cascaded to it while its table was behind. Then it went further.
-    const endangered = others(copy.childrenOf(grown.filter(({ layout }) => layout.cascadingParents.length > 0)));
-    if (endangered.length > 0) throw differs(copy, endangered, 'a deletion may have cascaded to rows that the source has');
+    const endangered = others(
+      copy.childrenOf(grown.filter(({ layout }) => layout.cascadingParents.length > 0)),
+    );
+    if (endangered.length > 0)
+      throw differs(copy, endangered, 'a deletion may have cascaded to rows that the source has');
     this.#staging = undefined;
   }
 
@@ -173,34 +185,59 @@ class CopyWriter implements Writer {
     for (const { layout } of changed) this.#touched.add(layout.id);
 
     const apply = async (on: SqlTransaction, skipped: readonly Table[]): Promise<Conflicts> => {
-      await clearTables(on, copy.tables, {}, (table) => truncated.includes(table) && !skipped.includes(table));
-      const changes = skipped.length === 0 ? batch.changes : batch.changes.filter((change) => !skipped.includes(copy.tableOf(change)));
+      await clearTables(
+        on,
+        copy.tables,
+        {},
+        (table) => truncated.includes(table) && !skipped.includes(table),
+      );
+      const changes =
+        skipped.length === 0
+          ? batch.changes
+          : batch.changes.filter((change) => !skipped.includes(copy.tableOf(change)));
       const [table] = copy.tables;
       if (this.hooks.merge !== undefined && table !== undefined) return this.hooks.merge(on, table, changes);
       return replayChanges(on, copy, changes, this.#deleting);
     };
     const unsafe = this.#cascadingToOutdated(copy, outdated);
     const current = unsafe.filter((table) => !outdated.includes(table));
-    if (current.length > 0) throw differs(copy, current, 'its deletions would cascade to a table that is outdated');
-    const skipped = outdated.filter((table) => table.key.length === 0 || unsafe.includes(table));
+    if (current.length > 0)
+      throw differs(copy, current, 'its deletions would cascade to a table that is outdated');
+    const skipped = outdated.filter(
+      (table) => table.key.length === 0 || unsafe.includes(table) || this.hooks.merge !== undefined,
+    );
     const conflicts = outdated.some((table) => changed.has(table) && !skipped.includes(table))
       ? await tx.savepoint((inner) => apply(inner, skipped)).catch(() => apply(tx, outdated))
       : await apply(tx, outdated);
 
-    const evidence = conflicts.map(({ incoming }) => incoming).filter((change) => !outdated.includes(copy.tableOf(change)));
-    if (evidence[0] === undefined || batch.repairable !== true || this.hooks.merge !== undefined) return conflicts;
+    const evidence = conflicts
+      .map(({ incoming }) => incoming)
+      .filter((change) => !outdated.includes(copy.tableOf(change)));
+    if (evidence[0] === undefined || batch.repairable !== true || this.hooks.merge !== undefined)
+      return conflicts;
     throw differs(copy, [...new Set(evidence.map(copy.tableOf))], evidenceOf(evidence[0]));
   }
 
   /** A row of an outdated table may refer to its former parent. A cascade would take it, and the rows that refer to it. */
   #cascadingToOutdated(copy: CopyTables, outdated: readonly Table[]): Table[] {
-    const parents = outdated.flatMap(({ layout }) => (layout.children.length > 0 ? layout.cascadingParents : []));
+    const parents = outdated.flatMap(({ layout }) =>
+      layout.children.length > 0 ? layout.cascadingParents : [],
+    );
     return copy.tables.filter(({ layout: { id } }) => parents.includes(id) && this.#deleting.has(id));
   }
 }
 
-function differs(copy: CopyTables, tables: readonly Table[], reason: string, cause?: unknown): CopyDiffersError {
-  return new CopyDiffersError(tables.map((table) => copy.idOf(table)), reason, cause);
+function differs(
+  copy: CopyTables,
+  tables: readonly Table[],
+  reason: string,
+  cause?: unknown,
+): CopyDiffersError {
+  return new CopyDiffersError(
+    tables.map((table) => copy.idOf(table)),
+    reason,
+    cause,
+  );
 }
 
 function evidenceOf({ key, row, inserted }: Change<SqlRow>): string {

@@ -18,11 +18,16 @@ export interface LoadedTable {
 }
 
 /** Merges tables that are ordered parents first. `all` are all tables of the copy. Resolves with those that lacked rows. */
-export async function mergeLoad(tx: SqlTransaction, loaded: readonly LoadedTable[], all: readonly Table[]): Promise<Table[]> {
+export async function mergeLoad(
+  tx: SqlTransaction,
+  loaded: readonly LoadedTable[],
+  all: readonly Table[],
+): Promise<Table[]> {
   if (loaded.length === 0) return [];
   const merge = (on: SqlConnection): Promise<Table[]> =>
     tx.dialect === 'postgres' ? mergeInPostgres(on, loaded) : mergeInMysql(on, loaded, all);
-  if (tx.dialect === 'postgres') await tx.query(`analyze ${loaded.map(({ scratch }) => scratch.path).join(', ')}`);
+  if (tx.dialect === 'postgres')
+    await tx.query(`analyze ${loaded.map(({ scratch }) => scratch.path).join(', ')}`);
   try {
     return await tx.savepoint(merge);
   } catch (error) {
@@ -36,14 +41,18 @@ export async function mergeLoad(tx: SqlTransaction, loaded: readonly LoadedTable
   }
 }
 
-const sameKey = ({ key }: Table): string => key.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(' and ');
+const sameKey = ({ key }: Table): string =>
+  key.map(({ quoted }) => `t.${quoted} = s.${quoted}`).join(' and ');
 
 /** Compares texts, because `=` takes `1.0` for `1.00`, and some types have none. */
 function differ(columns: readonly Column[]): string {
   const one = ({ dialect, quoted, kind }: Column): string => {
-    if (dialect === 'postgres') return `t.${quoted}::text collate "C" is distinct from s.${quoted}::text collate "C"`;
+    if (dialect === 'postgres')
+      return `t.${quoted}::text collate "C" is distinct from s.${quoted}::text collate "C"`;
     const isText = kind === 'text' || kind === 'json';
-    return isText ? `not cast(t.${quoted} as binary) <=> cast(s.${quoted} as binary)` : `not t.${quoted} <=> s.${quoted}`;
+    return isText
+      ? `not cast(t.${quoted} as binary) <=> cast(s.${quoted} as binary)`
+      : `not t.${quoted} <=> s.${quoted}`;
   };
   return `(${columns.map(one).join(' or ')})`;
 }
@@ -74,12 +83,18 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
       continue;
     }
     const same = sameKey(table);
-    steps.push({ sql: `delete from ${scope} as t where not exists (select from ${scratch.path} as s where ${same})` });
+    steps.push({
+      sql: `delete from ${scope} as t where not exists (select from ${scratch.path} as s where ${same})`,
+    });
     // The server refuses to set an identity, even to the value that it has.
     const identities = columns.filter(({ isIdentity }) => isIdentity);
     const setsIdentity =
       identities.length > 0 &&
-      (await tx.query(`select 1 from ${scope} as t, ${scratch.path} as s where ${same} and ${differ(identities)} limit 1`)).rowCount > 0;
+      (
+        await tx.query(
+          `select 1 from ${scope} as t, ${scratch.path} as s where ${same} and ${differ(identities)} limit 1`,
+        )
+      ).rowCount > 0;
     const set = columns.filter(({ isIdentity }) => setsIdentity || !isIdentity);
     if (set.length > 0)
       steps.push({
@@ -101,8 +116,13 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
 }
 
 /** MySQL checks foreign keys row by row. Those among the copy's tables are not checked: the source has done that. */
-async function mergeInMysql(tx: SqlConnection, loaded: readonly LoadedTable[], all: readonly Table[]): Promise<Table[]> {
-  const isInner = ({ layout }: Table): boolean => layout.children.every((id) => all.some((other) => other.layout.id === id));
+async function mergeInMysql(
+  tx: SqlConnection,
+  loaded: readonly LoadedTable[],
+  all: readonly Table[],
+): Promise<Table[]> {
+  const isInner = ({ layout }: Table): boolean =>
+    layout.children.every((id) => all.some((other) => other.layout.id === id));
   const remove = (table: Table, scratch: Table): Promise<unknown> =>
     tx.query(
       table.key.length === 0
@@ -130,7 +150,8 @@ async function mergeInMysql(tx: SqlConnection, loaded: readonly LoadedTable[], a
     if ((await insert()).rowCount > 0) grown.push(table);
   }
   // These deletions follow the foreign keys of tables that only the copy has.
-  for (const { table, scratch } of loaded.filter((one) => !isEarly(one)).toReversed()) await remove(table, scratch);
+  for (const { table, scratch } of loaded.filter((one) => !isEarly(one)).toReversed())
+    await remove(table, scratch);
   return grown;
 }
 
@@ -145,13 +166,18 @@ async function freeUniqueValues(tx: SqlConnection, { table, scratch, columns }: 
   const unique = columns.filter((column) => !isKey(column) && layout.uniqueKeys.flat().includes(column.name));
   if (unique.length === 0) return;
   const changing = `not exists (select 1 from ${scratch.path} as s where ${sameKey(table)} and not ${differ(unique)})`;
-  const isWhole = layout.columns.every(({ name, generated }) => generated || columns.some((column) => column.name === name));
+  const isWhole = layout.columns.every(
+    ({ name, generated }) => generated || columns.some((column) => column.name === name),
+  );
   const free = unique.filter(
     ({ name }) =>
-      layout.nullable.includes(name) && !layout.referrers.some((referrer) => referrer.columns?.includes(name) === true),
+      layout.nullable.includes(name) &&
+      !layout.referrers.some((referrer) => referrer.columns?.includes(name) === true),
   );
   if (isWhole && layout.children.length === 0)
-    await tx.query(`${table.verb('delete')} ${tx.dialect === 'mysql' ? 't' : ''} from ${scope} as t where ${changing}`);
+    await tx.query(
+      `${table.verb('delete')} ${tx.dialect === 'mysql' ? 't' : ''} from ${scope} as t where ${changing}`,
+    );
   else if (free.length > 0)
     await tx.query(
       `${table.unchecked().verb('update')} ${scope} as t set ${free.map(({ quoted }) => `${quoted} = null`).join(', ')} where ${changing}`,

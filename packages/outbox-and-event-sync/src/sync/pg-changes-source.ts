@@ -126,11 +126,14 @@ function logSource(
             tables: described,
             position: batch.checkpoint ?? position ?? '',
           };
+          batch.acknowledge();
           continue;
         }
         const begins = batch.snapshot && batch.first;
         // A whole copy stays readable until the next one is whole. A first load is stored batch by batch.
-        if (begins) isReload = position !== undefined && (run?.reloads !== undefined || !position.includes(' copying '));
+        if (begins)
+          isReload =
+            position !== undefined && (run?.reloads !== undefined || !position.includes(' copying '));
         yield {
           ...changesOf(batch, tables, form),
           // Rows of an earlier load may have been deleted since, and no change will say so.
@@ -143,7 +146,9 @@ function logSource(
           log: batch.snapshot ? 'rows' : 'changes',
           tables: described,
           ...(outdated && { outdated }),
-          ...(run?.reloads !== undefined && stream.snapshot !== false && !batch.snapshot && { repairable: true }),
+          ...(run?.reloads !== undefined &&
+            stream.snapshot !== false &&
+            !batch.snapshot && { repairable: true }),
           position: (position = batch.checkpoint ?? ''),
         };
         batch.acknowledge();

@@ -38,7 +38,9 @@ class RowMissing extends Error {}
 
 /** Whether tables that are ordered parents first refer to themselves or each other. */
 export function isCyclic(tables: readonly Table[]): boolean {
-  return tables.some(({ layout }, index) => tables.slice(index).some((later) => layout.parents.includes(later.layout.id)));
+  return tables.some(({ layout }, index) =>
+    tables.slice(index).some((later) => layout.parents.includes(later.layout.id)),
+  );
 }
 
 /** Stores the rows of a full load. */
@@ -127,7 +129,12 @@ async function inOrder(
 }
 
 /** Deletions come last, so that none cascades to a row that got another parent. */
-async function together(tx: SqlTransaction, { tables, tableOf }: Copy, changes: Changes, mayBeGone: MayBeGone): Promise<void> {
+async function together(
+  tx: SqlTransaction,
+  { tables, tableOf }: Copy,
+  changes: Changes,
+  mayBeGone: MayBeGone,
+): Promise<void> {
   const nets = new Map(tables.map((table) => [table, new Map<unknown, Net>()]));
   for (const change of changes) {
     const table = tableOf(change);
@@ -168,7 +175,9 @@ async function alone(
   else {
     if (formerKey !== undefined) await moveRow(tx, table, formerKey, key);
     // A collation may find the row of another key.
-    const stored = (await readRows(tx, table, [key], 'for update')).filter((one) => one.key === table.normalKey(key));
+    const stored = (await readRows(tx, table, [key], 'for update')).filter(
+      (one) => one.key === table.normalKey(key),
+    );
     const exists = stored.length > 0;
     if (!exists && base !== undefined) return missing;
     await (exists ? updateRows : insertRows)(tx, table, [incoming]);

@@ -190,7 +190,8 @@ export function sqlTable(options: TableOptions): SqlTable {
   /** Values are cast to the types of the layout, so one from before a migration would change them. */
   async function toWrite<T>(tx: SqlConnection, work: (table: Table) => Promise<T>): Promise<T> {
     const last = known;
-    if (last?.dialect === 'postgres' && (await readStamp(tx, [last.path])) !== last.layout.stamp) known = undefined;
+    if (last?.dialect === 'postgres' && (await readStamp(tx, [last.path])) !== last.layout.stamp)
+      known = undefined;
     return withTable(tx, work);
   }
   function exactly<T>(

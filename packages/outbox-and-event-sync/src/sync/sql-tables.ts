@@ -38,28 +38,38 @@ export interface SqlTablesOptions {
 export function sqlTables(options: SqlTablesOptions): SyncTarget<SqlRow> {
   optionNames('options', options, { db: true, copyOf: true, allowTriggers: true });
   const db = databaseOption('db', options.db);
-  const copyOf = functionOption('copyOf', options.copyOf ?? ((table: SourceTable) => sameName(db.dialect, table)));
+  const copyOf = functionOption(
+    'copyOf',
+    options.copyOf ?? ((table: SourceTable) => sameName(db.dialect, table)),
+  );
   const allowTriggers = booleanOption('allowTriggers', options.allowTriggers ?? false);
 
-  return sqlTarget(db, TIMEOUT_MS, copyWriter(async (tx, sources) => {
-    const byId = new Map<string, Table>();
-    for (const source of sources) {
-      const table = await Table.read(tx, { ...copyOf(source), only: true });
-      table.checkSource(source);
-      if (!allowTriggers) table.checkNoTriggers();
-      if ([...byId.values()].some(({ path }) => path === table.path))
-        throw new InvalidOptionError(
-          'copyOf',
-          table.path,
-          'a function that gives each table a copy of its own',
-        );
-      byId.set(source.id, table);
-    }
-    return byId;
-  }));
+  return sqlTarget(
+    db,
+    TIMEOUT_MS,
+    copyWriter(async (tx, sources) => {
+      const byId = new Map<string, Table>();
+      for (const source of sources) {
+        const table = await Table.read(tx, { ...copyOf(source), only: true });
+        table.checkSource(source);
+        if (!allowTriggers) table.checkNoTriggers();
+        if ([...byId.values()].some(({ path }) => path === table.path))
+          throw new InvalidOptionError(
+            'copyOf',
+            table.path,
+            'a function that gives each table a copy of its own',
+          );
+        byId.set(source.id, table);
+      }
+      return byId;
+    }),
+  );
 }
 
 /** The default of `copyOf`. */
-export function sameName(dialect: ServerDialect, { schema, name }: SourceTable): { table: string; schema?: string } {
+export function sameName(
+  dialect: ServerDialect,
+  { schema, name }: SourceTable,
+): { table: string; schema?: string } {
   return { table: name, ...(dialect === 'postgres' && schema !== 'public' && { schema }) };
 }

@@ -134,8 +134,17 @@ export function sqlTarget(
     let writer: Writer | undefined;
     try {
       return await db.transaction((tx) => {
-        const note = { read: () => read(tx, noteName(name), ''), save: (text: string) => save(tx, noteName(name), text) };
-        return storeAll(tx, name, batches, after, (writer = begin({ tx, isWhole: !Array.isArray(batches), note })));
+        const note = {
+          read: () => read(tx, noteName(name), ''),
+          save: (text: string) => save(tx, noteName(name), text),
+        };
+        return storeAll(
+          tx,
+          name,
+          batches,
+          after,
+          (writer = begin({ tx, isWhole: !Array.isArray(batches), note })),
+        );
       }, options);
     } catch (error) {
       return explainConstraint(writer?.failed?.(error) ?? error);
@@ -147,7 +156,8 @@ export function sqlTarget(
     history: (name, call) =>
       db.transaction(async (tx) => savedHistory(tx, await read(tx, historyName(name), '')), limits(call)),
     receive: (name, batch, after, call) => receive(name, [batch], after, limits(call)),
-    receiveWhole: (name, batches, after, call) => receive(name, batches, after, { ...limits(call), retry: 0 }),
+    receiveWhole: (name, batches, after, call) =>
+      receive(name, batches, after, { ...limits(call), retry: 0 }),
     reloads: true,
   };
 }
@@ -182,4 +192,3 @@ function overtaken(name: string, saved: string | undefined): OutboxError {
       'synchronize again to go on there',
   );
 }
-

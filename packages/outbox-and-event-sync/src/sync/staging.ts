@@ -28,7 +28,9 @@ export class Staging {
   static async create(tx: SqlConnection, copy: CopyTables, tables: readonly Table[]): Promise<Staging> {
     const staged = new Map<string, Staged>();
     for (const [index, table] of tables.entries()) {
-      const scratch = table.scratch(`${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (load ${index})`);
+      const scratch = table.scratch(
+        `${Array.from(table.naming.table).slice(0, NAME_LENGTH).join('')} (load ${index})`,
+      );
       const { path, columns, key, version } = scratch;
       const primaryKey = key.length === 0 ? [] : [`primary key (${listOf(key)})`];
       if (tx.dialect === 'postgres') {
@@ -38,7 +40,9 @@ export class Staging {
         // A rollback leaves the table on the pool's connection.
         await tx.query(`drop temporary table if exists ${path}`);
         const keys = primaryKey.map((definition) => `(${definition})`).join();
-        await tx.query(`create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`);
+        await tx.query(
+          `create temporary table ${path} ${keys} select ${listOf(columns)} from ${table.path} limit 0`,
+        );
       }
       const given = new Set([...key, ...(version ? [version] : [])].map(({ name }) => name));
       staged.set(copy.idOf(table), { scratch, given });
@@ -55,7 +59,8 @@ export class Staging {
     const [only] = this.staged.values();
     const stagedOf = ({ table }: { readonly table?: string }): Staged => {
       const found = table === undefined ? only : this.staged.get(table);
-      if (found === undefined) throw new RangeError(`a load has a row of ${String(table)}, which is not one of its tables`);
+      if (found === undefined)
+        throw new RangeError(`a load has a row of ${String(table)}, which is not one of its tables`);
       return found;
     };
     for (const change of changes) {
@@ -85,7 +90,13 @@ export class Staging {
     const pairs = copy.tables.flatMap((table) => {
       const staged = this.staged.get(copy.idOf(table));
       if (staged === undefined) return [];
-      return [{ table, scratch: staged.scratch, columns: table.writable.filter(({ name }) => staged.given.has(name)) }];
+      return [
+        {
+          table,
+          scratch: staged.scratch,
+          columns: table.writable.filter(({ name }) => staged.given.has(name)),
+        },
+      ];
     });
     const grown = await mergeLoad(tx, pairs, copy.tables);
     await this.drop(tx);

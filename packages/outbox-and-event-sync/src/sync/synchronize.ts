@@ -125,7 +125,8 @@ export class Run<Row> {
       try {
         return await this.#follow();
       } catch (error) {
-        const found = error instanceof CopyDiffersError ? error.tables.filter((id) => !this.#differing.has(id)) : [];
+        const found =
+          error instanceof CopyDiffersError ? error.tables.filter((id) => !this.#differing.has(id)) : [];
         if (found.length === 0) throw error;
         // The batch was not stored. It comes again with a position that says which tables need a reload.
         for (const id of found) this.#differing.set(id, (error as CopyDiffersError).reason);
@@ -138,10 +139,13 @@ export class Run<Row> {
     const { name, from, to, onConflict, signal } = this.#options;
     const run: SyncRun = {
       position: async () =>
-        this.#parts === undefined ? (this.#position = await this.#ask((call) => to.position(name, call))) : this.#position,
+        this.#parts === undefined
+          ? (this.#position = await this.#ask((call) => to.position(name, call)))
+          : this.#position,
       history: () => this.#ask(async (call) => to.history?.(name, call)),
       watch: (connection) => (this.connection = connection),
-      ...(to.reloads === true && to.receiveWhole !== undefined && { reloads: crowded.has(to) ? 'whole' : 'tables' }),
+      ...(to.reloads === true &&
+        to.receiveWhole !== undefined && { reloads: crowded.has(to) ? 'whole' : 'tables' }),
       differing: new Map(this.#differing),
     };
     using collecting = linkSignals(signal, this.#abandon);
@@ -180,7 +184,10 @@ export class Run<Row> {
       return [];
     } else if (reload !== undefined) {
       this.#reload ??= this.#open(timeoutMs);
-      conflicts = await this.#reload.add({ ...batch, reload: { ...reload, after: this.#position } }, timeoutMs);
+      conflicts = await this.#reload.add(
+        { ...batch, reload: { ...reload, after: this.#position } },
+        timeoutMs,
+      );
       if (more) return conflicts;
       this.#reload = undefined;
     } else if (this.#parts !== undefined || (more && to.receiveWhole !== undefined)) {
@@ -197,8 +204,10 @@ export class Run<Row> {
   #open(timeoutMs: number): WholeCall<Row> {
     const { name, to } = this.#options;
     const after = this.#position;
-    return new WholeCall(this.#runtime, this.#abandon, async (batches, signal) =>
-      (await to.receiveWhole?.(name, batches, after, { signal, timeoutMs })) ?? [],
+    return new WholeCall(
+      this.#runtime,
+      this.#abandon,
+      async (batches, signal) => (await to.receiveWhole?.(name, batches, after, { signal, timeoutMs })) ?? [],
     );
   }
 
@@ -213,7 +222,13 @@ export class Run<Row> {
     this.#counts.received += changes.length;
     // A copy that lacks refused rows differs from its source on purpose.
     const isFiltered = (this.#options.schema ?? this.#options.validate) !== undefined;
-    return { ...batch, changes, ...(isFiltered && batch.repairable === true && (batch.outdated ?? []).length === 0 && { repairable: false }) };
+    return {
+      ...batch,
+      changes,
+      ...(isFiltered &&
+        batch.repairable === true &&
+        (batch.outdated ?? []).length === 0 && { repairable: false }),
+    };
   }
 
   #ask<T>(work: (call: TargetCall) => Promise<T>, timeoutMs = this.#timeoutMs): Promise<T> {

@@ -243,8 +243,12 @@ async function mysqlLayout(
     uniqueKeys: [...new Set(indexed.map(([name]) => name))].map(keyOf),
     parents: references.flatMap(([child, parent = '']) => (child === table ? [parent] : [])),
     children: references.flatMap(([child = '', parent]) => (parent === table ? [child] : [])),
-    cascadingParents: references.flatMap(([child, parent = '', rule]) => (child === table && rule === 'CASCADE' ? [parent] : [])),
-    referrers: references.flatMap(([child = '', parent]) => (parent === table ? [{ id: child, name: child }] : [])),
+    cascadingParents: references.flatMap(([child, parent = '', rule]) =>
+      child === table && rule === 'CASCADE' ? [parent] : [],
+    ),
+    referrers: references.flatMap(([child = '', parent]) =>
+      parent === table ? [{ id: child, name: child }] : [],
+    ),
     nullable: columns.flatMap(([name = '', , , nullable]) => (nullable === 'YES' ? [name] : [])),
     stamp: '',
     isFiltered: false,

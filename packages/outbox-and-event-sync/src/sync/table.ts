@@ -109,9 +109,21 @@ export class Table {
       .filter((column) => !column.generated || isKey(column))
       .map((column) => ({ ...column, generated: false, isIdentity: false }));
     const key = this.key.map((column) => column.name);
-    const naming = { table: name, schema: this.dialect === 'postgres' ? 'pg_temp' : undefined, key, version: this.naming.version };
+    const naming = {
+      table: name,
+      schema: this.dialect === 'postgres' ? 'pg_temp' : undefined,
+      key,
+      version: this.naming.version,
+    };
     const unrelated = { parents: [], children: [], cascadingParents: [], referrers: [], isInherited: false };
-    return new Table(this.dialect, naming, { ...this.layout, ...unrelated, id: name, columns, primaryKey: key, uniqueKeys: [key] });
+    return new Table(this.dialect, naming, {
+      ...this.layout,
+      ...unrelated,
+      id: name,
+      columns,
+      primaryKey: key,
+      uniqueKeys: [key],
+    });
   }
 
   /** The first word of a statement that writes. */

@@ -20,7 +20,10 @@ export class WholeCall<Row> {
   constructor(
     private readonly runtime: Runtime,
     abandon: AbortSignal | undefined,
-    private readonly call: (batches: AsyncIterable<ChangeBatch<Row>>, signal: AbortSignal) => Promise<Conflicts<Row>>,
+    private readonly call: (
+      batches: AsyncIterable<ChangeBatch<Row>>,
+      signal: AbortSignal,
+    ) => Promise<Conflicts<Row>>,
   ) {
     this.#linked = linkSignals(abandon, this.#cancelled.signal);
   }

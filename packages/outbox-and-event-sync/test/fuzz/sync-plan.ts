@@ -126,7 +126,9 @@ class Generator {
   }
 
   #column(): Column {
-    const type = this.chance(0.5) ? this.pick([...Object.keys(WIDER), 'text']) : this.pick(Object.keys(VALUES));
+    const type = this.chance(0.5)
+      ? this.pick([...Object.keys(WIDER), 'text'])
+      : this.pick(Object.keys(VALUES));
     return { name: `c${++this.#names}`, type };
   }
 
@@ -149,13 +151,16 @@ class Generator {
       ...columns.map((column) => `${column.name} ${column.type}`),
       ...(parent === undefined
         ? []
-        : [`parent int references ${parent} on delete ${this.pick(ACTIONS)} on update ${this.pick(ACTIONS)}${deferred}`]),
+        : [
+            `parent int references ${parent} on delete ${this.pick(ACTIONS)} on update ${this.pick(ACTIONS)}${deferred}`,
+          ]),
     ];
     const partitions = isPartitioned ? [`${name}_low`, `${name}_high`] : [];
     return [
       `create table ${name} (${parts.join(', ')})${isPartitioned ? ' partition by range (id)' : ''}`,
       ...partitions.map(
-        (one, index) => `create table ${one} partition of ${name} for values from ${index === 0 ? '(0) to (10)' : '(10) to (1000)'}`,
+        (one, index) =>
+          `create table ${one} partition of ${name} for values from ${index === 0 ? '(0) to (10)' : '(10) to (1000)'}`,
       ),
       ...(isFull ? [name, ...partitions].map((one) => `alter table ${one} replica identity full`) : []),
     ];
@@ -169,7 +174,9 @@ class Generator {
     // Migrations leave the listed columns alone, so that the table can always be published again.
     if (list !== '') columns.shift();
     const isLeaf = !this.tables.some((other) => other.parent === name);
-    return list + (isLeaf && this.chance(0.3) ? ` where (id <= ${PINNED} or id % ${2 + this.below(2)} = 0)` : '');
+    return (
+      list + (isLeaf && this.chance(0.3) ? ` where (id <= ${PINNED} or id % ${2 + this.below(2)} = 0)` : '')
+    );
   }
 
   #value({ type }: Column): string {
@@ -183,7 +190,9 @@ class Generator {
   #insert({ name, parent, hasUnique, columns }: Table, id: number): string {
     const values = {
       id,
-      ...(parent !== undefined && { parent: `(select max(id) from ${parent} where id <= ${id <= PINNED ? id : this.#id()})` }),
+      ...(parent !== undefined && {
+        parent: `(select max(id) from ${parent} where id <= ${id <= PINNED ? id : this.#id()})`,
+      }),
       ...(hasUnique && { u: id <= 12 ? id : this.below(60) }),
       ...Object.fromEntries(columns.map((column) => [column.name, this.#value(column)])),
     };
@@ -204,10 +213,14 @@ class Generator {
       this.#insert(table, other),
       `delete from ${name} where ${free}`,
       `update ${name} set id = ${other + PINNED} where id = ${id + PINNED}`,
-      ...(column === undefined ? [] : [1, 2].map(() => `update ${name} set ${column.name} = ${this.#value(column)} where ${rows}`)),
+      ...(column === undefined
+        ? []
+        : [1, 2].map(() => `update ${name} set ${column.name} = ${this.#value(column)} where ${rows}`)),
       ...(parent === undefined
         ? []
-        : [`update ${name} set parent = (select max(id) from ${parent} where id <= ${other}) where ${isUnseen ? free : rows}`]),
+        : [
+            `update ${name} set parent = (select max(id) from ${parent} where id <= ${other}) where ${isUnseen ? free : rows}`,
+          ]),
       ...(hasUnique ? [swap] : []),
       ...(this.chance(0.15) && !isUnseen ? [`truncate ${name} cascade`] : []),
     ]);
@@ -261,13 +274,27 @@ class Generator {
     const keyed = key === 'pair' ? ['tag'] : [];
     return this.pick([
       this.#isAllTables
-        ? [`alter table ${isPartitioned ? `${name}_high` : name} set unlogged`, ...unseen, `alter table ${isPartitioned ? `${name}_high` : name} set logged`]
-        : [`alter publication p drop table ${name}`, ...unseen, `alter publication p add table ${name}${published}`],
+        ? [
+            `alter table ${isPartitioned ? `${name}_high` : name} set unlogged`,
+            ...unseen,
+            `alter table ${isPartitioned ? `${name}_high` : name} set logged`,
+          ]
+        : [
+            `alter publication p drop table ${name}`,
+            ...unseen,
+            `alter publication p add table ${name}${published}`,
+          ],
       [`vacuum full ${name}`],
-      [`alter table ${name} rename to away; ${this.#insert({ ...table, name: 'away', parent: undefined }, this.#id())}; alter table away rename to ${name}`],
+      [
+        `alter table ${name} rename to away; ${this.#insert({ ...table, name: 'away', parent: undefined }, this.#id())}; alter table away rename to ${name}`,
+      ],
       ...(column === undefined
         ? []
-        : [[`alter table ${name} alter ${column.name} type ${column.type} using case when id % 2 = 0 then ${column.name} end`]]),
+        : [
+            [
+              `alter table ${name} alter ${column.name} type ${column.type} using case when id % 2 = 0 then ${column.name} end`,
+            ],
+          ]),
       ...(hasUnique ? [[`alter table ${name} alter u type int using u + 1`]] : []),
       ...(isPartitioned && !isParent
         ? [
@@ -287,7 +314,11 @@ class Generator {
     const { name } = this.pick(this.tables);
     const join = this.#isAllTables ? '' : '; alter publication p add table stranger';
     return this.pick([
-      { kind: 'provoke', statement: `create table stranger (id int primary key)${join}`, code: 'TABLE_MISSING' },
+      {
+        kind: 'provoke',
+        statement: `create table stranger (id int primary key)${join}`,
+        code: 'TABLE_MISSING',
+      },
       { kind: 'provoke', statement: `alter table ${name} add unknown int default 1`, code: 'COLUMN_MISSING' },
     ] as const);
   }

@@ -1,5 +1,11 @@
 // Plays a plan on two PostgreSQL servers. The judge is plain SQL, and shares no code with the copy.
-import { pgTablesSource, sqlTables, startSync, type Sync, syncSchema } from '@quorate/outbox-and-event-sync/sync';
+import {
+  pgTablesSource,
+  sqlTables,
+  startSync,
+  type Sync,
+  syncSchema,
+} from '@quorate/outbox-and-event-sync/sync';
 import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -16,7 +22,8 @@ export interface Servers {
 const TIMEOUT_MS = 3_000;
 const wait = (ms: number): Promise<void> => sleep(systemRuntime, ms);
 /** The server is away, has cut the connection, or chose the statement to end a deadlock. */
-const isPassing = (error: unknown): boolean => !/^(?!08|57|40P01|55006)[0-9P]\w{4}$/.test(errorCode(error) ?? '');
+const isPassing = (error: unknown): boolean =>
+  !/^(?!08|57|40P01|55006)[0-9P]\w{4}$/.test(errorCode(error) ?? '');
 
 class Side {
   readonly pool: pg.Pool;
@@ -104,7 +111,9 @@ class World {
         return (step.first === 'copy' ? source : copy).rows(step.statement);
       }
       case 'damage':
-        await copy.rows(`set local session_replication_role = replica; delete from ${step.table} where id = ${step.id}`);
+        await copy.rows(
+          `set local session_replication_role = replica; delete from ${step.table} where id = ${step.id}`,
+        );
         await source.rows(`update ${step.table} set id = id where id = ${step.id}`);
         return this.#compare();
       case 'pause':
@@ -119,7 +128,9 @@ class World {
         await this.#stop();
         return this.#dropSlot();
       case 'cut':
-        return this[step.side].rows(`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'copy'`);
+        return this[step.side].rows(
+          `select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'copy'`,
+        );
       case 'kill':
         await this.servers[step.side].kill();
         return this.servers[step.side].restart();
@@ -128,12 +139,23 @@ class World {
 
   #start(): Sync {
     const onError = (error: Error): void => void this.reports.push(error);
-    const config = { connectionString: this.servers.source.url, replication: 'database', application_name: 'copy' };
+    const config = {
+      connectionString: this.servers.source.url,
+      replication: 'database',
+      application_name: 'copy',
+    };
     const { maxChanges } = this.plan;
     const connect = (): pg.Client => new pg.Client(config);
     return (this.#sync ??= startSync({
       name: 'fuzz',
-      from: pgTablesSource({ connect, slot: 'fuzz', publication: 'p', timeoutMs: TIMEOUT_MS, maxChanges, onError }),
+      from: pgTablesSource({
+        connect,
+        slot: 'fuzz',
+        publication: 'p',
+        timeoutMs: TIMEOUT_MS,
+        maxChanges,
+        onError,
+      }),
       to: sqlTables({ db: pgDatabase(this.#target.pool) }),
       onError,
     }));
@@ -145,8 +167,12 @@ class World {
   }
 
   async #dropSlot(): Promise<void> {
-    await this.source.rows(`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'copy'`);
-    await this.source.rows('select pg_drop_replication_slot(slot_name) from pg_replication_slots where not temporary');
+    await this.source.rows(
+      `select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'copy'`,
+    );
+    await this.source.rows(
+      'select pg_drop_replication_slot(slot_name) from pg_replication_slots where not temporary',
+    );
   }
 
   /** Waits until the copy has a new row of `beat` and equals the source, or until the run has stopped with `code`. */
@@ -163,7 +189,8 @@ class World {
       if (!isLate && (await this.copy.rows(`select from beat where id = ${beat}`)).length === 0) continue;
       const differing = await this.#differingTables();
       if (differing.length === 0) break;
-      if (isLate) throw new Error(`${differing.join(', ')} differ; the run is ${status}: ${JSON.stringify(tables)}`);
+      if (isLate)
+        throw new Error(`${differing.join(', ')} differ; the run is ${status}: ${JSON.stringify(tables)}`);
     }
     for (const { parent } of beat > 1 ? this.plan.own : []) {
       const [{ kept } = {}] = await this.copy.rows(`select count(parent) as kept from own_${parent}`);
@@ -172,14 +199,17 @@ class World {
   }
 
   async #differingTables(): Promise<string[]> {
-    const published = await this.source.rows(`select tablename as name, array_to_string(attnames, ', ') as columns,
+    const published = await this.source
+      .rows(`select tablename as name, array_to_string(attnames, ', ') as columns,
       coalesce(rowfilter, 'true') as filter from pg_publication_tables where pubname = 'p'`);
     const differing: string[] = [];
     for (const { name = '', columns, filter } of published) {
       const checksum = (side: Side, where = 'true'): Promise<unknown> =>
         side
-          .rows(`select md5(string_agg(line, '|' order by line)) as sum
-            from (select row(${columns})::text as line from ${name} where ${where}) as lines`)
+          .rows(
+            `select md5(string_agg(line, '|' order by line)) as sum
+            from (select row(${columns})::text as line from ${name} where ${where}) as lines`,
+          )
           .then(([row]) => row?.['sum'], describeError);
       if ((await checksum(this.source, filter)) !== (await checksum(this.copy))) differing.push(name);
     }

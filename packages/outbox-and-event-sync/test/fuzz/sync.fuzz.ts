@@ -15,7 +15,8 @@ const { values } = parseArgs({
     'no-shrink': { type: 'boolean', default: false },
   },
 });
-const number = (name: 'seed' | 'runs' | 'patience-ms'): number => integerOption(`--${name}`, Number(values[name]), { min: 0 });
+const number = (name: 'seed' | 'runs' | 'patience-ms'): number =>
+  integerOption(`--${name}`, Number(values[name]), { min: 0 });
 const [first, runs, patienceMs] = [number('seed'), number('runs'), number('patience-ms')];
 
 await using source = await startPostgres();
@@ -33,7 +34,10 @@ for (let seed = first; seed < first + runs; seed++) {
   process.exitCode = 1;
   console.log([...new Set(reports)].join('\n'));
   if (values['no-shrink']) continue;
-  const smallest = await shrink(plan, async (one) => (await play({ source, copy }, one, patienceMs)).failure !== undefined);
+  const smallest = await shrink(
+    plan,
+    async (one) => (await play({ source, copy }, one, patienceMs)).failure !== undefined,
+  );
   console.log(JSON.stringify(smallest, undefined, 2));
   break;
 }

@@ -28,16 +28,25 @@ const [origin, elsewhere] = await Promise.all([
 ]);
 afterAll(() => Promise.all([origin.stop(), elsewhere.stop()]));
 
-const rowsOf = async ({ sql }: Place, table: string) => (await sql(`select * from ${table}`)).map(String).sort();
+const rowsOf = async ({ sql }: Place, table: string) =>
+  (await sql(`select * from ${table}`)).map(String).sort();
 
 /** A source and a copy with the same tables, and a run between them that can be started again. */
-async function pair(schema: string, rows: string, target: () => Promise<Place> = () => postgresOn(elsewhere)) {
+async function pair(
+  schema: string,
+  rows: string,
+  target: () => Promise<Place> = () => postgresOn(elsewhere),
+) {
   const [source, copy] = await Promise.all([postgresOn(origin), target()]);
-  await Promise.all([source.sql(`${schema}; ${rows}`), copy.sql(schema)]);
+  await Promise.all([
+    source.sql(`drop table sync_position, quorate_migration; ${schema}; ${rows}`),
+    copy.sql(schema),
+  ]);
   const reports: string[] = [];
   const log = { ...logOf(source), onError: ({ message }: Error) => void reports.push(message) };
   const equal = async (...tables: string[]) => {
-    for (const table of tables) await expect.poll(() => rowsOf(copy, table), { message: table }).toEqual(await rowsOf(source, table));
+    for (const table of tables)
+      await expect.poll(() => rowsOf(copy, table), { message: table }).toEqual(await rowsOf(source, table));
   };
   return {
     source,
@@ -82,13 +91,17 @@ async function session({ url }: Pick<Place, 'url'>): Promise<pg.Client> {
 
 describe('the generator', () => {
   it.each([1, 2, 3])('finds the copy equal to its source with seed %i', async (seed) => {
-    expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({ failure: undefined });
+    expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({
+      failure: undefined,
+    });
   });
 
   it('shrinks a plan to the steps that make it fail', async () => {
     const plan = planOf(1);
     const needed = plan.steps.filter((_, index) => index === 1 || index === 6);
-    const smallest = await shrink(plan, ({ steps }) => Promise.resolve(needed.every((step) => steps.includes(step))));
+    const smallest = await shrink(plan, ({ steps }) =>
+      Promise.resolve(needed.every((step) => steps.includes(step))),
+    );
     expect(smallest.steps).toEqual(needed);
   });
 });
@@ -113,7 +126,10 @@ describe.each([
     // Each row takes the unique value of the next.
     await source.sql('alter table product alter code type int using code + 1');
     await catchUp();
-    expect([reloads(), await rowsOf(copy, 'product')]).toEqual([['product'], ['1,2,1', '2,3,2', '3,4,3', '4,5,4']]);
+    expect([reloads(), await rowsOf(copy, 'product')]).toEqual([
+      ['product'],
+      ['1,2,1', '2,3,2', '3,4,3', '4,5,4'],
+    ]);
 
     await source.sql(`select pg_drop_replication_slot('${log.slot}')`);
     await source.sql(`delete from product where id = 4; truncate note, part; insert into note values (1), (3), (3);
@@ -178,7 +194,8 @@ it('values follow a new type, whichever side is migrated first', async () => {
   await equal('t');
 
   const table = sqlTable({ db: copy.db, table: 'events' });
-  const write = (id: number, zip: string) => table.apply([{ key: String(id), version: undefined, row: { zip } }]);
+  const write = (id: number, zip: string) =>
+    table.apply([{ key: String(id), version: undefined, row: { zip } }]);
   await copy.sql('create table events (id int primary key, zip int)');
   await write(1, '10115');
   await copy.sql('alter table events alter zip type text');
@@ -188,17 +205,38 @@ it('values follow a new type, whichever side is migrated first', async () => {
 
 it.each([
   ['table t, u', 'alter publication p drop table t', 'alter publication p add table t', 't'],
-  ['table t, u', `alter publication p set (publish = 'update')`, `alter publication p set (publish = 'insert, update, delete, truncate')`, 't, u'],
+  [
+    'table t, u',
+    `alter publication p set (publish = 'update')`,
+    `alter publication p set (publish = 'insert, update, delete, truncate')`,
+    't, u',
+  ],
   ['all tables', 'alter table t set unlogged', 'alter table t set logged', 't'],
-  ['tables in schema public', 'create schema s; alter table t set schema s', 'alter table s.t set schema public', 't'],
-  ['table t, u', 'alter table t rename to away; create view t as table away', 'drop view t; alter table away rename to t', 't'],
+  [
+    'tables in schema public',
+    'create schema s; alter table t set schema s',
+    'alter table s.t set schema public',
+    't',
+  ],
+  [
+    'table t, u',
+    'alter table t rename to away; create view t as table away',
+    'drop view t; alter table away rename to t',
+    't',
+  ],
 ])('with %s, rows arrive that were written after `%s`', async (published, leave, join, reloaded) => {
   const { source, catchUp, equal, reloads } = await pair(
     'create table t (id int primary key, s text); create table u (id int primary key, s text)',
     `create publication p for ${published}`,
   );
   await catchUp();
-  for (const statement of [leave, `set search_path = s, public; insert into t values (1); reset search_path`, join, 'vacuum full u', 'truncate u'])
+  for (const statement of [
+    leave,
+    `set search_path = s, public; insert into t values (1); reset search_path`,
+    join,
+    'vacuum full u',
+    'truncate u',
+  ])
     await source.sql(statement);
   await catchUp();
   await equal('t');
@@ -215,7 +253,9 @@ it('updates of a table whose keys are in its partitions are refused, and arrive 
   await source.sql('update t set n = 2 where id = 1; delete from t where id = 2');
   await expect(catchUp()).rejects.toThrow(/KEY_UNSUITABLE.*replica identity full/);
   expect(await rowsOf(copy, 't')).toEqual(['1,1,1', '2,1,1']);
-  await source.sql('alter table t replica identity full; alter table part replica identity full; update t set n = 3');
+  await source.sql(
+    'alter table t replica identity full; alter table part replica identity full; update t set n = 3',
+  );
   await catchUp();
   await equal('t');
 });
@@ -246,7 +286,12 @@ it('during a reload the other tables stream and are not locked, and only rows th
   await expect.poll(() => ordersAtEnd).toBe(61);
   await expect.poll(() => sync.health().tables?.[0]?.state).toBe('streaming');
   await equal('customer', 'orders');
-  expect(seen).toMatchObject([[{ table: 'customer', state: 'loading', rows: 4 }, { table: 'orders', state: 'streaming' }]]);
+  expect(seen).toMatchObject([
+    [
+      { table: 'customer', state: 'loading', rows: 4 },
+      { table: 'orders', state: 'streaming' },
+    ],
+  ]);
   expect([reloads(), await versions()]).toEqual([['customer'], before]);
 });
 
@@ -266,7 +311,9 @@ it('a load gives way to a migration of its table, and begins again for a table t
       else await copy.sql('select pg_sleep(0.3)');
     }),
   );
-  await expect.poll(() => reports.join()).toMatch(/gave way.* on a.*table b was altered or truncated before its rows/s);
+  await expect
+    .poll(() => reports.join())
+    .toMatch(/gave way.* on a.*table b was altered or truncated before its rows/s);
   await equal('a', 'b');
 });
 
@@ -283,10 +330,15 @@ it('a reload that waits for an open transaction says so, and the other tables go
   const sync = start({ timeoutMs: 2_000 });
   await equal('u');
   const waitingFor = `the open transaction of process ${rows[0]?.pid} in database postgres`;
-  await expect.poll(() => sync.health()).toMatchObject({
-    status: expect.not.stringMatching('working'),
-    tables: [{ table: 't', state: 'waiting', waitingFor }, { table: 'u', state: 'streaming' }],
-  });
+  await expect
+    .poll(() => sync.health())
+    .toMatchObject({
+      status: expect.not.stringMatching('working'),
+      tables: [
+        { table: 't', state: 'waiting', waitingFor },
+        { table: 'u', state: 'streaming' },
+      ],
+    });
   expect(reports.join()).toContain('LOAD_WAITS');
   await open.query('rollback');
   await equal('t');
@@ -302,52 +354,79 @@ it('a target with one connection gets a whole load in the place of a reload', as
   await source.sql('alter table t alter n type int using 0');
   const pool = new pg.Pool({ connectionString: copy.url, max: 1 }).on('error', () => {});
   onTestFinished(() => pool.end());
-  const write = watching(({ reload }) => reload?.step === 'rows' && source.sql('insert into u default values'));
+  const write = watching(
+    ({ reload }) => reload?.step === 'rows' && source.sql('insert into u default values'),
+  );
   const from = write(pgTablesSource({ ...log, maxChanges: 2 }));
-  await using _ = startSync({ name: log.slot, from, to: sqlTables({ db: pgDatabase(pool) }), timeoutMs: 2_000, onError: log.onError });
+  await using _ = startSync({
+    name: log.slot,
+    from,
+    to: sqlTables({ db: pgDatabase(pool) }),
+    timeoutMs: 2_000,
+    onError: log.onError,
+  });
   await equal('t');
   await equal('u');
   expect(reports.join()).toContain('a new copy begins');
 });
 
-it.each(['changes', 'a reload'])('a target that fails over to a standby that lacks %s is noticed once, and repaired', async (what) => {
-  const { source, copy, log, catchUp, reports } = await pair(
-    'create table t (id int primary key, n int)',
-    'insert into t values (1, 1); create publication p for table t',
-  );
-  await catchUp();
-  await using standby = await startStandby(elsewhere);
-  const promoted = postgresAt(Object.assign(new URL(copy.url), { port: standby.port }).href);
-  await promoted.sql('select pg_promote()');
-  let primary = copy.db;
-  const db: typeof primary = {
-    dialect: 'postgres',
-    query: (...args) => primary.query(...args),
-    session: (...args) => primary.session(...args),
-    transaction: (...args) => primary.transaction(...args),
-  };
-  const stored = deferred();
-  await source.sql(what === 'changes' ? 'insert into t values (2, 2)' : 'alter table t alter n type int using 5');
-  await using _ = startSync({
-    name: log.slot,
-    from: pgTablesSource(log),
-    to: sqlTables({ db }),
-    onError: log.onError,
-    onProgress: ({ received }) => void (received > 0 && stored.resolve()),
-  });
-  await stored.promise;
-  await expect.poll(() => rowsOf(copy, 't')).toEqual(await rowsOf(source, 't'));
-  primary = promoted.db;
-  await source.sql('insert into t values (3, 3)');
-  await expect.poll(() => rowsOf(promoted, 't')).toEqual(await rowsOf(source, 't'));
-  expect(reports.filter((report) => report.includes('SYNC_OVERTAKEN'))).toHaveLength(1);
-});
+it.each(['changes', 'a reload'])(
+  'a target that fails over to a standby that lacks %s is noticed once, and repaired',
+  async (what) => {
+    const { source, copy, log, catchUp, reports } = await pair(
+      'create table t (id int primary key, n int)',
+      'insert into t values (1, 1); create publication p for table t',
+    );
+    await catchUp();
+    await using standby = await startStandby(elsewhere);
+    const promoted = postgresAt(Object.assign(new URL(copy.url), { port: standby.port }).href);
+    await promoted.sql('select pg_promote()');
+    let primary = copy.db;
+    const db: typeof primary = {
+      dialect: 'postgres',
+      query: (...args) => primary.query(...args),
+      session: (...args) => primary.session(...args),
+      transaction: (...args) => primary.transaction(...args),
+    };
+    const stored = deferred();
+    await source.sql(
+      what === 'changes' ? 'insert into t values (2, 2)' : 'alter table t alter n type int using 5',
+    );
+    await using _ = startSync({
+      name: log.slot,
+      from: pgTablesSource(log),
+      to: sqlTables({ db }),
+      onError: log.onError,
+      onProgress: ({ received }) => void (received > 0 && stored.resolve()),
+    });
+    await stored.promise;
+    await expect.poll(() => rowsOf(copy, 't')).toEqual(await rowsOf(source, 't'));
+    primary = promoted.db;
+    await source.sql('insert into t values (3, 3)');
+    await expect.poll(() => rowsOf(promoted, 't')).toEqual(await rowsOf(source, 't'));
+    expect(reports.filter((report) => report.includes('SYNC_OVERTAKEN'))).toHaveLength(1);
+  },
+);
 
 describe('the command', () => {
   async function sync(source: Place, copy: Place, slot: string, flag: string) {
     const [out, errors] = [[] as string[], [] as string[]];
-    const args = ['sync', '--from', source.url, '--to', copy.url, '--follow', slot, '--publication', 'p', flag];
-    const code = await main(args, { out: (line) => void out.push(line), error: (line) => void errors.push(line) });
+    const args = [
+      'sync',
+      '--from',
+      source.url,
+      '--to',
+      copy.url,
+      '--follow',
+      slot,
+      '--publication',
+      'p',
+      flag,
+    ];
+    const code = await main(args, {
+      out: (line) => void out.push(line),
+      error: (line) => void errors.push(line),
+    });
     return { code, out: out.join('\n'), errors: errors.join('\n') };
   }
 
@@ -370,14 +449,26 @@ describe('the command', () => {
     const run = follow(source, sqlTables({ db: copy.db }), log);
     await run.caughtUp();
     const table = copy.db.dialect === 'mysql' ? 'Item' : 'shop."Item"';
-    expect(await copy.sql(`select name, concat(moods), price from ${table} where price > 0`)).toEqual([['a', '{b}', '1.50']]);
-    expect(await sync(source, copy, log.slot, '--prepare')).toMatchObject({ code: 0, out: expect.stringMatching(/^-- /) });
+    expect(await copy.sql(`select name, concat(moods), price from ${table} where price > 0`)).toEqual([
+      ['a', '{b}', '1.50'],
+    ]);
+    expect(await sync(source, copy, log.slot, '--prepare')).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/^-- /),
+    });
 
-    expect(await sync(source, copy, log.slot, '--end')).toMatchObject({ code: 1, errors: expect.stringContaining('SLOT_IN_USE') });
+    expect(await sync(source, copy, log.slot, '--end')).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining('SLOT_IN_USE'),
+    });
     await run.stop();
-    await expect.poll(() => sync(source, copy, log.slot, '--end')).toMatchObject({ code: 0, out: 'slot: dropped\nposition: deleted' });
+    await expect
+      .poll(() => sync(source, copy, log.slot, '--end'))
+      .toMatchObject({ code: 0, out: 'slot: dropped\nposition: deleted' });
     expect(await source.sql(`select from pg_replication_slots where slot_name = '${log.slot}'`)).toEqual([]);
-    expect(await follow(source, sqlTables({ db: copy.db }), log).ended).toMatchObject({ code: 'TARGET_NOT_EMPTY' });
+    expect(await follow(source, sqlTables({ db: copy.db }), log).ended).toMatchObject({
+      code: 'TARGET_NOT_EMPTY',
+    });
   });
 
   it('lists every obstacle at once', async () => {
@@ -387,11 +478,15 @@ describe('the command', () => {
     );
     const trigger = (table: string) =>
       `create trigger on_${table} before update on ${table} for each row execute function suppress_redundant_updates_trigger()`;
-    await copy.sql(`${trigger('a')}; ${trigger('b')}; insert into b values (1); alter table c add primary key (id)`);
+    await copy.sql(
+      `${trigger('a')}; ${trigger('b')}; insert into b values (1); alter table c add primary key (id)`,
+    );
     const { code, out, errors } = await sync(source, copy, log.slot, '--prepare');
     expect([code, out]).toEqual([1, expect.stringContaining('alter table "a" add "note" text;')]);
     expect(errors.split('\n')).toEqual(
-      [/COPY_NOT_READY/, /on_a/, /on_b/, /"b" has rows/, /cannot identify the rows of c/, /key of c/].map((text) => expect.stringMatching(text)),
+      [/COPY_NOT_READY/, /on_a/, /on_b/, /"b" has rows/, /cannot identify the rows of c/, /key of c/].map(
+        (text) => expect.stringMatching(text),
+      ),
     );
   });
 });

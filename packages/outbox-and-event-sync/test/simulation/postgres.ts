@@ -199,8 +199,7 @@ class Connection {
       disk.slot = { confirmed: this.#snapshot.position, flushed: this.#snapshot.position };
     else if (sql.includes('pg_drop_replication_slot'))
       disk.slot = sql.includes(`'quorate_`) ? disk.slot : undefined;
-    else if (!WITHOUT_ROWS.test(sql))
-      server.simulation.fail('model', `unknown statement: ${sql}`);
+    else if (!WITHOUT_ROWS.test(sql)) server.simulation.fail('model', `unknown statement: ${sql}`);
     return [];
   }
 

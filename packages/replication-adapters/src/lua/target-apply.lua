@@ -11,12 +11,25 @@ elseif redis.call('exists', KEYS[call.copying and 2 or 1]) == 0 then
   return false
 end
 
+-- A reload leaves the checkpoint alone until its end. So each call leaves its number among the marks of the copied rows, where the
+-- next one misses it if the server has gone back in time.
+local reload = call.reload
+if reload then
+  local marks = prefix .. reload.tables[1] .. ':copied'
+  if reload.step > 0 and redis.call('srem', marks, '#' .. (reload.step - 1)) == 0 then return false end
+  if reload.step == 0 or reload.ends then
+    for _, name in ipairs(reload.tables) do redis.call('unlink', prefix .. name .. ':copied') end
+  end
+  if not reload.ends then redis.call('sadd', marks, '#' .. reload.step) end
+end
+local marksRows = call.copying or reload
+
 -- Removes a page of a table's rows: all of them, or those that the new copy does not have.
 if call.sweep then
   local rows, copied = prefix .. call.sweep .. ':rows', prefix .. call.sweep .. ':copied'
   local page = redis.call('sscan', rows, call.cursor, 'count', 1000)
   for _, name in ipairs(page[2]) do
-    if not call.copying or redis.call('sismember', copied, name) == 0 then
+    if not marksRows or redis.call('sismember', copied, name) == 0 then
       redis.call('del', prefix .. name)
       redis.call('srem', rows, name)
     end
@@ -54,7 +67,7 @@ for _, change in ipairs(call.changes) do
     end
     redis.call('sadd', rows, name)
     redis.call('sadd', KEYS[4], change.table)
-    if call.copying then redis.call('sadd', prefix .. change.table .. ':copied', name) end
+    if marksRows then redis.call('sadd', prefix .. change.table .. ':copied', name) end
   end
 end
 

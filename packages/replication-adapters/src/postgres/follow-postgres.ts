@@ -3,6 +3,7 @@ import {
   errorCode,
   errorReporter,
   functionOption,
+  type Health,
   type HealthSource,
   onAbort,
   QuorateError,
@@ -20,6 +21,7 @@ import {
 import {
   type PgChangeBatch,
   pgChanges,
+  type PgChangesHealth,
   type PgChangesOptions,
   type PgChangeStream,
 } from '@quorate/sql/pg-changes';
@@ -45,6 +47,11 @@ export interface PostgresTarget {
    * `signal` aborts after `timeoutMs`. The batch then comes again, so this call must not write any more.
    */
   apply(batch: Omit<PgChangeBatch, 'acknowledge'>, signal?: AbortSignal): Promise<void>;
+  /**
+   * Says that `apply` handles the `outdated`, `reload` and `tables` of batches. Then a table that has changed is loaded alone,
+   * while the others go on. Needs `checkpoint`.
+   */
+  readonly reloads?: boolean;
   /** Replaces the parsers of the option `types`, for a target that stores text and must not lose digits. */
   parsers?(types: NonNullable<PgChangesOptions['types']>): NonNullable<PgChangesOptions['types']>;
 }
@@ -52,13 +59,15 @@ export interface PostgresTarget {
 /** Options of {@link followPostgres}: those of `pgChanges`, and the target. `timeoutMs` also limits each call of the target. */
 export interface FollowPostgresOptions extends Omit<
   PgChangesOptions,
-  'snapshot' | 'checkpoint' | 'restorable'
+  'snapshot' | 'checkpoint' | 'restorable' | 'reloadTables'
 > {
   readonly target: PostgresTarget;
 }
 
 /** A running {@link followPostgres}. Settles when it has ended. */
 export interface Following extends Promise<void>, HealthSource {
+  /** Its condition. While it reads, that includes the state of each table, and the lag. */
+  health(): Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagMs'>>;
   /** Gives the batch under way `drainMs` milliseconds (default 5_000), and ends. Never rejects. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
@@ -74,7 +83,8 @@ const REMOVING_FACTOR = 20;
  *
  * The server hears that a change is done only after the target has it, so no crash of either side loses one. If the target
  * fails, it is tried again. If the server has deleted log that was still needed, the target has lost its data, or tables have
- * changed in a way that the log does not show, the copy is made anew, while the target may go on answering from the old one.
+ * changed in a way that the log does not show, the copy is made anew, while the target may go on answering from the old one. A
+ * target with `reloads` then gets only the tables that have changed.
  * @throws PgChangesError if somebody has to change the server's settings, or the server is another one; the message says how
  */
 export function followPostgres({ target, signal, ...options }: FollowPostgresOptions): Following {
@@ -114,7 +124,10 @@ export function followPostgres({ target, signal, ...options }: FollowPostgresOpt
       if (given !== undefined) new UnknownOptions(runtime, options).report('close', given, { drainMs: true });
       return close(given);
     },
-    health: () => worstHealth(loop.health(), follower?.stream?.health()),
+    health() {
+      const stream = follower?.stream?.health();
+      return { ...stream, ...worstHealth(loop.health(), stream) };
+    },
   });
 }
 
@@ -147,14 +160,21 @@ class Follower {
     const target = this.#target;
     const checkpoint = (): Promise<string> => this.#call(stopping, 1, () => this.#checkpoint());
     const restorable = target.checkpoint !== undefined;
-    this.stream = pgChanges({ ...this.#options, signal: stopping, checkpoint, restorable });
+    const reloadTables = restorable && target.reloads === true;
+    this.stream = pgChanges({ ...this.#options, signal: stopping, checkpoint, restorable, reloadTables });
+    /** The tables of the last batch. The rows of one that leaves are removed. */
+    let known: string | undefined;
     try {
       for await (const batch of this.stream) {
         const { changes, snapshot, first, position } = batch;
+        const tables = batch.tables?.map(({ schema, name }) => `${schema}.${name}`).join() ?? known;
         const isIdle = changes.length === 0 && first && !snapshot;
         const removes = snapshot
           ? first || position !== undefined
-          : changes.some(({ kind }) => kind === 'truncate');
+          : batch.reload?.step === 'end' ||
+            (known !== undefined && tables !== known) ||
+            changes.some(({ kind }) => kind === 'truncate');
+        known = tables;
         await this.#call(signal, removes ? REMOVING_FACTOR : 1, (limit) =>
           isIdle && target.checkpoint === undefined ? this.#checkCopy() : target.apply(batch, limit),
         );

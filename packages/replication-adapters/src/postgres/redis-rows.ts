@@ -29,7 +29,7 @@ const OF_TABLES = ['rows', 'copied'];
 const OF_POSTGRES = ['position', 'copying', 'checkpoint', 'tables'];
 
 /** The beginning of the names of a table's rows. */
-export function tableName(prefix: string, { schema, name }: PgTable): string {
+export function tableName(prefix: string, { schema, name }: Pick<PgTable, 'schema' | 'name'>): string {
   return `${prefix}${schema === 'public' ? '' : `${schema}.`}${name}`;
 }
 

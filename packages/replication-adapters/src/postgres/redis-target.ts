@@ -1,6 +1,7 @@
 import { QuorateError, systemRuntime } from '@quorate/runtime';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import type { PostgresTarget } from '@quorate/replication-adapters/pg';
+import type { PgTable } from '@quorate/sql/pg-changes';
 import type { Redis } from 'ioredis';
 import { lua } from '../lua.gen.js';
 import { exactParsers, type RowChange, rowChange, tableName } from './redis-rows.js';
@@ -14,12 +15,16 @@ export interface RedisTargetOptions {
   readonly timeoutMs?: number;
 }
 
+type Batch = Parameters<PostgresTarget['apply']>[0];
+
 /** One run of the script. */
 interface Call {
   /** Belongs to a copy. */
   readonly copying: boolean;
   /** Begins that copy. */
   readonly begins?: boolean;
+  /** Belongs to a reload of these tables, and is its call number `step`. The last one `ends` it. */
+  readonly reload?: { readonly tables: readonly string[]; readonly step: number; readonly ends?: boolean };
   /** The table of which a page of rows is removed, from `cursor` on. */
   readonly sweep?: string;
   readonly cursor?: string;
@@ -73,13 +78,43 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
     return cursor;
   }
 
-  async function sweep(table: string, copying: boolean, signal: AbortSignal | undefined): Promise<void> {
+  async function sweep(table: string, call: () => Call, signal: AbortSignal | undefined): Promise<void> {
     let cursor = '0';
-    do cursor = await run({ sweep: table, cursor, copying }, signal);
+    do cursor = await run({ ...call(), sweep: table, cursor }, signal);
     while (cursor !== '0');
   }
 
+  /** The calls of the present reload. */
+  let steps = 0;
+  /** The tables of the last batch, joined. */
+  let followed: string | undefined;
+
+  /** Writes rows in place and marks them, and at the end removes those without a mark. */
+  async function reload(
+    { reload: { step, tables: names }, first, checkpoint }: Required<Pick<Batch, 'reload'>> & Batch,
+    changes: readonly RowChange[],
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    if (step === 'cancel') return;
+    if (first) steps = 0;
+    const tables = names.map((table) => tableName(prefix, table));
+    const call = (): Call => ({ copying: false, reload: { tables, step: steps++ } });
+    await run({ ...call(), changes }, signal);
+    if (step !== 'end') return;
+    for (const table of tables) await sweep(table, call, signal);
+    await run({ copying: false, reload: { tables, step: steps, ends: true }, checkpoint }, signal);
+  }
+
+  /** Removes the rows of tables that are no longer read. */
+  async function keepOnly(tables: readonly string[], signal: AbortSignal | undefined): Promise<void> {
+    if (tables.join() === followed) return;
+    for (const table of (await redis.command(['smembers', keyOf('tables')], { signal })) as string[])
+      if (!tables.includes(table)) await sweep(table, () => ({ copying: false }), signal);
+    followed = tables.join();
+  }
+
   return {
+    reloads: true,
     parsers: exactParsers,
     async hasCopy() {
       void redis.warnOfEviction(EVICTION);
@@ -91,26 +126,40 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
         string | null
       )[];
       expected = checkpoint ?? '';
+      followed = undefined;
       return (position ?? copying) === null ? undefined : expected;
     },
-    async apply({ changes: all, position, checkpoint, snapshot: copying, first }, signal) {
+    async apply(batch, signal) {
+      const { changes: all, position, checkpoint, snapshot: copying, first } = batch;
+      // The reload brings the rows of an outdated table.
+      const skipped =
+        batch.reload === undefined ? (batch.outdated ?? []).map((table) => tableName(prefix, table)) : [];
+      const isSkipped = (table: PgTable): boolean =>
+        skipped.length > 0 && skipped.includes(tableName(prefix, table));
       let changes: RowChange[] = [];
       const emptied = new Set<string>();
       for (const change of all) {
         if (change.kind === 'truncate') {
-          for (const table of change.tables) emptied.add(tableName(prefix, table));
+          for (const table of change.tables) if (!isSkipped(table)) emptied.add(tableName(prefix, table));
           changes = changes.filter(
             ({ table }) => !change.tables.some((one) => tableName(prefix, one) === table),
           );
-        } else if (change.kind !== 'message') changes.push(rowChange(prefix, change));
+        } else if (change.kind !== 'message' && !isSkipped(change.table))
+          changes.push(rowChange(prefix, change));
       }
-      for (const table of emptied) await sweep(table, false, signal);
+      for (const table of emptied) await sweep(table, () => ({ copying: false }), signal);
+      if (batch.reload !== undefined) return reload({ ...batch, reload: batch.reload }, changes, signal);
+      if (batch.tables !== undefined)
+        await keepOnly(
+          batch.tables.map((table) => tableName(prefix, table)),
+          signal,
+        );
       let call: Call = { copying, begins: copying && first, changes };
       if (copying && position !== undefined) {
         // The copy is complete: what it does not have was deleted meanwhile.
         await run(call, signal);
         for (const table of (await redis.command(['smembers', keyOf('tables')], { signal })) as string[])
-          await sweep(table, true, signal);
+          await sweep(table, () => ({ copying }), signal);
         call = { copying };
       }
       await run({ ...call, position: position?.toString(), checkpoint }, signal);

@@ -124,6 +124,48 @@ it('notices that Redis lost its data between two batches, although no command fa
   await redis.quit();
 });
 
+it('loads only the table that has changed, and removes the rows of one that has left', async () => {
+  await using server = await isolated('postgres');
+  await using cache = await isolated('redis');
+  const pool = new pg.Pool({ connectionString: server.url }).on('error', () => undefined);
+  const redis = new Redis(cache.url);
+  await pool.query(`create table a (id int primary key, n int); create table b (id int primary key); create table c (like a including all);
+    insert into a values (1, 1), (2, 2); insert into b values (1); insert into c values (1); create publication p for table a, b, c`);
+  const target = redisTarget(redis);
+  const loaded: string[] = [];
+  const following = followPostgres({
+    connect: () =>
+      new pg.Client({ connectionString: server.url, replication: 'database' } as pg.ClientConfig),
+    slot: 'cache',
+    publication: 'p',
+    target: {
+      ...target,
+      async apply(batch, signal) {
+        if (batch.snapshot || batch.reload?.step === 'rows')
+          loaded.push(...batch.changes.flatMap((change) => ('table' in change ? [change.table.name] : [])));
+        // Redis goes back to before the rows of the first attempt, which left its checkpoint as it is.
+        if (batch.reload?.step === 'end' && loaded.length === 6) await redis.del('a:copied', 'a:3');
+        await target.apply(batch, signal);
+      },
+    },
+    onError: () => undefined,
+  });
+  await expect.poll(() => redis.exists('postgres:position')).toBe(1);
+  await pool.query('alter publication p drop table a, c');
+  await pool.query(
+    'delete from a where id = 1; insert into a values (3, 3); alter publication p add table a',
+  );
+  await pool.query('update a set n = 9 where id = 2');
+  await expect.poll(() => loaded.join('')).toBe('aabcaaaa');
+  await expect
+    .poll(() => following.health().tables)
+    .toEqual(['a', 'b'].map((table) => ({ table, state: 'streaming' })));
+  expect((await redis.keys('[abc]:*')).sort()).toEqual(['a:2', 'a:3', 'a:rows', 'b:1', 'b:rows']);
+  expect(await redis.hget('a:2', 'n')).toBe('9');
+  await following.close();
+  await Promise.all([pool.end(), redis.quit()]);
+});
+
 it('waits for a server that is away when the first copy is due', async () => {
   await using server = await isolated('postgres');
   const pool = new pg.Pool({ connectionString: server.url }).on('error', () => undefined);

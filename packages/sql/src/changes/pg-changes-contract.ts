@@ -134,6 +134,8 @@ export interface PgChangeBatch {
   readonly again?: boolean;
   /** Begins a transaction or copy. Parts of one that was interrupted come again, from this one on, unless their `checkpoint` was stored. */
   readonly first: boolean;
+  /** With `reloadTables`, in batches of the stream: the tables that are read now. One that has left gets no more changes. */
+  readonly tables?: readonly PgTableName[];
   /**
    * With `reloadTables`: the tables whose copy may be wrong until a reload ends. Their changes still come where they fit the
    * present columns. Apply them to keep the copy close, or skip them.

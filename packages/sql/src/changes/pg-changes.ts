@@ -126,7 +126,11 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
     health: () => ({ ...worstHealth(health.health(), states.health()), ...states.status() }),
     reload({ schema, name }: PgTableName, reason = 'the consumer asked for it') {
       if (options.checkpoint === undefined || options.snapshot === false)
-        throw new InvalidOptionError('checkpoint', options.checkpoint, 'given, with `snapshot`, to load a table again');
+        throw new InvalidOptionError(
+          'checkpoint',
+          options.checkpoint,
+          'given, with `snapshot`, to load a table again',
+        );
       settings.requests.set({ schema, name }, reason);
     },
     async close() {
@@ -150,7 +154,8 @@ class SlotReader {
   }
 
   async *read(): Batches {
-    const { slot, signal, runtime, report, health, states, checkpoint, reloadTables, requests } = this.#settings;
+    const { slot, signal, runtime, report, health, states, checkpoint, reloadTables, requests } =
+      this.#settings;
     const pauses = backoff(runtime, RECONNECT);
     // A consumer that asks for a reload has just closed a stream, whose slot may not be free yet.
     let wasInUse = requests.size > 0;
@@ -269,7 +274,12 @@ class SlotReader {
     const checkpoint = { ...start.checkpoint, timeline: server.timeline };
     const progress = this.#progressAt(checkpoint, server);
     const onReached = (reached: Checkpoint): void => void (this.#reached = reached);
-    return followLog(session, this.#settings, { checkpoint, confirmed: start.confirmed, progress, onReached });
+    return followLog(session, this.#settings, {
+      checkpoint,
+      confirmed: start.confirmed,
+      progress,
+      onReached,
+    });
   }
 
   /** Whether the slot stays behind, to prove its history. Commits that wait for the slot would then never end. */

@@ -65,7 +65,11 @@ export const CANCEL: PgChangeBatch = { ...EMPTY, reload: { step: 'cancel', table
 const nameOf = ({ schema, name }: PgTableName): PgTableName => ({ schema, name });
 
 /** Streams the transactions behind a checkpoint. Throws `OutdatedError` if all tables have to be copied again. */
-export function followLog(session: ReplicationSession, settings: ReaderSettings, start: FollowStart): Batches {
+export function followLog(
+  session: ReplicationSession,
+  settings: ReaderSettings,
+  start: FollowStart,
+): Batches {
   return new Follower(settings, start).follow(session);
 }
 
@@ -76,6 +80,7 @@ class Follower {
   readonly #copiesAnew: boolean;
   #checkpoint: Checkpoint;
   #publication: Publication | undefined;
+  #names: readonly PgTableName[] = [];
   #checkedAt = 0;
   #outdated: readonly CatalogTable[] = [];
   #loading: Loading | undefined;
@@ -98,15 +103,21 @@ class Follower {
       const { shape, part } = this.#checkpoint;
       await this.#checkTables(session);
       // The parts of a transaction are counted in changes of the tables that were read then.
-      if (part !== undefined && this.#copiesAnew && (this.#outdated.length > 0 || this.#publication?.lostTableSince(shape) === true))
+      if (
+        part !== undefined &&
+        this.#copiesAnew &&
+        (this.#outdated.length > 0 || this.#publication?.lostTableSince(shape) === true)
+      )
         throw new OutdatedError(RESHAPED);
     }
+    const { progress, confirmed } = this.#start;
+    if (this.#outdated.length > 0 && progress.resting !== undefined) progress.resting = confirmed;
     const stream = (this.#stream = new ReplicationStream(settings, {
       slot,
       messages: session.version >= MESSAGES_SINCE,
       senderTimeoutMs: session.senderTimeoutMs,
-      replay: new Replay(this.#checkpoint, this.#start.confirmed),
-      progress: this.#start.progress,
+      replay: new Replay(this.#checkpoint, confirmed),
+      progress,
       publication: this.#publication,
     }));
     states.oldestCommitMs = () => this.#workingOnMs ?? stream.oldestCommitMs;
@@ -114,14 +125,19 @@ class Follower {
     try {
       for (;;) {
         const isBetween = this.#checkpoint.part === undefined;
-        if (isBetween && (this.#outdated.length > 0 || this.#loading !== undefined)) yield* this.#reload(stream);
+        if (isBetween && (this.#outdated.length > 0 || this.#loading !== undefined))
+          yield* this.#reload(stream);
         const isReloadDue = (): boolean =>
-          isBetween && (this.#loading === undefined ? this.#outdated.length > 0 : this.#loading.ready !== undefined);
+          isBetween &&
+          (this.#loading === undefined ? this.#outdated.length > 0 : this.#loading.ready !== undefined);
         const part = await abortable(stream.next(isReloadDue), signal);
         if (part === undefined) return;
         if (part === 'interrupted') continue;
         this.#workingOnMs = part.commit?.committedAtMs;
-        const isDue = part.findings !== undefined || requests.size > 0 || runtime.monotonic() - this.#checkedAt >= stream.statusMs;
+        const isDue =
+          part.findings !== undefined ||
+          requests.size > 0 ||
+          runtime.monotonic() - this.#checkedAt >= stream.statusMs;
         if (this.#publication !== undefined && isDue)
           await ReplicationSession.once(settings, (other) => this.#checkTables(other, part.findings));
         yield this.#batchOf(part, stream);
@@ -130,7 +146,9 @@ class Follower {
     } catch (error) {
       // A copy of all tables needs one connection and one slot less.
       if (this.#loading !== undefined && NO_ROOM.test(sqlStateOf(error) ?? ''))
-        throw new OutdatedError('the server has no connection or slot left to reload a table beside the stream');
+        throw new OutdatedError(
+          'the server has no connection or slot left to reload a table beside the stream',
+        );
       throw error;
     } finally {
       await Promise.all([stream.close(), this.#loading?.reload.close()]);
@@ -143,12 +161,13 @@ class Follower {
     const publication = (this.#publication = await Publication.read(session, this.#settings));
     this.#checkedAt = runtime.monotonic();
     this.#stream?.use(publication);
-    states.list(publication.tables);
+    states.list((this.#names = publication.tables.map(nameOf)));
 
     const { shape } = this.#checkpoint;
     const reasons = new Map<string, string>();
     if (this.#copiesAnew) {
-      for (const { oid } of publication.changedSince(shape, findings?.partitions ?? new Map())) reasons.set(oid, RESHAPED);
+      for (const { oid } of publication.changedSince(shape, findings?.partitions ?? new Map()))
+        reasons.set(oid, RESHAPED);
       for (const [oid, why] of findings?.broken ?? []) if (!reasons.has(oid)) reasons.set(oid, why);
       for (const [table, why] of requests) reasons.set(publication.named(table)?.oid ?? '', why);
       requests.clear();
@@ -168,7 +187,10 @@ class Follower {
 
   #setOutdated(publication: Publication, outdated: readonly CatalogTable[]): void {
     this.#outdated = outdated;
-    this.#checkpoint = { ...this.#checkpoint, shape: publication.shape(new Set(outdated.map(({ oid }) => oid))) };
+    this.#checkpoint = {
+      ...this.#checkpoint,
+      shape: publication.shape(new Set(outdated.map(({ oid }) => oid))),
+    };
   }
 
   /** Begins a reload, or hands over its next step if that is ready. */
@@ -190,7 +212,8 @@ class Follower {
         if (step?.kind === 'snapshot') {
           stream.reach((loading.resumesAt = step.position));
           loading.checked = await this.#checkAgain(loading.reload);
-        } else if (step?.kind === 'rows' || step?.kind === 'changes') yield this.#stepOf(loading, step.kind, step.changes);
+        } else if (step?.kind === 'rows' || step?.kind === 'changes')
+          yield this.#stepOf(loading, step.kind, step.changes);
         else {
           yield* this.#finishReload(loading);
           return;
@@ -209,7 +232,10 @@ class Follower {
       await loading.reload.close();
       this.#loading = undefined;
       if (!loading.hasBatches) return;
-      this.#settings.report(error, `the reload of ${loading.reload.tables.map(labelOf).join(', ')} was interrupted`);
+      this.#settings.report(
+        error,
+        `the reload of ${loading.reload.tables.map(labelOf).join(', ')} was interrupted`,
+      );
       yield CANCEL;
     }
   }
@@ -221,8 +247,15 @@ class Follower {
       if (step.kind === 'changes') yield this.#stepOf(loading, step.kind, step.changes);
     const publication = await this.#checkAgain(reload);
     await reload.close();
-    this.#setOutdated(publication, this.#outdated.filter(({ oid }) => !reload.tables.some((table) => table.oid === oid)));
-    yield { ...this.#stepOf(loading, 'end', []), checkpoint: encodeCheckpoint(this.#checkpoint) };
+    this.#setOutdated(
+      publication,
+      this.#outdated.filter(({ oid }) => !reload.tables.some((table) => table.oid === oid)),
+    );
+    yield {
+      ...this.#stepOf(loading, 'end', []),
+      checkpoint: encodeCheckpoint(this.#checkpoint),
+      acknowledge: this.#acknowledgement(),
+    };
     this.#settings.states.streaming(reload.tables);
     this.#loading = undefined;
   }
@@ -235,7 +268,8 @@ class Follower {
   /** Throws `LOAD_INTERRUPTED` if a reload is of no use any more. Tables that refer to each other are loaded together. */
   #checkReload(reload: Reload): Publication {
     const publication = this.#publication;
-    if (publication === undefined || !reload.fits(publication)) throw interrupted('a table was altered again');
+    if (publication === undefined || !reload.fits(publication))
+      throw interrupted('a table was altered again');
     const isRelated = (other: CatalogTable): boolean =>
       !reload.tables.some(({ oid }) => oid === other.oid) &&
       reload.tables.some(({ oid, parents }) => parents.includes(other.oid) || other.parents.includes(oid));
@@ -269,20 +303,30 @@ class Follower {
       committedAtMs: commit?.committedAtMs,
       snapshot: false,
       ...(this.#settings.checkpoint !== undefined && { checkpoint: encodeCheckpoint(checkpoint) }),
-      ...(this.#settings.reloadTables && { outdated: this.#outdated.map(nameOf) }),
-      acknowledge() {
-        if (position === undefined || position <= progress.acknowledged) return;
-        progress.acknowledged = position;
-        if (progress.resting !== undefined) progress.resting = restingPlace(checkpoint);
-        stream.acknowledged();
-      },
+      ...(this.#settings.reloadTables && { outdated: this.#outdated.map(nameOf), tables: this.#names }),
+      acknowledge: position === undefined ? () => undefined : this.#acknowledgement(),
+    };
+  }
+
+  /** Acknowledges the present checkpoint. The slot waits for a reload, so that its position still tells how far the copy is whole. */
+  #acknowledgement(): () => void {
+    const [{ progress }, checkpoint, isWhole] = [this.#start, this.#checkpoint, this.#outdated.length === 0];
+    return () => {
+      if (checkpoint.position < progress.acknowledged) return;
+      progress.acknowledged = checkpoint.position;
+      if (progress.resting !== undefined && isWhole) progress.resting = restingPlace(checkpoint);
+      this.#stream?.acknowledged();
     };
   }
 
   /** Leaves out changes of outdated tables that may mean other rows now. Refuses changes that do not identify their rows. */
   #usable(changes: readonly PgChange[], { watch }: ReplicationStream): readonly PgChange[] {
     const publication = this.#publication;
-    if (this.#outdated.length === 0 && publication?.tables.some(({ lacksIdentity }) => lacksIdentity) !== true) return changes;
+    if (
+      this.#outdated.length === 0 &&
+      publication?.tables.some(({ lacksIdentity }) => lacksIdentity) !== true
+    )
+      return changes;
     const isUsable = (table: PgTable): boolean => {
       const known = publication?.named(table);
       return known === undefined || !this.#outdated.includes(known) || watch.isCurrent(table);
@@ -290,7 +334,8 @@ class Follower {
     return changes.flatMap((change): PgChange[] => {
       if (change.kind === 'message') return [change];
       if (change.kind === 'truncate') return [{ ...change, tables: change.tables.filter(isUsable) }];
-      if (change.kind !== 'insert' && publication?.named(change.table)?.lacksIdentity === true) throw unidentified(change.table);
+      if (change.kind !== 'insert' && publication?.named(change.table)?.lacksIdentity === true)
+        throw unidentified(change.table);
       return isUsable(change.table) ? [change] : [];
     });
   }

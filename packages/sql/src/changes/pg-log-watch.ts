@@ -76,8 +76,12 @@ export class LogWatch {
   isCurrent(table: PgTable): boolean {
     const known = this.#catalogOf(table);
     const identity = ({ columns }: PgTable): string =>
-      columns.every(({ key }) => key) ? 'full' : JSON.stringify(columns.flatMap(({ key, name }) => (key ? [name] : [])));
-    return known !== undefined && known === this.publication?.named(table) && identity(known) === identity(table);
+      columns.every(({ key }) => key)
+        ? 'full'
+        : JSON.stringify(columns.flatMap(({ key, name }) => (key ? [name] : [])));
+    return (
+      known !== undefined && known === this.publication?.named(table) && identity(known) === identity(table)
+    );
   }
 
   #catalogOf({ columns }: PgTable): CatalogTable | undefined {

@@ -3,7 +3,12 @@ import { createHash } from 'node:crypto';
 import { quoteIdentifier } from '@quorate/sql';
 import { parentsFirst } from '../core/parents-first.js';
 import type { PgTable } from '../core/pgoutput.js';
-import { PgChangesError, type PgChangesOptions, type PgPublishedTable, type PgTableName } from './pg-changes-contract.js';
+import {
+  PgChangesError,
+  type PgChangesOptions,
+  type PgPublishedTable,
+  type PgTableName,
+} from './pg-changes-contract.js';
 import { literal, type ReplicationSession } from './pg-replication-session.js';
 
 interface CatalogColumn {
@@ -178,7 +183,11 @@ const tableHash = (table: CatalogTable, width: number | undefined): string =>
   hashOf([definitionOf(table, width), table.membership, table.lacksIdentity], 12);
 
 /** Whether a table that had `width` columns and some marks has only got rows that the log has, and columns without values. */
-function keepsRows(table: CatalogTable, width: number | undefined, marks: readonly string[] | undefined): boolean {
+function keepsRows(
+  table: CatalogTable,
+  width: number | undefined,
+  marks: readonly string[] | undefined,
+): boolean {
   const now = rewriteMarks(table);
   const isRewritten = marks?.slice(0, 2).every((mark, place) => mark !== now[place]) === true;
   // A label that is new here may have had another name in the log, so new labels count like renamed ones.
@@ -198,10 +207,13 @@ function parseShape(shape: string): {
 } {
   const [common = '', own] = shape.split(';2=');
   const [layout = '', ...marks] = common.split(';');
-  const entries = own?.split(',').filter(Boolean).map((entry, index) => {
-    const [oid = '', hash = ''] = entry.split(':');
-    return [oid, { index, hash }] as const;
-  });
+  const entries = own
+    ?.split(',')
+    .filter(Boolean)
+    .map((entry, index) => {
+      const [oid = '', hash = ''] = entry.split(':');
+      return [oid, { index, hash }] as const;
+    });
   return {
     layout,
     widths: layout.split(',').slice(1).map(Number),
@@ -274,7 +286,9 @@ export class Publication {
     const { layout, widths, marks, hashes } = parseShape(shape);
     if (hashes === undefined && this.#layoutWith(widths) !== layout) return this.tables;
     const lostPartition = ({ oid, partitions }: CatalogTable): boolean =>
-      [...written].some(([partition, root]) => root === oid && !partitions.some((one) => one.oid === partition));
+      [...written].some(
+        ([partition, root]) => root === oid && !partitions.some((one) => one.oid === partition),
+      );
     return this.tables.filter((table, place) => {
       const { index = place, hash } = hashes?.get(table.oid) ?? {};
       if (hashes !== undefined && hash !== tableHash(table, widths[index])) return true;

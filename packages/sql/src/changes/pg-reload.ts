@@ -102,9 +102,11 @@ export class Reload {
     const { slot, position } = await takeSnapshot(session, settings);
     [this.#slot, this.#position] = [slot, position];
     const isSameServer =
-      before.source.startsWith(`${String(identity['systemid'])}/`) && Number(identity['timeline']) === before.timeline;
+      before.source.startsWith(`${String(identity['systemid'])}/`) &&
+      Number(identity['timeline']) === before.timeline;
     // Not an interrupted load: the stream has to connect again, too.
-    if (!isSameServer || position < before.position) throw new Error('a new connection reached another server than the stream');
+    if (!isSameServer || position < before.position)
+      throw new Error('a new connection reached another server than the stream');
     const snapshot = (this.#snapshot = await Publication.read(session, settings));
     states.waiting(this.tables, 'the stream to catch up');
     yield { kind: 'snapshot', position };
@@ -144,7 +146,8 @@ export class Reload {
       for (const why of part.findings?.broken.values() ?? []) throw interrupted(why);
       for (const [partition, root] of part.findings?.partitions ?? []) this.#partitions.set(partition, root);
       for (const change of part.changes) {
-        if ('table' in change && !stream.watch.isCurrent(change.table)) throw interrupted('a table was altered');
+        if ('table' in change && !stream.watch.isCurrent(change.table))
+          throw interrupted('a table was altered');
         changes.push(change);
       }
       this.#position = part.position ?? this.#position;

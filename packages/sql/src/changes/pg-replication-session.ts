@@ -124,9 +124,7 @@ export class ReplicationSession {
   /** Runs a statement. */
   query<Row = TextRow>(text: string, options: QueryOptions = {}): Promise<Row[]> {
     this.#running++;
-    const result = this.#queue
-      .then(() => this.#run(text, options))
-      .finally(() => this.#running--);
+    const result = this.#queue.then(() => this.#run(text, options)).finally(() => this.#running--);
     this.#queue = result.catch(() => undefined);
     return result as Promise<Row[]>;
   }
@@ -150,7 +148,10 @@ export class ReplicationSession {
     connection?.stream?.destroy();
   }
 
-  async #run(text: string, { parserOf = AS_TEXT, finishing = false, onSlow }: QueryOptions): Promise<unknown[]> {
+  async #run(
+    text: string,
+    { parserOf = AS_TEXT, finishing = false, onSlow }: QueryOptions,
+  ): Promise<unknown[]> {
     const { runtime, timeoutMs } = this.#settings;
     const signal = finishing ? undefined : this.#settings.signal;
     signal?.throwIfAborted();

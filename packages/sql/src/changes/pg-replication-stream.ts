@@ -108,9 +108,8 @@ export class ReplicationStream {
     this.statusMs = Math.min(STATUS_MS, start.senderTimeoutMs / 3);
     const { types } = settings;
     this.watch = new LogWatch(start.publication);
-    this.#decoder = new PgoutputDecoder(
-      types && ((typeOid) => types.getTypeParser(typeOid)),
-      (table, oid) => this.watch.described(table, String(oid)),
+    this.#decoder = new PgoutputDecoder(types && ((typeOid) => types.getTypeParser(typeOid)), (table, oid) =>
+      this.watch.described(table, String(oid)),
     );
   }
 
@@ -224,7 +223,8 @@ export class ReplicationStream {
     let taken = 1;
     for (let next = this.#waiting[1]; combine === true && next !== undefined; next = this.#waiting[++taken]) {
       const fits = part.changes.length + next.changes.length <= maxChanges && bytes < maxBufferedBytes / 4;
-      if (!fits || part.position === undefined || next.position === undefined || next.findings !== undefined) break;
+      if (!fits || part.position === undefined || next.position === undefined || next.findings !== undefined)
+        break;
       for (const change of next.changes) part.changes.push(change);
       ({ commit: part.commit, position: part.position } = next);
       bytes += next.bytes;

@@ -39,11 +39,14 @@ export async function* readTables(
   };
   const run = (table: CatalogTable, statement: string): Promise<unknown[]> =>
     session.query(statement).catch((cause: unknown) => {
-      throw CHANGED_DEFINITION.test(sqlStateOf(cause) ?? '') ? changed(table, cause) : explainPrivilege(cause);
+      throw CHANGED_DEFINITION.test(sqlStateOf(cause) ?? '')
+        ? changed(table, cause)
+        : explainPrivilege(cause);
     });
 
   states.waiting(tables, 'its turn to be loaded');
-  for (const table of tables) if (loads.volatile.has(table.oid)) await run(table, `${queryOf(table)} limit 0`);
+  for (const table of tables)
+    if (loads.volatile.has(table.oid)) await run(table, `${queryOf(table)} limit 0`);
   // Rolling back to the savepoint releases the locks that were taken after it.
   await session.query('savepoint quorate_copy');
   for (const table of tables) {
@@ -54,7 +57,11 @@ export async function* readTables(
   let checkedAt = runtime.monotonic();
   for (const known of tables) {
     const { schema, name, primaryKey } = known;
-    const columns = known.columns.map((column) => ({ name: column.name, typeOid: column.typeOid, key: column.key }));
+    const columns = known.columns.map((column) => ({
+      name: column.name,
+      typeOid: column.typeOid,
+      key: column.key,
+    }));
     const table = { schema, name, columns, primaryKey };
     let count = 0;
     states.loading(known, count);

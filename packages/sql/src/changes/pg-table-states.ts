@@ -36,7 +36,9 @@ export class TableStates {
   }
 
   loading(table: PgTableName & { readonly estimatedRows: number }, rows: number): void {
-    const estimate = table.estimatedRows > 0 && { estimatedRows: Math.max(rows, Math.round(table.estimatedRows)) };
+    const estimate = table.estimatedRows > 0 && {
+      estimatedRows: Math.max(rows, Math.round(table.estimatedRows)),
+    };
     this.#states.set(labelOf(table), { state: 'loading', rows, ...estimate });
   }
 
