@@ -241,7 +241,8 @@ test('waits for a slot as long as the server works on it, and says when it runs'
   await expect.poll(() => [probes, waits.length]).toEqual([1, 2]);
   await blocker.query('commit');
   blocker.release();
-  expect([(await first).snapshot, changes.health().status, errors]).toEqual([true, 'working', []]);
+  expect([(await first).snapshot, changes.health().status]).toEqual([true, 'working']);
+  expect(errors).toMatchObject([{ cause: { code: 'LOAD_WAITS' } }]);
   await changes.close();
   expect(changes.health().status).toBe('stalled');
 });
