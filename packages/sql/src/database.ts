@@ -12,12 +12,14 @@ import type {
   StatementOptions,
   TransactionOptions,
 } from './contract.js';
+import { withOwnNames } from './core/column-names.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
 import { dropSilentConnections } from './silent-connections.js';
+import { UrgentSource } from './spare-connections.js';
 import { limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 import { runTransaction } from './transaction.js';
 
@@ -125,8 +127,11 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
     return this.#adapter.dialect;
   }
 
-  query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
-    return this.#connection.query<Row>(text, values);
+  async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
+    const result = await this.#connection.query<Row>(text, values);
+    // Any client may be set up to rename columns, also under an ORM.
+    withOwnNames(result.rows);
+    return result;
   }
 
   async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
@@ -192,6 +197,7 @@ export function createDatabase<D extends Dialect>(
 class PooledDatabase implements SqlDatabase<Dialect> {
   protected readonly watchdog: Watchdog;
   readonly #connection: SqlConnection<Dialect>;
+  readonly #urgent: SessionSource;
   #isPinging = false;
 
   constructor(
@@ -207,6 +213,7 @@ class PooledDatabase implements SqlDatabase<Dialect> {
       });
     };
     this.watchdog = { runtime, deadlines: new Deadlines(runtime), onSilence };
+    this.#urgent = driver.openSpare === undefined ? driver : new UrgentSource(driver, this.watchdog);
   }
 
   get dialect(): Dialect {
@@ -214,16 +221,17 @@ class PooledDatabase implements SqlDatabase<Dialect> {
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {
-    return options?.signal === undefined && options?.timeoutMs === undefined
-      ? this.#connection.query<Row>(text, values)
-      : (runStatement(this.driver, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>);
+    if (options?.signal === undefined && options?.timeoutMs === undefined && options?.urgent !== true)
+      return this.#connection.query<Row>(text, values);
+    const source = options.urgent === true ? this.#urgent : this.driver;
+    return runStatement(source, this.watchdog, { text, values }, options) as Promise<SqlResult<Row>>;
   }
 
   transaction<T>(
     work: (tx: SqlTransaction<Dialect>) => Promise<T>,
     options: TransactionOptions = {},
   ): Promise<T> {
-    return runTransaction(this.driver, this.watchdog, work, options);
+    return runTransaction(options.urgent === true ? this.#urgent : this.driver, this.watchdog, work, options);
   }
 
   session<T>(
