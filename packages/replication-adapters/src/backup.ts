@@ -1,10 +1,12 @@
 /**
- * Backups of a node's store or replicated log, full and incremental.
+ * Backups of a group, or of one node's store, full and incremental.
  *
  * @packageDocumentation
  */
-export { backup, type BackupOptions, type BackupPoint, listBackups, pruneBackups } from './backup/backup.js';
+export { backup, type BackupOptions } from './backup/backup.js';
+export { type BackupPoint, listBackups, pruneBackups } from './backup/catalog.js';
 export type { NodeData } from './backup/consensus.js';
 export { restore, type RestoreOptions, type VerifiedBackup, verifyBackup } from './backup/restore.js';
 export { BackupError, type BackupErrorCode } from './backup/series.js';
 export { type BackupStorage, folderStorage } from './backup/storage.js';
+export type { BackupSource } from './backup/subject.js';

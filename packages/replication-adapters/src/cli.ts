@@ -6,6 +6,7 @@
 import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
 import {
   backup,
+  type BackupStorage,
   listBackups,
   pruneBackups,
   restore,
@@ -13,6 +14,7 @@ import {
 } from '@quorate/replication-adapters/backup';
 import { integerOption, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
+import { latestBackup, listSeries } from './backup/series.js';
 import { whyIncomplete } from './backup/source.js';
 import { BACKUP_FLAGS, STORE_FLAGS, withBackups, withStore } from './cli/places.js';
 import { formatToken } from './core/position.js';
@@ -74,6 +76,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         ...STORE,
         ...BACKUP_FLAGS,
         full: { help: 'begins a new full backup' },
+        force: { help: 'also if the store is behind the latest backup, because the group has lost writes' },
         keep: {
           value: 'COUNT',
           help: 'afterwards deletes all but this many full backups with their additions',
@@ -85,7 +88,11 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
           flags['keep'] === undefined
             ? undefined
             : integerOption('--keep', Number(flags['keep']), { min: 1 });
-        const options = { full: flags['full'] !== undefined, onProgress: progress('backup', flags) };
+        const options = {
+          full: flags['full'] !== undefined,
+          force: flags['force'] !== undefined,
+          onProgress: progress('backup', flags),
+        };
         return withBackups(flags, async (storage) => {
           const point = await withStore(flags, (store) => backup(store, storage, options));
           if (keep !== undefined) await pruneBackups(storage, { keep });
@@ -122,12 +129,38 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
           ...(to !== undefined && { to: placeOf(to) }),
           onProgress: progress('restore', flags),
         };
-        return withBackups(flags, (storage) =>
-          withStore(flags, (store) => restore(storage, store, options), { mayBeNew: true }),
-        );
+        return withBackups(flags, async (storage) => {
+          if (flags['name'] === undefined)
+            await checkDefaultName(
+              storage,
+              flags['quiet'] === undefined && flags['json'] === undefined ? error : undefined,
+            );
+          const restored = await withStore(flags, (store) => restore(storage, store, options), {
+            mayBeNew: true,
+          });
+          return { ...restored, name: flags['name'] ?? 'default' };
+        });
       },
     },
   };
+}
+
+/** A service that opens its store under another name than that of the restore would start empty, without an error. */
+async function checkDefaultName(
+  storage: BackupStorage,
+  warn: ((line: string) => void) | undefined,
+): Promise<void> {
+  const latest = await latestBackup(storage, await listSeries(storage));
+  if (latest === undefined) return;
+  const { copyName } = latest.point;
+  if (copyName === undefined)
+    warn?.('restoring into the store "default"; if the service names its store, pass --name');
+  else if (copyName !== 'default')
+    throw new InvalidOptionError(
+      '--name',
+      undefined,
+      `the name under which the service opens its store; the backup was made from ${JSON.stringify(copyName)}`,
+    );
 }
 
 function describe(head: StoredLog): Readonly<Record<string, unknown>> {
@@ -142,6 +175,7 @@ function describe(head: StoredLog): Readonly<Record<string, unknown>> {
     complete: why === undefined,
     ...(why !== undefined && { reason: `the store ${why}` }),
     ...(last < completeAt && { progress: Math.floor((100 * last) / completeAt) / 100 }),
+    ...(lineage?.partial === true && { partial: true }),
     ...(roster !== undefined && { members: roster.sets[0] }),
     ...(roster?.change !== undefined && { changingTo: roster.change.to }),
   };

@@ -60,7 +60,7 @@ export function redisStore(client: Redis | Cluster, options: RedisStoreOptions =
   optionNames('options', options, { name: true, prefix: true, timeoutMs: true });
   const redis = openRedis(client, { timeoutMs: options.timeoutMs });
   const name = identifierOption('name', options.name ?? 'default').replaceAll(/[%{}]/g, encodeURIComponent);
-  return new RedisStore(redis, `${options.prefix ?? 'quorate:replica:'}{${name}}`);
+  return new RedisStore(redis, `${options.prefix ?? 'quorate:replica:'}{${name}}`, options.name ?? 'default');
 }
 
 class RedisStore implements ReplicaStore {
@@ -74,6 +74,7 @@ class RedisStore implements ReplicaStore {
   constructor(
     private readonly redis: RedisClient,
     name: string,
+    readonly copyName: string,
   ) {
     this.#keys = ['head', 'order', 'bodies', 'keys', 'before', 'newest'].map((part) => `${name}:${part}`);
   }

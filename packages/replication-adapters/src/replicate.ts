@@ -255,6 +255,10 @@ async function withoutPrimary<T>(
         const { membership, log } = life;
         let layout = new Layout(quorum, membership.roster);
         const owners: Owners = (key) => layout.owners(key);
+        const notePlacement = (): void => {
+          log.amendLater({ partial: layout.isFull ? undefined : true });
+        };
+        notePlacement();
         const keys = await KeyStore.open(log, self, owners, runtime);
         membership.onRoster(() => {
           const { change, stored } = membership.roster;
@@ -262,6 +266,7 @@ async function withoutPrimary<T>(
           const hasSameOwners =
             change !== undefined && compareBallots(stored.ballot, layout.roster.stored.ballot) === 0;
           layout = new Layout(quorum, membership.roster);
+          notePlacement();
           if (!hasSameOwners) keys.placeAgain();
         });
         return new Node({

@@ -58,6 +58,8 @@ export interface StoredLog extends StoredHead {
  * nothing.
  */
 export interface ReplicaStore {
+  /** The name of this copy among others in the same database. A backup notes it, so that a restore can ask for it. */
+  readonly copyName?: string;
   load(): Promise<StoredLog>;
   /**
    * The notes and the place of the last entry (0: there is none), without its value. A node asks after each read, to find

@@ -190,7 +190,8 @@ it('continues after an interruption, begins again after a fail-over, and forgets
 
   const { last, epoch, notes } = await live.load();
   await live.truncate({ epoch, notes }, last?.seq ?? 0, (last?.seq ?? 0) - 1);
-  const second = await backup(live, storage);
+  await expect(backup(live, storage)).rejects.toMatchObject({ code: 'STORE_BEHIND' });
+  const second = await backup(live, storage, { force: true });
   expect(second.series).not.toBe(first.series);
   await backup(live, storage, { full: true });
   await pruneBackups(storage, { keep: 1 });

@@ -1,28 +1,19 @@
-import { integerOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
-import type { Entry, ReplicaStore } from '@quorate/replication-adapters';
-import { boundedStore } from '../stores/bounded-store.js';
-import { encodeChunk, encodePoint, nameOfChunk } from '../core/backup-format.js';
-import { continues, formatToken } from '../core/position.js';
+import { booleanOption, numberOption, optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
+import type { StoredLog } from '@quorate/replication-adapters';
+import { encodePoint, type Point } from '../core/backup-format.js';
 import { notesOf } from '../log/notes.js';
-import { UnknownOptions } from '../support/unknown-options.js';
-import { isLog, type NodeData, snapshotOf } from './consensus.js';
-import { listSeries, readChunk, readPoint, type Series } from './series.js';
-import { checkGroup, checkWhole, hasAllOf, incomplete, isContinuation } from './source.js';
+import { type BackupPoint, describePoint } from './catalog.js';
+import { copyEntries } from './chunks.js';
+import { type Begun, continued } from './increment.js';
+import { LOCK_WAIT_MS, type LockedStorage, withLock } from './lock.js';
+import { behind, checkNotBehind } from './recency.js';
+import { latestBackup, listSeries, type Saved, type Series, unlessCorrupt } from './series.js';
+import { checkGroup, checkWhole, incomplete } from './source.js';
 import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
+import { type BackupSource, type Subject, subjectOf } from './subject.js';
 
-const CHUNK_BYTES = 4 * 1024 * 1024;
 /** How often a backup begins when the history of its store changes under it. */
 const ATTEMPTS = 5;
-
-/** A backup that can be restored. */
-export interface BackupPoint {
-  /** The full backup that it belongs to, by the time at which that began. */
-  readonly series: string;
-  /** The place in the log, as in the tokens of writes: `restore` takes it as `to`. */
-  readonly position: string;
-  /** The wall clock when the backup ended. */
-  readonly at: Date;
-}
 
 /** Options of {@link backup}. */
 export interface BackupOptions {
@@ -31,9 +22,19 @@ export interface BackupOptions {
    * @defaultValue false, but the first backup is always full
    */
   readonly full?: boolean;
+  /**
+   * Makes the backup although the store is behind the latest one. Only for a group that has lost those writes for good.
+   * @defaultValue false
+   */
+  readonly force?: boolean;
+  /**
+   * How long to wait for another backup or pruning of the same storage, in milliseconds.
+   * @defaultValue 600_000
+   */
+  readonly waitMs?: number;
   /** Ends the backup early. The next one continues where it stopped. */
   readonly signal?: AbortSignal;
-  /** Called after each file. */
+  /** Called after each chunk of data. */
   readonly onProgress?: (progress: {
     /** Entries up to here are saved, of those up to `last`. */
     readonly seq: number;
@@ -49,234 +50,147 @@ export interface BackupOptions {
   readonly runtime?: Runtime;
 }
 
+type Settings = BackupOptions &
+  Required<Pick<BackupOptions, 'full' | 'force' | 'waitMs' | 'timeoutMs' | 'runtime'>>;
+
 /**
- * Backs up a node's copy while it is in use. The result has every write that was in the store when the call began, and
- * is the state of one moment, except that it can have a key that was deleted while the backup ran. Make one backup at a
- * time for each storage.
+ * Backs up a group while it is in use. Pass any running node: the result then has every write that the group had
+ * acknowledged when the call began. If too few members answer to be sure of that, it rejects with the node's error.
  *
- * Only writes since the last backup are copied. If the store no longer continues that one, as after a fail-over or
- * on a new disk, this one is full. A
- * backup that was interrupted, also by a crash, is continued by the next call.
+ * A node's store can be passed instead, also from another process. The result then has every write that was in that store.
+ * A store that has only a share of the keys, or lacks writes of the latest backup, is refused.
  *
- * The backup of a replicated log is exactly the state of one moment, with every write that any node acknowledged before
- * the call. It needs a majority, and rejects with the log's error otherwise.
- * @throws BackupError if the store is not completely filled or of another group, or the last backup is corrupt
+ * With a primary and in the mode consensus, a backup is the state of one moment. Only writes since the last backup are
+ * copied. If the data no longer continues that one, as on a new disk, this one is full. A backup that was interrupted, also
+ * by a crash, is continued by the next call. Backups into the same storage take turns.
+ * @throws BackupError if the store is not complete, is behind or is of another group, or another backup does not end
  */
 export async function backup(
-  data: NodeData,
+  source: BackupSource,
   storage: BackupStorage,
   options: BackupOptions = {},
 ): Promise<BackupPoint> {
   optionNames('options', options, {
     full: true,
+    force: true,
+    waitMs: true,
     signal: true,
     onProgress: true,
     timeoutMs: true,
     runtime: true,
   });
-  const { timeoutMs = BACKUP_TIMEOUT_MS, runtime = systemRuntime } = options;
-  const bounded = boundedStorage(storage, runtime, timeoutMs);
-  const store = isLog(data)
-    ? await snapshotOf(data, () => runtime.now())
-    : boundedStore(data, runtime, timeoutMs);
-  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-    const point = await copy(
-      store,
-      bounded,
-      isLog(data),
-      attempt === 0 ? options : { ...options, full: true },
-    );
-    if (point !== undefined) return point;
-  }
-  throw incomplete(`changed its history during each of ${String(ATTEMPTS)} attempts`);
+  const {
+    full = false,
+    force = false,
+    waitMs = LOCK_WAIT_MS,
+    timeoutMs = BACKUP_TIMEOUT_MS,
+    runtime = systemRuntime,
+  } = options;
+  const settings = {
+    ...options,
+    full,
+    force: booleanOption('force', force),
+    waitMs: numberOption('waitMs', waitMs),
+    timeoutMs,
+    runtime,
+  };
+  return withLock(boundedStorage(storage, runtime, timeoutMs), settings, async (locked) => {
+    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+      const point = await tryBackup(source, locked, { ...settings, full: full || attempt > 0 });
+      if (point !== undefined) return point;
+    }
+    throw incomplete(`changed its history during each of ${String(ATTEMPTS)} attempts`);
+  });
 }
 
-/** One attempt at a backup. Returns undefined if the store's history changed meanwhile. */
-async function copy(
-  store: ReplicaStore,
-  storage: BackupStorage,
-  consensus: boolean,
-  { full = false, signal, onProgress, runtime = systemRuntime }: BackupOptions,
+/** One attempt at a backup. Returns undefined if it has to begin again as a full one. */
+async function tryBackup(
+  source: BackupSource,
+  storage: LockedStorage,
+  settings: Settings,
 ): Promise<BackupPoint | undefined> {
-  const start = await store.load();
-  const { reaped, lineage } = notesOf(start);
-  checkWhole(start);
+  const { full, runtime } = settings;
   const all = await listSeries(storage);
-  if (!consensus) await checkGroup(start, storage, all);
-  const begun = full ? undefined : await continued(store, storage, all.at(-1), consensus);
-  let before = start;
-  const series = begun?.series ?? (await nameOfNewSeries(storage, runtime.now()));
-  let { after, previous } = begun ?? { after: 0, previous: '' };
-  let copied = begun?.end;
-  const target = start.last?.seq ?? 0;
-  let deleted = begun === undefined ? new Map() : await deletedSince(store, storage, begun, reaped);
-  /** Whether the store has forgotten deletions from before the call, ahead of what was read. */
-  let deletions: 'read' | 'missed' | 'compared' = 'read';
-  let ahead: Promise<readonly Entry[]> | undefined;
-  for (;;) {
-    signal?.throwIfAborted();
-    const entries = await (ahead ?? store.read(after, CHUNK_BYTES));
-    const end = entries.at(-1);
-    // The store reads the next page while this one is encoded and stored.
-    ahead = end !== undefined && end.seq < target ? store.read(end.seq, CHUNK_BYTES) : undefined;
-    ahead?.catch(() => undefined);
-    // A fail-over took back what was copied, so these entries do not follow it.
-    if (copied !== undefined && !(await isInLog(store, copied))) return undefined;
-    // Loaded before the file is written, or a slow storage would chase compaction for ever.
-    const head = await store.load();
-    if (!isContinuation(before, head)) return undefined;
-    checkWhole((before = head));
-    const notes = notesOf(head);
-    if (deletions === 'read' && after > 0 && after < target && notes.reaped > Math.max(reaped, after))
-      deletions = 'missed';
-    if (end !== undefined) {
-      const bytes = encodeChunk({ previous, after, entries });
-      await storage.put(`${series}/${String(after)}.chunk`, bytes);
-      [after, previous, copied] = [end.seq, nameOfChunk(bytes), end];
-      for (const { key } of entries) deleted.delete(key);
-      onProgress?.({ seq: after, last: Math.max(target, after), bytes: bytes.length });
-    }
-    // Entries may have been removed while this read, because later ones replaced them: those must be read too.
-    if (after < Math.min(target, head.last?.seq ?? 0) || after < notes.compacted) continue;
-    // A page of the store may end inside a transaction.
-    if (continues(copied) && after < (head.last?.seq ?? 0)) continue;
-    if (deletions === 'missed') {
-      const files = (await listSeries(storage)).find(({ id }) => id === series);
-      deleted = await goneFrom(store, storage, files?.chunks ?? [], after);
-      deletions = 'compared';
-      // Some of these keys may have been replaced meanwhile.
-      continue;
-    }
-    const epoch = copied?.epoch ?? 0;
-    const atMs = runtime.now();
-    const point = {
-      epoch,
-      seq: after,
-      chunk: previous,
-      exactFrom: notes.compacted,
-      atMs,
-      causal: notes.causal !== undefined,
-      consensus,
-      origin: lineage?.origin?.id,
-      reaped,
-      deleted: [...deleted],
-    };
-    await storage.put(`${series}/${String(after)}.point`, encodePoint(point));
-    return { series, position: formatToken(point), at: new Date(atMs) };
-  }
+  const latest = await latestBackup(storage, all);
+  const beganMs = runtime.now();
+  const subject = await subjectOf(source, storage, full ? undefined : latest, settings);
+  const { kind, store } = subject;
+  const head = await store.load();
+  checkWhole(head);
+  if (kind !== 'log') await checkGroup(head, storage, all);
+  const isChained = kind === 'store' || kind === 'own copy';
+  const continuable = await unlessCorrupt(continued(storage, all.at(-1), { store, head, isChained }));
+  if (latest !== undefined && !settings.force)
+    await checkRecency(subject, head, {
+      storage,
+      all,
+      latest,
+      isContinued: continuable?.point !== undefined,
+    });
+
+  const begun = full ? undefined : continuable;
+  const series = begun?.series.id ?? nameOfNewSeries(all, runtime.now());
+  let fence = begun?.series.fence ?? 0;
+  await storage.fenceFailedRuns(() =>
+    storage.put(`${series}/${String(++fence)}.fence`, Buffer.from('fence')),
+  );
+  const fileOf = (place: number, ending: string): string =>
+    `${series}/${'0'.repeat(fence)}${String(place)}.${ending}`;
+
+  const copied = await copyEntries({ store, head, storage, series, begun, fileOf }, settings);
+  if (copied === undefined || (await subject.confirm?.(copied)) === false) return undefined;
+  const { notes, ...content } = copied;
+  const point: Point = {
+    ...content,
+    exactFrom: notes.compacted,
+    atMs: runtime.now(),
+    causal: notes.causal !== undefined,
+    consensus: kind === 'log',
+    origin: subject.origin ?? notes.lineage?.origin?.id,
+    reaped: notesOf(head).reaped,
+    scope: kind === 'store' ? 'store' : 'group',
+    beganMs,
+    merged: kind === 'merged copies',
+    commit: kind === 'store' ? notes.commit : copied.seq,
+    stamp: notes.stamp,
+    announced: notes.lineage?.announced,
+    copyName: subject.copyName,
+  };
+  if (wouldReplace(begun, point)) return undefined;
+  await storage.put(fileOf(point.seq, 'point'), encodePoint(point));
+  return describePoint(series, point);
 }
 
-/** A series that can be continued. */
-interface Begun {
-  readonly series: string;
-  readonly files: Series;
-  /** The place and the name of its last chunk. */
-  readonly after: number;
-  readonly previous: string;
-  readonly end: Entry;
+/** A group that confirms its data is never behind. An empty log may be a new group that has yet to be restored. */
+async function checkRecency(
+  { kind, store, origin }: Subject,
+  head: StoredLog,
+  backups: {
+    readonly storage: BackupStorage;
+    readonly all: readonly Series[];
+    readonly latest: Saved;
+    readonly isContinued: boolean;
+  },
+): Promise<void> {
+  const { point } = backups.latest;
+  if (kind === 'store') await checkNotBehind({ store, head, ...backups });
+  if (
+    kind === 'log' &&
+    head.last === undefined &&
+    point.seq > 0 &&
+    (origin === undefined || origin !== point.origin)
+  )
+    throw behind('the log is empty, and that backup is not');
 }
 
-/**
- * The keys that a series has and the store has no more, with their last places in the series. A store forgets a deletion
- * once every node has it, so the entries written since would not tell, and the key would come back to life.
- */
-async function deletedSince(
-  store: ReplicaStore,
-  storage: BackupStorage,
-  { files, after: end }: Begun,
-  reaped: number,
-): Promise<Map<string, number>> {
-  const last = files.points.at(-1);
-  const point = last === undefined ? undefined : await readPoint(storage, last);
-  if (point?.consensus !== true && reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
-  return goneFrom(store, storage, files.chunks, end);
-}
-
-/** The keys whose last entries in the chunks, which reach to `end`, are not in the store. Reads all of both. */
-async function goneFrom(
-  store: ReplicaStore,
-  storage: BackupStorage,
-  chunks: readonly string[],
-  end: number,
-): Promise<Map<string, number>> {
-  const copied = new Map<string, number>();
-  for (const file of chunks) {
-    for (const { key, seq, value } of (await readChunk(storage, file)).chunk.entries) {
-      if (value === undefined) copied.delete(key);
-      else copied.set(key, seq);
-    }
-  }
-  for (let after = 0; after < end;) {
-    const page = await store.read(after, CHUNK_BYTES);
-    for (const { key, seq } of page) if (copied.get(key) === seq) copied.delete(key);
-    after = page.at(-1)?.seq ?? end;
-  }
-  return copied;
-}
-
-/** The end of the last series, if the store still has the log that it copied. */
-async function continued(
-  store: ReplicaStore,
-  storage: BackupStorage,
-  last: Series | undefined,
-  consensus: boolean,
-): Promise<Begun | undefined> {
-  const file = last?.chunks.at(-1);
-  if (last === undefined || file === undefined) return undefined;
-  const { chunk, name } = await readChunk(storage, file);
-  const end = chunk.entries.at(-1);
-  if (end === undefined || !(await isInLog(store, end))) return undefined;
-  // The hash of the last entry covers all before it. If the store has compacted that entry, a place proves nothing: a new
-  // disk has the same places. The hashes of a replicated log are not chained.
-  const isProven = !consensus && (await store.at(end.seq))?.hash === end.hash;
-  if (!isProven && !(await hasAllOf(storage, last, store))) return undefined;
-  return { series: last.id, files: last, after: end.seq, previous: name, end };
-}
-
-/** Whether the store's log still leads through an entry. */
-async function isInLog(store: ReplicaStore, { epoch, seq, hash }: Entry): Promise<boolean> {
-  const stored = await store.at(seq);
-  // The entry itself may have been replaced and removed; the mark of its epoch never is.
-  const same = stored?.epoch === epoch && (stored.seq !== seq || stored.hash === hash);
-  return same && ((await store.load()).last?.seq ?? 0) >= seq;
+/** Keys of a log can vanish without a new entry. The point would then take the name of one with other content. */
+function wouldReplace(begun: Begun | undefined, { consensus, seq, deleted }: Point): boolean {
+  return consensus === true && begun?.point?.seq === seq && begun.point.deleted.length !== deleted.length;
 }
 
 /** Names a series by the time, but always after the last one: the clock may have stood still or gone back. */
-async function nameOfNewSeries(storage: BackupStorage, nowMs: number): Promise<string> {
-  const last = (await listSeries(storage)).at(-1)?.id ?? '';
+function nameOfNewSeries(all: readonly Series[], nowMs: number): string {
+  const last = all.at(-1)?.id ?? '';
   const lastMs = Date.parse(last.replace(/T(\d\d)\.(\d\d)\./, 'T$1:$2:'));
   return new Date(lastMs >= nowMs ? lastMs + 1 : nowMs).toISOString().replaceAll(':', '.');
-}
-
-/** All backups that can be restored, the oldest first. */
-export async function listBackups(storage: BackupStorage): Promise<readonly BackupPoint[]> {
-  const bounded = boundedStorage(storage, systemRuntime);
-  const points: BackupPoint[] = [];
-  for (const { id, points: files } of await listSeries(bounded)) {
-    for (const file of files) {
-      const point = await readPoint(bounded, file);
-      points.push({ series: id, position: formatToken(point), at: new Date(point.atMs) });
-    }
-  }
-  return points;
-}
-
-/**
- * Deletes old backups: keeps the last `keep` full ones that were finished, with all that continue them. Make full ones
- * regularly, or nothing ever gets old.
- */
-export async function pruneBackups(
-  storage: BackupStorage,
-  options: { readonly keep: number },
-): Promise<void> {
-  new UnknownOptions(systemRuntime).report('pruneBackups', options, { keep: true });
-  const keep = integerOption('keep', options.keep, { min: 1 });
-  const bounded = boundedStorage(storage, systemRuntime);
-  const all = await listSeries(bounded);
-  const oldest = all.filter(({ points }) => points.length > 0).at(-keep);
-  for (const { id, points, chunks } of all) {
-    if (oldest === undefined || id >= oldest.id) return;
-    // Points first: what is left after a crash is no backup any more.
-    for (const file of [...points, ...chunks]) await bounded.delete(file);
-  }
 }

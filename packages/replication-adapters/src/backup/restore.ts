@@ -2,28 +2,25 @@ import { optionNames, type Runtime, systemRuntime } from '@quorate/runtime';
 import { VersionVector } from '@quorate/logical-clocks';
 import { type Entry, memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import { boundedStore } from '../stores/bounded-store.js';
-import type { Point } from '../core/backup-format.js';
 import { decodeChange } from '../core/causal.js';
-import { splitToken } from '../core/group-token.js';
-import { chain, continues, formatToken, hasAttributes, parseToken, type Position } from '../core/position.js';
+import { chain, formatToken, hasAttributes } from '../core/position.js';
 import { decodeVersions } from '../core/versions.js';
 import { randomName } from '../support/random-name.js';
 import { EXTENDED_FORMAT, type LogNotes, notesOf } from '../log/notes.js';
-import type { BackupPoint } from './backup.js';
-import { fillLog, isLog, keyCountOf, type NodeData, snapshotOf } from './consensus.js';
-import { BackupError, chunksTo, listSeries, readPoint, type Series } from './series.js';
-import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage } from './storage.js';
-
-const PAGE_BYTES = 4 * 1024 * 1024;
+import type { BackupPoint } from './catalog.js';
+import { fillLog, isLog, keyCountOf, type NodeData } from './consensus.js';
+import { findPlace, type Place } from './place.js';
+import { BackupError, chunksTo } from './series.js';
+import { BACKUP_TIMEOUT_MS, type BackupStorage, boundedStorage, PAGE_BYTES } from './storage.js';
+import { type BackupSource, type Subject, subjectOf } from './subject.js';
 
 /** Options of {@link restore}. */
 export interface RestoreOptions {
   /**
    * The place to restore: the position of a backup, a time or, with a primary, the token of a write.
-   * A time stands for the last state
-   * before the first write that came later, by the clock of the node that took it. A replicated log can only be
-   * restored to the position of a backup. For a time at which a backup was running, the last writes come from the next
-   * backup of its series, and are missing if that does not have them.
+   * A time stands for the last state before the first write that came later, by the clock of the node that took it. A
+   * snapshot (of a replicated log, or of a node in the modes quorum and multi-primary) has only its own position, and the
+   * times at which it ran. The `scope` of the result is `group` if the backups prove that no acknowledged write is missing.
    * @defaultValue the last backup
    */
   readonly to?: string | Date;
@@ -56,7 +53,7 @@ export async function restore(
   storage: BackupStorage,
   data: NodeData,
   options: RestoreOptions = {},
-): Promise<Pick<BackupPoint, 'series' | 'position'>> {
+): Promise<Pick<BackupPoint, 'series' | 'position' | 'scope'>> {
   optionNames('options', options, {
     to: true,
     signal: true,
@@ -80,15 +77,15 @@ async function restoreLog(
   log: Exclude<NodeData, ReplicaStore>,
   { onProgress, ...options }: RestoreOptions,
 ): ReturnType<typeof restore> {
-  const place = await find(storage, options.to);
-  checkMode(place, log);
+  const place = await findPlace(storage, options.to);
+  checkMode(place, 'log');
   const scratch = memoryStore();
   await copy(storage, place, scratch, options);
   await fillLog(log, scratch, nameOf(place), clockOf(options), (seq) => {
     onProgress?.({ seq, last: place.seq });
     options.signal?.throwIfAborted();
   });
-  return { series: place.series.id, position: formatToken(place.point) };
+  return { series: place.series.id, position: formatToken(place.point), scope: place.scope };
 }
 
 async function restoreStore(
@@ -100,18 +97,18 @@ async function restoreStore(
   const { restoring } = notesOf(head);
   if (restoring === undefined && (head.last !== undefined || head.epoch > 0))
     throw new BackupError('STORE_NOT_EMPTY', 'the store has data: restore into an empty one');
-  const place = await find(storage, options.to);
-  checkMode(place, store);
+  const place = await findPlace(storage, options.to);
+  checkMode(place, 'store');
   if (restoring !== undefined && restoring !== nameOf(place))
     await store.truncate(head, head.last?.seq ?? 0, 0);
   const end = await copy(storage, place, store, options);
-  return { series: place.series.id, position: formatToken(end) };
+  return { series: place.series.id, position: formatToken(end), scope: place.scope };
 }
 
-function checkMode({ series, point: { consensus = false } }: Place, data: NodeData): void {
-  if (consensus === isLog(data)) return;
-  const kind = consensus ? 'a replicated log' : 'a store';
-  throw new BackupError('WRONG_MODE', `${series.id} is the backup of ${kind}: pass ${kind}`);
+function checkMode({ series, point: { consensus = false } }: Place, kind: Subject['kind']): void {
+  if (consensus === (kind === 'log')) return;
+  const wanted = consensus ? 'a replicated log' : 'a store';
+  throw new BackupError('WRONG_MODE', `${series.id} is the backup of ${wanted}: pass ${wanted}`);
 }
 
 /** The result of {@link verifyBackup}. */
@@ -123,33 +120,36 @@ export interface VerifiedBackup {
 
 /**
  * Checks the last backup: reads all its files, restores it into a store in memory, and compares that with `live`, the
- * store or log that it was made from.
+ * node, store or log that it was made from.
  * @throws BackupError `BACKUP_CORRUPT` with the file or the key that differs
  */
 export async function verifyBackup(
   storage: BackupStorage,
-  live?: NodeData,
+  live?: BackupSource,
   options: Pick<RestoreOptions, 'signal' | 'onProgress'> = {},
 ): Promise<VerifiedBackup> {
   optionNames('options', options, { signal: true, onProgress: true });
-  const isStore = live !== undefined && !isLog(live);
-  return verify(
-    boundedStorage(storage, systemRuntime),
-    isStore ? boundedStore(live, systemRuntime, BACKUP_TIMEOUT_MS) : live,
-    options,
-  );
+  return verify(boundedStorage(storage, systemRuntime), live, options);
 }
 
 async function verify(
   storage: BackupStorage,
-  live: NodeData | undefined,
+  live: BackupSource | undefined,
   options: RestoreOptions,
 ): Promise<VerifiedBackup> {
   const scratch = memoryStore();
-  const place = await find(storage, undefined);
-  if (live !== undefined) checkMode(place, live);
+  const place = await findPlace(storage, undefined);
+  const limits = { runtime: systemRuntime, timeoutMs: BACKUP_TIMEOUT_MS, signal: options.signal };
+  const { kind, store } = live === undefined ? {} : await subjectOf(live, storage, place, limits);
+  if (kind !== undefined) checkMode(place, kind);
+  if (kind !== undefined && (kind === 'merged copies') !== (place.point.merged === true)) {
+    const source = place.point.merged === true ? 'a node' : 'a store';
+    throw new BackupError(
+      'WRONG_MODE',
+      `${place.series.id} was made from ${source}: compare it with ${source}`,
+    );
+  }
   const position = formatToken(await copy(storage, place, scratch, options));
-  const store = live !== undefined && isLog(live) ? await snapshotOf(live, () => 0) : live;
   const keys = new Set<string>();
   for (let after = 0; ;) {
     const page = await scratch.read(after, Infinity);
@@ -183,69 +183,9 @@ async function verify(
   return { series: place.series.id, position, keys: count };
 }
 
-interface Place {
-  readonly series: Series;
-  readonly point: Point;
-  /** The last entry to restore. */
-  readonly seq: number;
-}
-
 /** Tells an interrupted call from one for another place, or from later files. */
 const nameOf = ({ series, point, seq }: Place): string =>
   `${series.id}/${String(point.seq)} to ${String(seq)}`;
-
-/** Reads a position, or the token of a group with a primary. Throws `INVALID_TOKEN` for what is no token at all. */
-function placeOf(token: string): Position {
-  try {
-    VersionVector.decode(Buffer.from(token, 'base64url'));
-  } catch {
-    return parseToken(token);
-  }
-  throw new BackupError(
-    'UNSUPPORTED',
-    `${JSON.stringify(token)} is the token of a group without a primary, whose writes have no common order: ` +
-      'pass the position of a backup, or a time',
-  );
-}
-
-/** Finds the files for a place, and checks all of them. */
-async function find(storage: BackupStorage, to: string | Date | undefined): Promise<Place> {
-  const all = await listSeries(storage);
-  const token = typeof to === 'string' ? splitToken(to) : undefined;
-  const wanted = token && placeOf(token.place);
-  const known: string[] = [];
-  for (const series of to === undefined ? [...all].reverse() : all) {
-    let found: Place | undefined;
-    for (const file of to === undefined ? series.points.slice(-1) : series.points) {
-      const point = await readPoint(storage, file);
-      known.push(`${formatToken(point)} (${new Date(point.atMs).toISOString()})`);
-      if (token?.origin !== undefined && token.origin !== (point.origin ?? token.origin)) continue;
-      if (wanted !== undefined && point.seq < wanted.seq) continue;
-      if (to instanceof Date && point.atMs < to.getTime()) continue;
-      let end: Pick<Entry, 'epoch' | 'seq'> = { epoch: 0, seq: 0 };
-      let [later, isInTransaction] = [false, false];
-      for await (const { entries } of chunksTo(storage, series, point)) {
-        for (const entry of entries) {
-          later ||= to instanceof Date && entry.atMs > to.getTime();
-          if (!later && entry.seq <= (wanted?.seq ?? point.seq))
-            [end, isInTransaction] = [entry, continues(entry)];
-        }
-      }
-      const exact = (wanted ?? end).seq >= point.exactFrom || end.seq === point.seq;
-      if (exact && !isInTransaction && (wanted === undefined || wanted.epoch === end.epoch))
-        found = { series, point, seq: wanted?.seq ?? end.seq };
-      // A backup lacks the writes that came while it stored its files. Only a later entry shows that it has all of a time.
-      if (found !== undefined && (later || !(to instanceof Date))) break;
-    }
-    if (found !== undefined) return found;
-  }
-  throw new BackupError(
-    'BACKUP_MISSING',
-    known.length === 0
-      ? 'there is no finished backup'
-      : `no backup has ${to instanceof Date ? to.toISOString() : String(to)}; there are ${known.join(', ')}`,
-  );
-}
 
 /** Copies the entries that the store does not have yet. Returns the last one. */
 async function copy(

@@ -1,7 +1,10 @@
 import { QuorateError } from '@quorate/runtime';
 import {
   type Chunk,
+  type ChunkIndex,
   decodeChunk,
+  decodeIndex,
+  indexOf,
   decodePoint,
   MalformedBytesError,
   nameOfChunk,
@@ -14,6 +17,9 @@ import type { BackupStorage } from './storage.js';
  *
  * - `BACKUP_CORRUPT`: a file was changed or is missing; use an earlier backup, and make a new full one
  * - `BACKUP_MISSING`: there is no backup, or none for the wanted place; the message names what there is
+ * - `BACKUP_RUNNING`: another backup or pruning uses the storage; try again later
+ * - `STORE_BEHIND`: the store lacks writes that the last backup has; back up another node, or pass the node instead of its store
+ * - `STORE_PARTIAL`: the store has only a share of the group's keys; pass the node instead of its store
  * - `RESTORE_UNFINISHED`: the store to back up has only a part of a backup; call `restore` again first
  * - `STORE_INCOMPLETE`: the store to back up is still being filled, or changes all the time; try later, or another node
  * - `WRONG_GROUP`: the storage has the backups of another group; give each group a storage of its own
@@ -25,6 +31,9 @@ import type { BackupStorage } from './storage.js';
 export type BackupErrorCode =
   | 'BACKUP_CORRUPT'
   | 'BACKUP_MISSING'
+  | 'BACKUP_RUNNING'
+  | 'STORE_BEHIND'
+  | 'STORE_PARTIAL'
   | 'RESTORE_UNFINISHED'
   | 'STORE_NOT_EMPTY'
   | 'WRONG_MODE'
@@ -47,24 +56,52 @@ export interface Series {
   /** The files of its chunks and points, by the place that they begin at or mark, in order. */
   readonly chunks: readonly string[];
   readonly points: readonly string[];
+  /** All of its files. */
+  readonly files: ReadonlySet<string>;
+  /**
+   * How many zeros begin the names of new files. A backup raises it while a write of a failed one may still arrive. Of two
+   * files for one place the longer name counts, so a late write replaces nothing.
+   */
+  readonly fence: number;
 }
 
-const FILE = /^\d{4}-\d\d-\d\dT[\d.]+Z\/\d+\.(?:chunk|point)$/;
+const FILE = /^\d{4}-\d\d-\d\dT[\d.]+Z\/\d+\.(?:chunk|point|index|fence)$/;
 
 /** All series, the oldest first. Files with other names are somebody else's. */
 export async function listSeries(storage: BackupStorage): Promise<readonly Series[]> {
-  const all = new Map<string, { chunks: string[]; points: string[] }>();
+  const all = new Map<string, string[]>();
   for (const name of (await storage.list()).filter((one) => FILE.test(one)).sort(byPlace)) {
     const id = name.slice(0, name.indexOf('/'));
-    const series = all.get(id) ?? { chunks: [], points: [] };
-    all.set(id, series);
-    series[name.endsWith('.point') ? 'points' : 'chunks'].push(name);
+    const files = all.get(id) ?? [];
+    if (files.push(name) === 1) all.set(id, files);
   }
-  return [...all].sort(([a], [b]) => (a < b ? -1 : 1)).map(([id, files]) => ({ id, ...files }));
+  return [...all]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([id, files]) => {
+      const counting = (ending: string): string[] => [
+        ...new Map(
+          files.filter((name) => name.endsWith(ending)).map((name) => [placeOfFile(name), name]),
+        ).values(),
+      ];
+      const fence = placeOfFile(counting('.fence').at(-1) ?? '/0.');
+      return { id, chunks: counting('.chunk'), points: counting('.point'), files: new Set(files), fence };
+    });
 }
 
-const placeOf = (name: string): number => Number(/\/(\d+)\./.exec(name)?.[1]);
-const byPlace = (a: string, b: string): number => placeOf(a) - placeOf(b);
+/** The number in the name of a file. */
+export const placeOfFile = (name: string): number => Number(/\/(\d+)\./.exec(name)?.[1]);
+const byPlace = (a: string, b: string): number => placeOfFile(a) - placeOfFile(b) || a.length - b.length;
+
+/** The name of a chunk's index. */
+export const indexFileOf = (chunkFile: string): string => chunkFile.replace(/chunk$/, 'index');
+
+/** The result of `work`, or undefined if that meets a damaged file. A damaged backup must not prevent a new one. */
+export function unlessCorrupt<T>(work: Promise<T>): Promise<T | undefined> {
+  return work.catch((error: unknown) => {
+    if (error instanceof BackupError && error.code === 'BACKUP_CORRUPT') return undefined;
+    throw error;
+  });
+}
 
 /** Reads a file and checks it. Throws `BACKUP_CORRUPT`. */
 async function read<T>(storage: BackupStorage, name: string, decode: (bytes: Uint8Array) => T): Promise<T> {
@@ -88,6 +125,43 @@ export const readChunk = (
   name: string,
 ): Promise<{ readonly chunk: Chunk; readonly name: string }> =>
   read(storage, name, (bytes) => ({ chunk: decodeChunk(bytes), name: nameOfChunk(bytes) }));
+
+/** The index of a chunk. Small chunks and those of earlier releases have no file for it, and are read themselves. */
+export async function readIndex(
+  storage: BackupStorage,
+  series: Series,
+  chunkFile: string,
+): Promise<ChunkIndex> {
+  const file = indexFileOf(chunkFile);
+  const stored = series.files.has(file) ? await unlessCorrupt(read(storage, file, decodeIndex)) : undefined;
+  if (stored !== undefined) return stored;
+  const { name, chunk } = await readChunk(storage, chunkFile);
+  return indexOf(name, chunk.entries);
+}
+
+/** A backup. */
+export interface Saved {
+  readonly series: Series;
+  readonly point: Point;
+}
+
+/** The last backup of each series, the latest first, without those whose points are damaged. */
+export async function* lastBackups(storage: BackupStorage, all: readonly Series[]): AsyncGenerator<Saved> {
+  for (const series of [...all].reverse()) {
+    const file = series.points.at(-1);
+    const point = file === undefined ? undefined : await unlessCorrupt(readPoint(storage, file));
+    if (point !== undefined) yield { series, point };
+  }
+}
+
+/** The latest backup whose point can be read. */
+export async function latestBackup(
+  storage: BackupStorage,
+  all: readonly Series[],
+): Promise<Saved | undefined> {
+  for await (const saved of lastBackups(storage, all)) return saved;
+  return undefined;
+}
 
 /** Reads the chunks of a series up to a point, and checks that none is missing or of another series. */
 export async function* chunksTo(storage: BackupStorage, series: Series, point: Point): AsyncGenerator<Chunk> {

@@ -1,11 +1,9 @@
-/** Checks that a store is worth a backup, and whether it has the history that a series has copied. */
-import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
+/** Checks that a store is worth a backup. */
+import type { StoredLog } from '@quorate/replication-adapters';
 import { isOutdated } from '../core/lineage.js';
 import { notesOf } from '../log/notes.js';
-import { BackupError, readChunk, readPoint, type Series } from './series.js';
+import { BackupError, lastBackups, type Series } from './series.js';
 import type { BackupStorage } from './storage.js';
-
-const PAGE_BYTES = 4 * 1024 * 1024;
 
 /** Refuses a store that has only a part of the group's data. Its backup would succeed, and replace good ones. */
 export function checkWhole(head: StoredLog): void {
@@ -13,6 +11,11 @@ export function checkWhole(head: StoredLog): void {
     throw new BackupError(
       'RESTORE_UNFINISHED',
       'the store has only a part of a backup: call `restore` again',
+    );
+  if (notesOf(head).lineage?.partial === true)
+    throw new BackupError(
+      'STORE_PARTIAL',
+      'the store has only the keys that the placement gives to its node. To back up the whole group, call `backup(node, storage)` with a running node',
     );
   const why = whyIncomplete(head);
   if (why !== undefined) throw incomplete(why);
@@ -38,8 +41,6 @@ export async function checkGroup(
   storage: BackupStorage,
   all: readonly Series[],
 ): Promise<void> {
-  const files = all.flatMap(({ points }) => points.slice(-1)).reverse();
-  if (files.length === 0) return;
   const { last } = head;
   const { lineage } = notesOf(head);
   // Without a primary, the first entry only names the disk.
@@ -47,16 +48,10 @@ export async function checkGroup(
   const hasOrigin = lineage?.origin !== undefined;
   const accepted = [lineage?.origin?.id, lineage?.origin?.parent, lineage?.parent];
   let other: string | undefined;
-  for (const file of files) {
-    // A damaged backup must not prevent a new one.
-    const point = await readPoint(storage, file).catch((error: unknown) => {
-      if (error instanceof BackupError) return undefined;
-      throw error;
-    });
-    if (point === undefined) continue;
+  for await (const { series, point } of lastBackups(storage, all)) {
     if (isEmpty && point.seq > 1) throw incomplete('is empty, and earlier backups are not');
     if (point.origin === undefined || accepted.includes(point.origin)) return;
-    other ??= file;
+    other ??= series.id;
   }
   // A store without a lineage was written by a release that keeps none.
   if (other === undefined || lineage === undefined) return;
@@ -74,28 +69,6 @@ export function isContinuation(before: StoredLog, after: StoredLog): boolean {
   return (
     later.lineage?.disk === earlier.lineage.disk && (later.stamp?.count ?? 0) >= (earlier.stamp?.count ?? 0)
   );
-}
-
-/** Whether a series has every entry that the store has up to the end of the series. Reads all of both. */
-export async function hasAllOf(
-  storage: BackupStorage,
-  series: Series,
-  store: ReplicaStore,
-): Promise<boolean> {
-  const saved = new Set<string>();
-  let end = 0;
-  for (const file of series.chunks) {
-    for (const { seq, hash } of (await readChunk(storage, file)).chunk.entries) {
-      saved.add(hash);
-      end = seq;
-    }
-  }
-  for (let after = 0; after < end;) {
-    const page = await store.read(after, PAGE_BYTES);
-    if (page.some(({ seq, hash }) => seq <= end && !saved.has(hash))) return false;
-    after = page.at(-1)?.seq ?? end;
-  }
-  return true;
 }
 
 /** The error for a store that cannot be backed up now. */

@@ -5,7 +5,7 @@ import { withDeadline } from '@quorate/runtime/internal';
 
 /**
  * Keeps the files of backups: a folder, or an object store such as S3. Names look like `2026-12-17T22.10.00.000Z/7.chunk`
- * and have letters, digits, dots, dashes and one slash.
+ * and have letters, digits, dots, dashes and one slash. `list` and `get` must show every `put` that has resolved.
  */
 export interface BackupStorage {
   /** Stores a whole file, or nothing. Resolves when it survives every fault that the storage promises to survive. */
@@ -17,6 +17,9 @@ export interface BackupStorage {
   /** Deletes a file if it is there. */
   delete(name: string): Promise<void>;
 }
+
+/** How many bytes of a store are read at once. They become one chunk. */
+export const PAGE_BYTES = 4 * 1024 * 1024;
 
 /** The default deadline of each call that a backup makes to a store or a storage, in milliseconds. */
 export const BACKUP_TIMEOUT_MS = 120_000;
@@ -76,7 +79,7 @@ export function folderStorage(folder: string): BackupStorage {
         const names = await readdir(folder, { recursive: true });
         return names
           .map((name) => name.replaceAll('\\', '/'))
-          .filter((name) => /\.(?:chunk|point)$/.test(name));
+          .filter((name) => /\.(?:chunk|point|index|fence|held|failed|done)$/.test(name));
       } catch (error) {
         if (errorCode(error) === 'ENOENT') return [];
         throw error;

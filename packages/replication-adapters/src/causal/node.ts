@@ -8,7 +8,8 @@ import {
 } from '@quorate/runtime';
 import { createHlc, formatHlc, type HlcClock, VersionVector } from '@quorate/logical-clocks';
 import { setMaxListeners } from 'node:events';
-import { encodeValue } from '../support/call.js';
+import type { OwnCopy } from '../backup/group-source.js';
+import { encodeValue, limited } from '../support/call.js';
 import { Condition } from '../support/condition.js';
 import type {
   CallOptions,
@@ -38,6 +39,7 @@ import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { CausalNotes } from '../log/notes.js';
 import { stretchOf } from '../log/entry-range.js';
+import { appliedByAll, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
@@ -121,6 +123,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     }
     node.data.start();
     transport.respond('pull', ({ from, body, signal }) => node.#answer(from, body, signal));
+    tellApplied(parts, () => node.#applied);
     node.#stopFollowing = followMembers(parts, (member) => node.#follow(member));
     return node;
   }
@@ -149,6 +152,14 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.disk = await renameDisk(log, transport.self, runtime);
     this.#clock = clockOf(this.disk, runtime);
     this.#clock.observe(latest);
+  }
+
+  async groupData(options: CallOptions): Promise<OwnCopy> {
+    await limited(this.parts, this.#closing.signal, options, async (limit) => {
+      const wanted = await appliedByAll(this.parts, limit);
+      await this.#until(limit.signal, () => this.#isWhole() && this.#applied.descends(wanted));
+    });
+    return { kind: 'own copy', confirm: () => this.parts.log.check().then(() => true) };
   }
 
   filling(): number | undefined {

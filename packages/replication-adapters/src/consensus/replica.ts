@@ -2,6 +2,7 @@ import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
+import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
 import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
 import { checkAck, ConsensusData, type NextStep } from './data.js';
 import type {
@@ -91,6 +92,10 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   async changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
     if (this.#closed) throw new ReplicationError('CLOSED', 'this replica is closed');
     return this.#member.change(change, options);
+  }
+
+  [GROUP_SOURCE](options: CallOptions): Promise<GroupSource> {
+    return this.#call(options, () => Promise.resolve({ kind: 'log', log: this.log }));
   }
 
   health(): Health {

@@ -3,11 +3,13 @@
  *
  * A series begins with a full backup, and later ones add what was written since. Its chunks follow each other as the
  * entries of the log do, and each names the checksum of the one before. A point marks a place in them at which the data is
- * complete.
+ * complete. An index lists the keys of a chunk without their values.
  */
 import { createHash } from 'node:crypto';
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '@quorate/runtime/bytes';
 import type { Entry } from '../store.js';
+import type { Sweeps } from './lineage.js';
 import { ENTRY_OVERHEAD_BYTES, readEntry, writeEntry } from './messages.js';
 
 const VERSION = 1;
@@ -69,6 +71,35 @@ export function decodeChunk(bytes: Uint8Array): Chunk {
   return { previous, after, entries };
 }
 
+/** The facts about a chunk that a later backup needs. */
+export interface ChunkIndex {
+  /** The name of the chunk. */
+  readonly name: string;
+  readonly end: Pick<Entry, 'epoch' | 'seq' | 'hash'> | undefined;
+  readonly entries: readonly (readonly [key: string, seq: number, digest: string, hasValue: boolean])[];
+}
+
+/** The part of an entry's hash that an index keeps: 66 bits. */
+export const digestOf = ({ hash }: Pick<Entry, 'hash'>): string => hash.slice(0, 11);
+
+export function indexOf(name: string, entries: readonly Entry[]): ChunkIndex {
+  const last = entries.at(-1);
+  return {
+    name,
+    end: last && { epoch: last.epoch, seq: last.seq, hash: last.hash },
+    entries: entries.map((entry) => [entry.key, entry.seq, digestOf(entry), entry.value !== undefined]),
+  };
+}
+
+export function encodeIndex(index: ChunkIndex): Uint8Array {
+  const content = deflateRawSync(JSON.stringify(index), { level: 1 });
+  return seal(content.length, (to) => to.raw(content));
+}
+
+export function decodeIndex(bytes: Uint8Array): ChunkIndex {
+  return JSON.parse(inflateRawSync(unseal(bytes)).toString()) as ChunkIndex;
+}
+
 /** A place at which the data of a series is complete. */
 export interface Point {
   readonly epoch: number;
@@ -89,6 +120,22 @@ export interface Point {
   readonly reaped: number;
   /** The keys that such deletions deleted, with their last places in the files. They are not restored. */
   readonly deleted: readonly (readonly [key: string, seq: number])[];
+
+  // The points of earlier releases have none of the following.
+
+  /** `group` if the group confirmed that the data has every write that it had acknowledged by `beganMs`. */
+  readonly scope?: 'group' | 'store';
+  readonly beganMs?: number;
+  /** Whether the data was merged from the stores of several members. */
+  readonly merged?: boolean;
+  /** With a primary: no fail-over takes back the entries up to here. */
+  readonly commit?: number;
+  /** How many chunks lead up to the point. */
+  readonly chunks?: number;
+  /** The store's stamp, the sweeps that it had heard of, and its name. */
+  readonly stamp?: { readonly life: string; readonly count: number } | undefined;
+  readonly announced?: Sweeps | undefined;
+  readonly copyName?: string | undefined;
 }
 
 export const encodePoint = (point: Point): Uint8Array =>

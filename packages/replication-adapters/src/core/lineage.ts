@@ -21,6 +21,8 @@ export interface Origin {
   readonly founders: readonly string[];
   /** If the group began with a backup: the origin of that, empty if it had none. */
   readonly parent?: string | undefined;
+  /** The group began with one store that had all keys, and has a placement. No copy is complete until a lineage says `placed`. */
+  readonly unplaced?: boolean | undefined;
 }
 
 /** A number for each member. */
@@ -52,6 +54,10 @@ export interface Lineage {
   readonly promised?: Ballot | undefined;
   /** The node was removed from its group, so the store gets no more writes. */
   readonly removed?: boolean | undefined;
+  /** The node keeps only the keys that a placement gives to it. */
+  readonly partial?: boolean | undefined;
+  /** The restored store that founded the group has handed all keys to their owners. */
+  readonly placed?: boolean | undefined;
 }
 
 /** The records and messages that this release reads. 2 adds expiry, transactions, lists of keys and updates. */
@@ -115,7 +121,12 @@ function admits({ founders, parent }: Origin, member: Identity, { lineage, root 
 export function foundOrigin(id: string, members: readonly Lineage[]): Origin {
   const restored = members.filter(({ began }) => began === 'restored');
   const founders = new Set((restored.length > 0 ? restored : members).map(({ disk }) => disk));
-  return { id, founders: [...founders], parent: restored[0] && (restored[0].parent ?? '') };
+  return {
+    id,
+    founders: [...founders],
+    parent: restored[0] && (restored[0].parent ?? ''),
+    ...(restored.some(({ partial }) => partial === true) && { unplaced: true }),
+  };
 }
 
 /** The change of a store's lineage when it takes the origin of a member. */
@@ -123,6 +134,11 @@ export function adoption(own: Lineage, { origin, announced, swept }: Lineage): P
   const isLate = own.began === 'empty' && origin?.founders.includes(own.disk) === false;
   // A late store has no key from before the sweeps, but may replace one that had acknowledged writes.
   return isLate ? { origin, announced, swept, behind: true } : { origin };
+}
+
+/** Whether keys of a restored group may still be on their way to their owners. */
+export function awaitsPlacement({ origin, placed }: Lineage): boolean {
+  return origin?.unplaced === true && placed !== true;
 }
 
 /** Whether the members read this release's level: all their cards say so, or a peer of the group has seen them say so. */
@@ -144,7 +160,7 @@ export function mergeSweeps(a: Sweeps = [], b: Sweeps = []): Sweeps {
 }
 
 /** Whether a store is older than a sweep. */
-export function isOutdated({ announced }: Lineage, swept: Sweeps = []): boolean {
+export function isOutdated({ announced }: Pick<Lineage, 'announced'>, swept: Sweeps = []): boolean {
   return swept.some(([member, sweep]) => sweepOf(announced, member) < sweep);
 }
 

@@ -35,7 +35,8 @@ const [EXPIRES, CONTINUES] = ['~', '+'];
 export const hasAttributes = ({ hash }: Entry): boolean => hash.length > HASH_CHARACTERS;
 
 /** Whether an entry is not the last one of its transaction. */
-export const continues = (entry: Entry | undefined): boolean => entry?.hash.endsWith(CONTINUES) === true;
+export const continues = (entry: Pick<Entry, 'hash'> | undefined): boolean =>
+  entry?.hash.endsWith(CONTINUES) === true;
 
 function timeIn({ hash }: Entry): number | undefined {
   return hash[HASH_CHARACTERS] === EXPIRES ? Number.parseInt(hash.slice(HASH_CHARACTERS + 1), 36) : undefined;

@@ -9,6 +9,7 @@ import { type Transport, TransportError } from '@quorate/transport';
 import { Condition } from '../support/condition.js';
 import {
   adoption,
+  awaitsPlacement,
   type Card,
   decodeCard,
   encodeCard,
@@ -319,6 +320,8 @@ export class Membership extends RosterState {
     if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
     if (relation === 'kin') {
       this.#metKin = true;
+      if (card.lineage.placed === true && awaitsPlacement(log.lineage))
+        writes.push(log.amend({ placed: true }));
       if (card.lineage.origin !== undefined) writes.push(this.adopt(card.lineage.roster));
       if (!this.isOutside) this.#checkSweeps(card);
       if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));

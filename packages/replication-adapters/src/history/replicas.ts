@@ -1,5 +1,6 @@
 /** The objects that users hold. Each passes its calls to the node that runs at the moment. */
 import type { Health } from '@quorate/runtime';
+import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
 import type {
   CallOptions,
   CloseOptions,
@@ -71,6 +72,10 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
 
   changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
     return this.supervisor.changeMembers(change, options);
+  }
+
+  [GROUP_SOURCE](options: CallOptions): Promise<GroupSource> {
+    return this.supervisor.groupSource(options);
   }
 
   health(): Health {

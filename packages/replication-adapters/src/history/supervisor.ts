@@ -21,7 +21,8 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import { namespace, type Transport } from '@quorate/transport';
-import type { CloseOptions } from '../contract.js';
+import type { GroupSource, MergedCopies, OwnCopy } from '../backup/group-source.js';
+import type { CallOptions, CloseOptions } from '../contract.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
 import { firstRoster, targetOf, viewOf } from '../core/roster.js';
@@ -46,6 +47,8 @@ export interface Life {
 /** The node of one mode. */
 export interface SupervisedNode extends ChangingNode {
   readonly writer?: Writer;
+  /** Gets every write that the group has acknowledged, for a backup. */
+  groupData(options: CallOptions): Promise<OwnCopy | MergedCopies>;
   /** The reason why it cannot serve calls at the moment. */
   trouble?(): Error | undefined;
   /** Hands over what only this node has, before it is closed. */
@@ -133,6 +136,10 @@ export class Supervisor<N extends SupervisedNode> {
   async changeMembers(change: MemberChange, options?: ChangeMembersOptions): Promise<readonly string[]> {
     if (this.#refusal !== undefined) throw this.#refusal;
     return this.running.changes.change(change, options);
+  }
+
+  async groupSource(options: CallOptions): Promise<GroupSource> {
+    return { ...(await this.node.groupData(options)), store: this.parts.store };
   }
 
   health(): Health {

@@ -200,6 +200,11 @@ export class ReplicaLog {
     this.#lineage = { ...this.#lineage, ...change };
   }
 
+  /** Stores whether the node has only a share of the keys, if no write has done so. Backups read that from the store. */
+  async storePartial(): Promise<void> {
+    if (notesOf(this.#confirmed).lineage?.partial !== this.#lineage.partial) await this.amend({});
+  }
+
   /** Notes that the store has been refilled. `isFinal` is false while a member that was away may have more. */
   async caughtUp(isFinal = true): Promise<void> {
     const { behind, provisional } = this.#lineage;

@@ -7,6 +7,7 @@
  */
 import { deadline, type Deadline, errorCode } from '@quorate/runtime';
 import { encodeValue, fromStore, limited } from '../support/call.js';
+import type { OwnCopy } from '../backup/group-source.js';
 import type { Ack, Codec } from '../contract.js';
 import { isOfHistory, type Place } from '../core/data-tokens.js';
 import { foreignToken, foreignVersion } from '../core/group-token.js';
@@ -97,6 +98,18 @@ export class PrimaryData<T> implements DataSource<T> {
     });
     const { entries, token } = await this.#within(options, (limit) => this.#snapshot(read, options, limit));
     return entries.map((entry) => this.resultOf(entry, token));
+  }
+
+  /** Resolves when this copy has every write that was acknowledged before the call. */
+  async catchUpForBackup(options: CallOptions): Promise<OwnCopy> {
+    const nothing = (): Promise<Snapshot> => Promise.resolve({ entries: [] });
+    await this.#within(options, (limit) => this.#snapshot(nothing, { level: 'newest' }, limit));
+    const confirm = (end: Position): Promise<boolean> =>
+      this.#within(options, async ({ signal }) => {
+        await fromStore(this.node.log.ready(), signal);
+        return this.#commits(end, signal);
+      });
+    return { kind: 'own copy', confirm };
   }
 
   /** An entry as the answer of a read. */

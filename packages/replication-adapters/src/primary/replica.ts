@@ -7,6 +7,7 @@ import {
   identifierOption,
 } from '@quorate/runtime';
 import { TransportError } from '@quorate/transport';
+import type { OwnCopy } from '../backup/group-source.js';
 import { encodeValue, fromStore, limited } from '../support/call.js';
 import type {
   Ack,
@@ -117,6 +118,10 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
         if (leadership.hasUncopiedWrites) throw this.node.incompleteHandOver(leadership);
       }
     });
+  }
+
+  groupData(options: CallOptions): Promise<OwnCopy> {
+    return this.data.catchUpForBackup(options);
   }
 
   filling(): number | undefined {

@@ -8,6 +8,7 @@ import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal'
 import { TransportError } from '@quorate/transport';
 import { inBackground } from '../support/background.js';
 import { differences, encodeHashes, FAN_OUT } from '../core/hash-tree.js';
+import { awaitsPlacement } from '../core/lineage.js';
 import type { RosterView } from '../core/roster.js';
 import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
@@ -100,6 +101,7 @@ export class AntiEntropy<T> {
     if (membership.refusal !== undefined || !membership.roster.active.includes(transport.self))
       return this.#nextRoundMs();
     await this.#attempt(() => keys.resolveDoubts());
+    await this.#attempt(() => this.parts.log.storePartial());
     for (const { id, up } of transport.peers()) {
       const { roster } = membership;
       if (!up || !roster.active.includes(id)) continue;
@@ -112,14 +114,25 @@ export class AntiEntropy<T> {
     }
     if (refill.isOpen) await this.#attempt(() => refill.finish());
     for (const key of [...keys.strays]) await this.#attempt(() => this.#carryHome(key));
+    await this.#attempt(() => this.#noteIfPlaced());
     await this.#attempt(() => this.#announceDeletions());
     await this.#attempt(() => this.#forgetDeletions());
     return this.#nextRoundMs();
   }
 
+  /** Tells the members when a restored store has handed all keys to their owners. */
+  async #noteIfPlaced(): Promise<void> {
+    const { log, keys, membership } = this.parts;
+    if (log.lineage.began !== 'restored' || !awaitsPlacement(log.lineage) || keys.strays.size > 0) return;
+    await log.amend({ placed: true });
+    await membership.tell(membership.roster.others);
+  }
+
   #nextRoundMs(): number {
-    const { antiEntropyMs, runtime, membership } = this.parts;
-    const isUrgent = this.refill.isOpen || membership.roster.change !== undefined;
+    const { antiEntropyMs, runtime, membership, log } = this.parts;
+    const isPlacing =
+      log.lineage.began === 'restored' && (log.lineage.origin === undefined || awaitsPlacement(log.lineage));
+    const isUrgent = isPlacing || this.refill.isOpen || membership.roster.change !== undefined;
     return (isUrgent ? Math.min(REFILL_MS, antiEntropyMs) : antiEntropyMs) * (0.5 + runtime.random());
   }
 

@@ -86,6 +86,8 @@ export class Layout {
   readonly isStale: boolean;
   /** Whether every member keeps every key. */
   readonly isFull: boolean;
+  /** Whether other nodes stand in for owners that cannot be reached. */
+  readonly isSloppy: boolean;
   /** Whether a writer must ask a quorum for the versions that it replaces, because its own copy is none. */
   readonly readsBeforeWrite: boolean;
   readonly #target: PlacedSet;
@@ -93,7 +95,7 @@ export class Layout {
   readonly #keeping: readonly PlacedSet[];
 
   constructor(
-    private readonly settings: QuorumSettings,
+    settings: QuorumSettings,
     readonly roster: RosterView,
   ) {
     const { change, sets } = roster;
@@ -101,6 +103,7 @@ export class Layout {
     this.#target = (change === undefined ? this.sets[0] : undefined) ?? placed(settings, change?.to ?? []);
     this.#keeping = change?.stage === 'copying' ? [...this.sets, this.#target] : [this.#target, ...this.sets];
     this.isStale = this.sets.some(({ n, r, w }) => r + w <= n);
+    this.isSloppy = settings.sloppy === true;
     this.isFull = this.#keeping.every(({ n, members }) => n === members.length);
     this.readsBeforeWrite = this.sets.some(({ r }) => r > 1) || (change !== undefined && !this.isStale);
   }
@@ -115,7 +118,7 @@ export class Layout {
 
   /** The nodes that stand in for owners that cannot be reached, in the order of preference. */
   substitutes(key: string): readonly string[] {
-    if (this.settings.sloppy !== true) return [];
+    if (!this.isSloppy) return [];
     const owners = this.owners(key);
     const { order, members } = this.#target;
     return order(key, members.length).filter((id) => !owners.includes(id));

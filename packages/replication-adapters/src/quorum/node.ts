@@ -40,6 +40,8 @@ import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { RosterView } from '../core/roster.js';
 import type { MemberStatus } from '../members/contract.js';
+import type { MergedCopies } from '../backup/group-source.js';
+import { AllCopies } from './all-copies.js';
 import { AntiEntropy } from './anti-entropy.js';
 import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
 import { Copies } from './copies.js';
@@ -62,6 +64,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #closing = new AbortController();
   readonly #refill: Refill<T>;
   readonly #copies: Copies<T>;
+  readonly #allCopies: AllCopies<T>;
   readonly #antiEntropy: AntiEntropy<T>;
   readonly data: QuorumData<T>;
 
@@ -69,6 +72,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     setMaxListeners(0, this.#closing.signal);
     this.#refill = new Refill(parts);
     this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
+    this.#allCopies = new AllCopies(parts, this.#copies);
     this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);
     this.#takeWrites();
     this.data = new QuorumData(parts, {
@@ -124,6 +128,11 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
         })),
       };
     }
+  }
+
+  async groupData(options: CallOptions): Promise<MergedCopies> {
+    await this.#within(options, () => Promise.resolve());
+    return this.#allCopies.merge(options);
   }
 
   filling(): number | undefined {

@@ -1,3 +1,4 @@
+import { awaitsPlacement } from '../core/lineage.js';
 import type { QuorumParts } from './group.js';
 
 /**
@@ -31,7 +32,8 @@ export class Refill<T> {
 
   /** Whether this node's copy of a key may count in a quorum. */
   isFilled(key: string): boolean {
-    return !this.isNeeded || this.#hasEnoughOf(this.parts.owners(key));
+    if (!this.isNeeded) return true;
+    return !awaitsPlacement(this.parts.log.lineage) && this.#hasEnoughOf(this.parts.owners(key));
   }
 
   /** Whether a member has yet to be compared with. */
@@ -47,6 +49,7 @@ export class Refill<T> {
   /** Ends the refill if it is done. */
   async finish(): Promise<void> {
     const { membership, log, layout } = this.parts;
+    if (awaitsPlacement(log.lineage)) return;
     // Where reads may be stale anyway, one member that has all keys is enough.
     const isOneEnough = layout.isStale && layout.isFull;
     const hasOne = [...this.#compared].some((id) => membership.cardOf(id)?.lineage.behind !== true);

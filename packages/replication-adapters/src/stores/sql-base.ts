@@ -37,6 +37,10 @@ export class SqlStoreBase<D extends Dialect> {
 
   constructor(protected readonly parts: SqlStoreParts<D>) {}
 
+  get copyName(): string {
+    return this.parts.name;
+  }
+
   async load(): Promise<StoredLog> {
     const { db, name, prepare } = this.parts;
     const load = async (): Promise<readonly HeadRow[]> =>

@@ -50,3 +50,12 @@ export function encodeValue<T>(codec: Codec<T>, key: string, value: T, maxValueB
     `the value of ${JSON.stringify(key)} has ${String(bytes.length)} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
   );
 }
+
+/** The error for a backup of a group that may lack acknowledged writes. */
+export function unconfirmedBackup(why: string, cause?: unknown): ReplicationError {
+  return new ReplicationError(
+    'NOT_CONFIRMED',
+    `a backup could miss acknowledged writes, because ${why}. Try again when the members answer and run the present release`,
+    { cause },
+  );
+}

@@ -97,6 +97,9 @@ it.each(Object.entries(STORES))(
       code: 1,
       error: expect.stringContaining('STORE_NOT_EMPTY') as string,
     });
+    expect((await run('restore', '--database', database.url, ...backups)).error).toContain(
+      `made from "${name}"`,
+    );
     for (const command of ['status', 'backup'])
       expect((await run(command, ...flags('mistyped'))).error).toMatch(/--name.*mistyped/);
 

@@ -50,7 +50,9 @@ export function backUpRegularly(
       );
       if (
         failure !== undefined &&
-        !(failure instanceof BackupError && /^(STORE_INCOMPLETE|WRONG_GROUP)$/.test(failure.code))
+        !(
+          failure instanceof BackupError && /^(STORE_INCOMPLETE|STORE_BEHIND|WRONG_GROUP)$/.test(failure.code)
+        )
       )
         simulation.fail('errors', describeError(failure), failure);
       backupCounts[failure === undefined ? 'made' : 'refused']++;

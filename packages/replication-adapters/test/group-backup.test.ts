@@ -1,0 +1,108 @@
+import { createRing } from '@quorate/hash-ring';
+import { memoryStore } from '@quorate/replication-adapters';
+import {
+  backup,
+  type BackupStorage,
+  pruneBackups,
+  restore,
+  verifyBackup,
+} from '@quorate/replication-adapters/backup';
+import { sleep } from '@quorate/runtime';
+import { expect, it } from 'vitest';
+import { memoryStorage } from './simulation/history-backups.js';
+import { virtualGroup } from './virtual-group.js';
+
+const keysOf = (count: number) => Array.from({ length: count }, (_, n) => `cart/${String(n)}`);
+
+it('backs up and restores all keys of a ring through one node, and refuses one store', async () => {
+  const placement = (ids: string[]) => createRing(ids.map((id) => ({ id })));
+  const group = await virtualGroup({ mode: 'quorum', n: 3, placement }, ['a', 'b', 'c', 'd', 'e']);
+  const { runtime, settled } = group;
+  const [storage, keys, restored] = [memoryStorage(), keysOf(20), memoryStore()];
+  await settled(Promise.all(keys.map((key) => group.at('a').write(key, 1))));
+  await expect(backup(group.disk('a'), storage)).rejects.toMatchObject({ code: 'STORE_PARTIAL' });
+  const first = await settled(backup(group.at('a'), storage, { runtime }));
+  await group.write('a', 'cart/0', 2);
+  group.isolate('e');
+  expect(await settled(backup(group.at('b'), storage, { runtime }))).toMatchObject({
+    series: first.series,
+    scope: 'group',
+  });
+  group.isolate('d');
+  await expect(settled(backup(group.at('b'), storage, { runtime }))).rejects.toMatchObject({
+    code: 'NOT_CONFIRMED',
+  });
+  await group.stop(...group.members);
+  for (const id of ['d', 'e']) group.isolate(id, 'restore');
+  await restore(storage, restored);
+  for (const id of group.members) await group.start(id, id === 'c' ? restored : memoryStore());
+  const reads = keys.map((key) => group.at('b').read(key, { level: 'newest', timeoutMs: 60_000 }));
+  expect((await settled(Promise.all(reads))).map(({ value }) => value)).toEqual(
+    keys.map((_, n) => (n === 0 ? 2 : 1)),
+  );
+});
+
+it.each(['primary', 'quorum', 'multi-primary', 'causal'])(
+  'lets no stale store replace a backup: %s',
+  async (mode) => {
+    const [group, storage] = [await virtualGroup({ mode }), memoryStorage()];
+    const { runtime, settled } = group;
+    await group.write('a', 'old', 1);
+    await runtime.advance(1_000);
+    const late = mode === 'primary' && (await group.primary()) === 'c' ? 'b' : 'c';
+    group.isolate(late);
+    await group.write('a', 'new', 1);
+    await runtime.advance(100);
+    await backup(group.disk('a'), storage);
+    await expect(backup(group.disk(late), storage)).rejects.toMatchObject({ code: 'STORE_BEHIND' });
+    const cutOff = backup(group.at(late), storage, { runtime, timeoutMs: 2_000 });
+    await expect(settled(cutOff)).rejects.toThrow(/NOT_CONFIRMED|NO_PRIMARY/);
+    await pruneBackups(storage, { keep: 1 });
+    expect((await verifyBackup(storage)).keys).toBe(2);
+    await group.write('a', 'newest', 1);
+    group.isolate(late, 'restore');
+    await runtime.advance(20);
+    await settled(backup(group.at(late), storage, { runtime }));
+    expect((await verifyBackup(storage)).keys).toBe(3);
+  },
+);
+
+it.each([
+  ['overlap', 120_000],
+  ['leave a write that arrives after its deadline', 500],
+])('restores the latest of two backups that %s', async (_, timeoutMs) => {
+  const [group, storage] = [await virtualGroup({ mode: 'primary' }, ['a']), memoryStorage()];
+  const { runtime, settled } = group;
+  await group.write('a', 'one', 1);
+  await backup(group.disk('a'), storage, { runtime });
+  await group.write('a', 'two', 1);
+  const put: BackupStorage['put'] = async (name, bytes) => {
+    if (name.endsWith('.chunk')) await sleep(runtime, 3_000);
+    await storage.put(name, bytes);
+  };
+  const slow = backup(group.disk('a'), { ...storage, put }, { runtime, timeoutMs }).catch(String);
+  await runtime.advance(100);
+  await group.write('a', 'three', 1);
+  await settled(Promise.all([slow, backup(group.disk('a'), storage, { runtime })]));
+  await runtime.advance(3_000);
+  expect((await verifyBackup(storage)).keys).toBe(3);
+});
+
+it('downloads no values for an increment after deletions were forgotten', async () => {
+  const [group, storage] = [await virtualGroup({ mode: 'primary', keepEntries: 2 }, ['a']), memoryStorage()];
+  for (const key of keysOf(20)) await group.write('a', key, 'x'.repeat(10_000));
+  await backup(group.disk('a'), storage);
+  await group.settled(group.at('a').delete('cart/0'));
+  for (let n = 0; n < 10; n++) await group.write('a', 'other', n);
+  await group.runtime.advance(1_000);
+  expect(await group.disk('a').get('cart/0')).toBeUndefined();
+  let downloaded = 0;
+  const get: BackupStorage['get'] = async (name) => {
+    const bytes = await storage.get(name);
+    downloaded += bytes?.length ?? 0;
+    return bytes;
+  };
+  await backup(group.disk('a'), { ...storage, get });
+  expect(downloaded).toBeLessThan(10_000);
+  expect((await verifyBackup(storage)).keys).toBe(20);
+});
