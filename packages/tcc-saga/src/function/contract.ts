@@ -5,6 +5,14 @@ import type { CompensationContext, StepContext, StepOptions, WaitForOptions } fr
 
 type Outputs = Readonly<Record<string, unknown>>;
 
+/** The signals of a function that declares none. */
+export type AnySignals = Readonly<Record<string, unknown>>;
+
+/** The declared payload of a signal, or else the one that the call names. */
+type PayloadOf<Signals, Name extends keyof Signals, Named> = string extends keyof Signals
+  ? Named
+  : Signals[Name];
+
 /** The options that all steps of a function saga have. */
 type StepSettings = Pick<StepOptions<unknown, unknown, unknown>, 'pivot' | 'timeoutMs' | 'retry'>;
 
@@ -40,7 +48,8 @@ export interface ChildOptions<Input, ChildInput, Result> extends Omit<StepSettin
   /** The input of the child. */
   readonly input: ChildInput;
   /**
-   * Undoes a child that has completed; `output` is its result. A child that is still running is cancelled, and undoes itself.
+   * Undoes a child that has completed; `output` is its result. It runs when the parent is compensated, and when the child has lost a
+   * race. A child that is still running is cancelled, and undoes itself.
    * @defaultValue a completed child stays
    */
   readonly compensate?: FunctionStepOptions<Input, Result>['compensate'];
@@ -55,6 +64,17 @@ export type RaceResult<Entrants> = {
 export interface Continuation {
   /** The input of the next run. */
   readonly [CONTINUES]: unknown;
+  /** The options that were given. */
+  readonly options?: ContinueOptions;
+}
+
+/** Options of {@link SagaContext.continueAs}. */
+export interface ContinueOptions {
+  /**
+   * The version of the next run.
+   * @defaultValue the newest that the coordinator holds
+   */
+  readonly version?: number;
 }
 
 /** The type of {@link SagaContext.timedOut}. */
@@ -68,8 +88,10 @@ export const CONTINUES: unique symbol = Symbol.for('quorate.saga.continues');
  *
  * A name has at most 200 bytes. One that is used again later is numbered: `remind`, `remind#2`. Steps that begin together need
  * different names.
+ *
+ * `Signals` has the payload of each signal by its name. Write it in the type of `s`, and `waitFor` and `coordinator.handle` check both.
  */
-export interface SagaContext<Input = unknown> {
+export interface SagaContext<Input = unknown, Signals extends object = AnySignals> {
   /** The id of the saga. */
   readonly id: string;
   /** The answer of {@link SagaContext.waitFor} when no signal came in time. */
@@ -94,23 +116,23 @@ export interface SagaContext<Input = unknown> {
   /** Waits for so many milliseconds. A saga that only waits takes up no memory. */
   sleep(name: string, delayMs: number): Promise<void>;
   /** Resolves with the payload of the next signal of this name, or with `s.timedOut`. Each signal goes to one wait, in order. */
-  waitFor<Payload = unknown>(
-    name: string,
-    options: WaitForOptions<Payload> & { readonly timeoutMs: number },
-  ): Promise<Payload | typeof TIMED_OUT>;
+  waitFor<Payload = unknown, Name extends keyof Signals & string = keyof Signals & string>(
+    name: Name,
+    options: WaitForOptions<PayloadOf<Signals, Name, Payload>> & { readonly timeoutMs: number },
+  ): Promise<PayloadOf<Signals, Name, Payload> | typeof TIMED_OUT>;
   /** Resolves with the payload of the next signal of this name, which may have come already. */
-  waitFor<Payload = unknown>(
-    name: string,
-    options?: Pick<WaitForOptions<Payload>, 'parse'>,
-  ): Promise<Payload>;
+  waitFor<Payload = unknown, Name extends keyof Signals & string = keyof Signals & string>(
+    name: Name,
+    options?: Pick<WaitForOptions<PayloadOf<Signals, Name, Payload>>, 'parse'>,
+  ): Promise<PayloadOf<Signals, Name, Payload>>;
   /**
    * Settles like the first of its entrants. A wait that loses takes no signal, unless it is awaited again. A child that loses is
-   * cancelled. A step that loses runs to its end.
+   * cancelled, or undone by its `compensate` if it completes all the same. A step that loses runs to its end.
    */
   race<Entrants extends Readonly<Record<string, PromiseLike<unknown>>>>(
     entrants: Entrants,
   ): Promise<RaceResult<Entrants>>;
-  /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it begins no more. */
+  /** Calls `work` for each item, side by side but at most `limit` at a time. After an error it rejects at once, and begins no more. */
   map<Item, Result>(
     items: Iterable<Item>,
     work: (item: Item, index: number) => PromiseLike<Result>,
@@ -124,9 +146,9 @@ export interface SagaContext<Input = unknown> {
   uuid(): string;
   /**
    * `return s.continueAs(input)` completes this run and begins another in one transaction, with no steps and the signals that were
-   * not taken. The steps so far can no longer be compensated.
+   * not taken. The steps so far can no longer be compensated. The next run is one of the newest version, which must accept `input`.
    */
-  continueAs(input: Input): Continuation;
+  continueAs(input: Input, options?: ContinueOptions): Continuation;
 }
 
 /** Limits on the sagas of one definition that have started and not ended, over all processes. The others wait for their turn. */
@@ -162,7 +184,13 @@ export interface FunctionSagaOptions<Input, Result> extends SagaOptions {
 }
 
 /** A saga that is an async function. Made by {@link defineSaga}. Its `steps` are empty, because only a run knows them. */
-export interface FunctionSaga<Input = unknown, Result = unknown> extends AnySaga {
+export interface FunctionSaga<
+  Input = unknown,
+  Result = unknown,
+  Signals extends object = object,
+> extends AnySaga {
+  /** Carries the types of its signals; never set. */
+  readonly signalTypes?: Signals;
   /** Carries the types; never set. */
   readonly types?: { readonly input: Input; readonly outputs: Outputs; readonly result: Result };
   /** The function. */

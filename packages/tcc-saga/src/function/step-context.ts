@@ -1,7 +1,20 @@
 /** The argument of a step's `run` and `compensate` in a function saga. */
 import type { SagaOp, StepRecord } from '../core/saga.js';
+import type { StepTable } from '../core/step-table.js';
 import type { ClaimedInstance } from '../stores/store.js';
 import { inputOf, outputOf } from '../values.js';
+import type { Asked } from './asked.js';
+import type { Request } from './requests.js';
+
+/** The next attempt at a step: at its run, or once that is over at its compensation. */
+export function attemptAt(
+  table: StepTable,
+  { name, request }: Asked,
+): { readonly op: SagaOp; readonly name: string; readonly attempt: number; readonly limits: Request } {
+  const { state, attempts = 0, handOvers = 0 } = table.steps.get(name) ?? {};
+  const op = state === 'running' ? 'run' : 'compensate';
+  return { op, name, attempt: attempts + (op === 'run' ? handOvers : 0) + 1, limits: request };
+}
 
 /** Makes the context of one attempt. A compensation also finds the result under `outputs`, which is what a participant gets. */
 export function stepContext(

@@ -33,6 +33,8 @@ with given as (
   -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
+    -- A cancellation that the writer does not know yet keeps a saga from completing.
+    and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
     -- The database still has all that the writer remembers: see `Basis`. The coalesce keeps these out of the join's keys.
     and coalesce(
       s.lease_owner = u.owner and (u.server is null or u.server = {history})
@@ -59,3 +61,12 @@ select u.at::integer, null, 1
 from given u
 where u.id not in (select id from held)
   and (select s.fence = u.fence and s.ended_at is null from saga_instance s where s.id = u.id)
+union all
+select u.at::integer, news.mail, 1
+from given u,
+  lateral (
+    select s.mail from saga_instance s
+    where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
+    limit 1
+  ) news
+where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored)

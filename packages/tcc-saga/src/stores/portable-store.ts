@@ -9,17 +9,31 @@ import {
 import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
+import {
+  COLUMNS,
+  IN_PAGES,
+  inOrder,
+  instanceOf,
+  type InstanceRow,
+  marks,
+  SHOWN_STATUS,
+  unreadMail,
+} from './portable-rows.js';
 import {
   type BeginRow,
   type CheckedRow,
   type ClaimedInstance,
+  type ForcedEnd,
   type HeldInstance,
   inBothFormats,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
-  recordOf,
+  type OldInstance,
+  queueKeyOf,
   type Renewal,
   renewalTimeoutMs,
   stateOf,
@@ -27,13 +41,14 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  UNSTORABLE,
-  versionAndTurn,
   versionColumn,
 } from './store.js';
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
+
+/** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
+const SPARE_CANDIDATES = 256;
 
 /** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
 const URGENT = { urgent: true };
@@ -64,21 +79,6 @@ const DIALECTS = {
 
 /** A `bigint` column: a string if the client is configured so. */
 type Big = number | string;
-
-interface InstanceRow {
-  readonly id: string | Uint8Array;
-  readonly definition: string | Uint8Array;
-  readonly version: number | bigint;
-  readonly shape: string;
-  readonly status: string;
-  readonly reason: string | null;
-  readonly input: string;
-  readonly state: string;
-  readonly attempts: number | bigint;
-  readonly mail: string;
-  readonly mail_count: number | bigint;
-  readonly queued: number | bigint | null;
-}
 
 /**
  * The table `saga_instance` in MySQL, MariaDB and SQLite: one statement for each row, and one transaction for the calls of one
@@ -149,6 +149,13 @@ export class PortableStore implements Store {
     const wanted = inBothFormats(definitions);
     // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
     const known = wanted.map(() => '(+definition = ? and version = ?)').join(' or ');
+    const due = `ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'}`;
+    // A locking scan locks each row that it passes for a moment, and so hides the sagas of other definitions from their coordinators.
+    const from =
+      lock === ''
+        ? `saga_instance where ${due} and (${known}) order by next_run_ms`
+        : `(select id as due_id from saga_instance where ${due} and (${known}) order by next_run_ms limit ${String(limit + SPARE_CANDIDATES)})
+           as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
         tx.query<
@@ -161,8 +168,7 @@ export class PortableStore implements Store {
           }
         >(
           `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
-           from saga_instance where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
-           order by next_run_ms limit ${String(limit)} ${lock}`,
+           from ${from} limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
@@ -251,13 +257,18 @@ export class PortableStore implements Store {
     return rowCount > 0;
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
+  async post(
+    connection: SqlConnection<Dialect> | undefined,
+    id: string,
+    message: string,
+    limit: number = MAX_MESSAGES,
+  ): Promise<boolean> {
     const { now, append } = this.#sql;
     const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
       `update saga_instance set mail = ${append}, mail_count = mail_count + 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null and mail_count < ?`,
-      [`${message}\n`, id, MAX_MESSAGES],
+      [`${message}\n`, id, limit],
     );
     return rowCount > 0;
   }
@@ -266,9 +277,21 @@ export class PortableStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, skip, limit);
+  }
+
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    return amendEnded(this.#db, id, record);
+  }
+
+  endByForce(end: ForcedEnd): Promise<boolean> {
+    return endByForce(this.#db, end);
+  }
+
+  async nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void> {
     const { now } = this.#sql;
-    await ours(tx, this.#db).query(
+    await ours(tx ?? this.#db, this.#db).query(
       `update saga_instance set nudged = 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null`,
@@ -276,10 +299,10 @@ export class PortableStore implements Store {
     );
   }
 
-  async pages(id: string, count: number): Promise<string[]> {
+  async pages(id: string, count: number, from = 0): Promise<string[]> {
     const { rows } = await this.#db.query<{ steps: string }>(
-      'select steps from saga_instance_page where id = ? and page < ? order by page',
-      [id, count],
+      'select steps from saga_instance_page where id = ? and page < ? and page >= ? order by page',
+      [id, count, from],
     );
     return rows.map((row) => row.steps);
   }
@@ -333,29 +356,29 @@ export class PortableStore implements Store {
     }));
   }
 
-  prune(olderThanMs: number, limit: number): Promise<number> {
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return this.#transaction(async (tx) => {
       const { rows } = await tx.query<Pick<InstanceRow, 'id'>>(
         `select id from saga_instance where ended_ms < ${this.#sql.now} - ?
-         order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
-        [olderThanMs],
+         ${ids === undefined ? '' : `and id in (${marks(ids)})`} order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
+        [olderThanMs, ...(ids ?? [])],
       );
       if (rows.length === 0) return 0;
-      const ids = rows.map((row) => row.id);
-      return (await tx.query(`delete from saga_instance where id in (${marks(ids)})`, ids)).rowCount;
+      const locked = rows.map((row) => row.id);
+      return (await tx.query(`delete from saga_instance where id in (${marks(locked)})`, locked)).rowCount;
     });
   }
 
   async #insert(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     const { now, insert } = this.#sql;
     const { id, definition, shape, input, record, lease } = row;
-    const version = versionColumn(row);
+    const [version, queueKey] = [versionColumn(row), queueKeyOf(row)];
     const { rowCount } = await withSchema('tccSagaSchema', () =>
       connection.query(
         `${insert} into saga_instance
          (id, definition, version, shape, status, input, state, dedupe_key, limit_ms, deadline_ms, next_run_ms, lease_owner,
-          fence, attempts, mail, created_ms)
-         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now})`,
+          fence, attempts, mail, created_ms, queued, limit_key)
+         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now}, ?, ?)`,
         [
           ...[id, definition, version, shape, record.status, input, stateOf(record), row.dedupeKey ?? null],
           ...(row.deferred ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),
@@ -365,6 +388,7 @@ export class PortableStore implements Store {
             lease === undefined ? 0 : 1,
             lease === undefined ? 0 : 1,
           ],
+          ...(queueKey === undefined ? [null, null] : [1, queueKey]),
         ],
       ),
     );
@@ -407,21 +431,24 @@ export class PortableStore implements Store {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
+    const completes = record.status === 'completed';
     const basis = basisCondition(this.#db.dialect, row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null and ${basis.text}`,
+       where id = ? and fence = ? and ended_ms is null and ${basis.text}
+       ${completes ? `and not (mail_count > ? and instr(mail, '"cancel"') > 0)` : ''}`,
       [
         ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
         Math.ceil(row.delayMs),
         ...(queueKey === undefined ? [] : [queueKey]),
         ...[row.id, row.fence, ...basis.values],
+        ...(completes ? [row.mailCount] : []),
       ],
     );
-    if (rowCount === 0) return undefined;
+    if (rowCount === 0) return completes ? unreadMail(connection, row) : undefined;
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
       await connection.query(
@@ -451,43 +478,4 @@ export class PortableStore implements Store {
       ...options,
     });
   }
-}
-
-const COLUMNS =
-  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
-
-const IN_PAGES =
-  'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
-
-/** See `shownStatus`. */
-const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
-
-/** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
-async function inOrder<Row extends { readonly id: string }, Result>(
-  rows: readonly Row[],
-  work: (row: Row) => Promise<Result>,
-): Promise<Result[]> {
-  const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
-  const results: Result[] = [];
-  for (const { row, at } of order) results[at] = await work(row);
-  return results;
-}
-
-function marks(values: readonly unknown[]): string {
-  return values.map(() => '?').join(', ') || 'null';
-}
-
-function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { shape, mail } = row;
-  return {
-    id: textOf(row.id),
-    definition: textOf(row.definition),
-    ...versionAndTurn(row),
-    shape,
-    attempts: Number(row.attempts),
-    input: JSON.parse(row.input) as unknown,
-    record: recordOf(row.status, row.reason, row.state),
-    mail,
-    mailCount: Number(row.mail_count),
-  };
 }
