@@ -14,6 +14,7 @@ export {
 } from './held-lease.js';
 export { editDistance } from './options.js';
 export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
+export { TimeSlice } from './time-slice.js';
 export { SortedKeys } from './sorted-keys.js';
 export {
   describeIssues,
@@ -24,3 +25,4 @@ export {
 } from './standard-schema.js';
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
 export { compareUtf8, countBelow, SortedSet } from './sorted-set.js';
+export { isOutage } from './outage.js';

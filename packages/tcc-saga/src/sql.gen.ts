@@ -128,20 +128,22 @@ lock in share mode`,
   'barrier-read.sqlite': `select reason, result from tx_barrier where gid = ? and branch = ? and op = ? and seq = ?`,
   'begin': `insert into saga_instance
   (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, deadline_at, next_run_at, lease_owner,
-   fence, attempts)
+   fence, attempts, queued, limit_key)
 select b.id, b.definition, b.version, b.shape, b.status, b.input::json, b.state::json, b.dedupe_key, b.deadline_ms,
   case when not b.deferred then clock_timestamp() + b.deadline_ms * interval '1 millisecond' end,
   clock_timestamp() + b.lease_ms * interval '1 millisecond',
   b.owner,
   -- An instance that begins with a lease has its first claim and its first attempt.
   case when b.owner is null then 0 else 1 end,
-  case when b.owner is null then 0 else 1 end
+  case when b.owner is null then 0 else 1 end,
+  case when b.limit_key is not null then 1 end,
+  b.limit_key
 from unnest(
   $1::text[], $2::text[], $3::integer[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::float8[],
-  $10::float8[], $11::text[], $12::boolean[]
-) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred)
+  $10::float8[], $11::text[], $12::boolean[], $13::text[]
+) as b (id, definition, version, shape, status, input, state, dedupe_key, deadline_ms, lease_ms, owner, deferred, limit_key)
 on conflict do nothing
-returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms`,
+returning id, (extract(epoch from created_at) * 1000)::float8 as now_ms, {history} as server`,
   'claim': `-- statement_timestamp() and not clock_timestamp(): only a stable function can bound the scan of the index.
 with due as materialized (
   select s.id
@@ -164,7 +166,7 @@ set lease_owner = $1,
 from due
 where s.id = due.id
 returning s.id, s.definition, s.version, s.shape, s.status, s.reason, s.input::text as input, s.state::text as state,
-  s.fence, s.attempts, s.mail, s.mail_count, s.queued,
+  s.fence, s.attempts, s.mail, s.mail_count, s.queued, {history} as server,
   (extract(epoch from clock_timestamp()) * 1000)::float8 as now_ms,
   (extract(epoch from s.deadline_at - clock_timestamp()) * 1000)::float8 as remaining_ms`,
   'find-begun': `select id, definition
@@ -198,7 +200,7 @@ set nudged = 1,
   next_run_at = case when lease_owner is null then least(next_run_at, clock_timestamp()) else next_run_at end
 -- See store.sql for the coalesce.
 where id = $1 and coalesce(ended_at is null, false)`,
-  'pages': `select steps from saga_instance_page where id = $1 and page < $2::integer order by page`,
+  'pages': `select steps from saga_instance_page where id = $1 and page < $2 and page >= $3::integer order by page`,
   'post': `-- Its coordinator learns of the message with its next write or renewal; otherwise it is due at once.
 update saga_instance
 set mail = mail || $2 || E'\\n',
@@ -211,6 +213,7 @@ returning id`,
 where id in (
   select id from saga_instance
   where ended_at < statement_timestamp() - $1::float8 * interval '1 millisecond'
+    and ($3::text[] is null or id = any ($3::text[]))
   order by ended_at
   limit $2
   for update skip locked
@@ -248,6 +251,20 @@ select u.id, (renewed.id is not null)::int as renewed,
 from unnest($1::text[], $2::bigint[], $4::integer[]) as u (id, fence, mail_count)
 left join saga_instance s on s.id = u.id
 left join renewed on renewed.id = u.id`,
+  'reopen': `-- See \`Store.reopen\`. A claim that the database has lost is counted now, so that its steps are known to be in doubt.
+update saga_instance
+set attempts = attempts + (fence < $2::bigint)::int,
+  fence = $2::bigint,
+  lease_owner = null,
+  -- As text, because JSON functions refuse \\u0000.
+  state = case when shape = '' then state else ('{"spared":true,' || substr(state::text, 2))::json end,
+  next_run_at = clock_timestamp(),
+  deadline_at = case when deadline_at is not null
+    then greatest(deadline_at, clock_timestamp() + $4::float8 * interval '1 millisecond') end
+-- See store.sql for the coalesce.
+where id = $1 and coalesce(ended_at is null, false)
+  and (lease_owner = $3 and fence <= $2::bigint or lease_owner is null and fence < $2::bigint)
+returning id`,
   'saga-1-earlier.postgres': `-- One row per TCC with its whole durable state, so that every move is one fenced write of one row.
 create table saga_instance (
   id text primary key,
@@ -466,8 +483,12 @@ with given as (
   select *
   from unnest(
     $1::text[], $2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::integer[], $9::float8[],
-    $10::integer[], $11::text[], $12::integer[], $13::text[]
-  ) with ordinality as u (id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps, at)
+    $10::integer[], $11::text[], $12::integer[], $13::text[], $14::text[], $15::text[], $16::text[], $17::text[], $18::text[],
+    $19::text[], $20::text[], $21::text[]
+  ) with ordinality as u (
+    id, fence, why, status, reason, state, error, attempts, delay_ms, mail_count, limit_key, page, steps,
+    owner, confirmed_status, confirmed_state, unanswered_status, unanswered_state, last_message, ended, server, at
+  )
 ), held as materialized (
   select id from saga_instance where id = any ($1::text[]) for no key update skip locked
 ), stored as (
@@ -491,6 +512,20 @@ with given as (
   -- it takes for small although it is full of dead entries: 2.6 ms instead of 0.35 ms for 16 rows.
   where s.id = any (array(select id from held)) and s.id = u.id and s.fence = u.fence
     and coalesce(s.ended_at is null, false)
+    -- A cancellation that the writer does not know yet keeps a saga from completing.
+    and not (u.status = 'completed' and s.mail_count > u.mail_count and strpos(s.mail, '"cancel"') > 0)
+    -- The database still has all that the writer remembers: see \`Basis\`. The coalesce keeps these out of the join's keys.
+    and coalesce(
+      s.lease_owner = u.owner and (u.server is null or u.server = {history})
+      and (s.status, encode(sha256(convert_to(s.state::text, 'UTF8')), 'hex'))
+        in ((u.confirmed_status, u.confirmed_state), (u.unanswered_status, u.unanswered_state))
+      and s.mail_count >= u.mail_count and strpos(s.mail, u.last_message) > 0
+      and (u.ended is null or not exists (
+        select from json_array_elements_text(u.ended::json) as child (id)
+        where (select c.ended_at is null from saga_instance c where c.id = child.id)
+      )),
+      false
+    )
   -- The position and not the id: a batch may also hold the write of a former run of the same instance.
   returning u.at, case when s.mail_count > u.mail_count then s.mail end as mail, u.id, u.page, u.steps
 ), paged as (
@@ -504,5 +539,14 @@ union all
 select u.at::integer, null, 1
 from given u
 where u.id not in (select id from held)
-  and (select s.fence = u.fence and s.ended_at is null from saga_instance s where s.id = u.id)`,
+  and (select s.fence = u.fence and s.ended_at is null from saga_instance s where s.id = u.id)
+union all
+select u.at::integer, news.mail, 1
+from given u,
+  lateral (
+    select s.mail from saga_instance s
+    where s.id = u.id and s.fence = u.fence and coalesce(s.ended_at is null, false) and s.mail_count > u.mail_count
+    limit 1
+  ) news
+where u.status = 'completed' and u.id in (select id from held) and u.at not in (select at from stored)`,
 } as const;

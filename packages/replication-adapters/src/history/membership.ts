@@ -6,9 +6,10 @@
  */
 import { DeadlineError, type Runtime } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
-import { Condition } from '../condition.js';
+import { Condition } from '../support/condition.js';
 import {
   adoption,
+  awaitsPlacement,
   type Card,
   decodeCard,
   encodeCard,
@@ -25,10 +26,10 @@ import {
 } from '../core/lineage.js';
 import { activeOf, isLater } from '../core/roster.js';
 import { RosterState } from '../members/roster-state.js';
-import { randomName } from '../random-name.js';
+import { randomName } from '../support/random-name.js';
 import { ReplicationError } from '../errors.js';
-import type { FailureReporter } from '../failures.js';
-import type { ReplicaLog } from '../replica-log.js';
+import type { FailureReporter } from '../support/failures.js';
+import type { ReplicaLog } from '../log/replica-log.js';
 import { foreignStore, outdatedStore, strangerAmongMembers, storeWentBack } from './complaints.js';
 import type { Writer } from './writer.js';
 
@@ -319,6 +320,8 @@ export class Membership extends RosterState {
     if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
     if (relation === 'kin') {
       this.#metKin = true;
+      if (card.lineage.placed === true && awaitsPlacement(log.lineage))
+        writes.push(log.amend({ placed: true }));
       if (card.lineage.origin !== undefined) writes.push(this.adopt(card.lineage.roster));
       if (!this.isOutside) this.#checkSweeps(card);
       if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));

@@ -10,7 +10,7 @@ import {
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import { TransportError } from '@quorate/transport';
 import { setMaxListeners } from 'node:events';
-import { encodeValue, fromStore, limited } from '../call.js';
+import { encodeValue, fromStore, limited } from '../support/call.js';
 import type {
   CallOptions,
   Conflict,
@@ -40,11 +40,13 @@ import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { RosterView } from '../core/roster.js';
 import type { MemberStatus } from '../members/contract.js';
+import type { MergedCopies } from '../backup/group-source.js';
+import { AllCopies } from './all-copies.js';
 import { AntiEntropy } from './anti-entropy.js';
 import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from './data.js';
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
-import { atQuorums, type QuorumSize } from './quorums.js';
+import { atQuorums, isConnectingTo, pauseToConnect, type QuorumSize } from './quorums.js';
 import { Refill } from './refill.js';
 
 /** The pause before owners that are being refilled are asked again, in milliseconds. */
@@ -62,6 +64,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #closing = new AbortController();
   readonly #refill: Refill<T>;
   readonly #copies: Copies<T>;
+  readonly #allCopies: AllCopies<T>;
   readonly #antiEntropy: AntiEntropy<T>;
   readonly data: QuorumData<T>;
 
@@ -69,6 +72,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     setMaxListeners(0, this.#closing.signal);
     this.#refill = new Refill(parts);
     this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
+    this.#allCopies = new AllCopies(parts, this.#copies);
     this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);
     this.#takeWrites();
     this.data = new QuorumData(parts, {
@@ -124,6 +128,11 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
         })),
       };
     }
+  }
+
+  async groupData(options: CallOptions): Promise<MergedCopies> {
+    await this.#within(options, () => Promise.resolve());
+    return this.#allCopies.merge(options);
   }
 
   filling(): number | undefined {
@@ -218,6 +227,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       'context' in change
         ? ['write-in-context', encodeContextWrite(key, change)]
         : ['write', new ByteWriter().string(key).bytes(encodeVersion(change)).finish()];
+    const isConnecting = isConnectingTo(this.parts, nodes);
     for (const owner of nodes) {
       try {
         const answer = await transport.request(owner, channel, question, {
@@ -232,6 +242,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       }
     }
     if (layout.substitutes(key).length > 0) return this.#writeHere(key, change, limit);
+    if (isConnecting && (await pauseToConnect(this.parts, limit.signal)))
+      return this.#writeAtOwner(key, change, limit);
     throw new ReplicationError('NOT_CONFIRMED', `no owner of ${JSON.stringify(key)} can be reached`);
   }
 

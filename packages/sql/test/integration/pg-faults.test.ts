@@ -144,3 +144,45 @@ test('an index is made concurrently while other processes migrate, and a failed 
   const { rows } = await db.query(`select indisvalid from pg_index where indexrelid = 'big_n'::regclass`);
   expect(rows).toEqual([{ indisvalid: true }]);
 });
+
+test('a connection that fails while the pool lends it fails the transaction, and not the process', async () => {
+  const lending = open();
+  const other = pgDatabase(lending);
+  const goodbye = new Error('terminating connection due to administrator command');
+  // The driver reads the server's goodbye from the packet that made the client ready, before any promise settles.
+  lending.once('acquire', (client) => {
+    queueMicrotask(() => client.emit('error', goodbye));
+  });
+  await expect(other.transaction((tx) => tx.query('select 1'))).rejects.toBe(goodbye);
+  expect((await other.query('select 1 as n')).rows).toEqual([{ n: 1 }]);
+});
+
+test('a migration of the toolkit lets writers pass a dump, and builds a large index concurrently', async () => {
+  const first = {
+    id: 1,
+    name: 'table',
+    sql: { postgres: 'create table wide as select generate_series(1, 300000) as n' },
+  };
+  const second = {
+    id: 2,
+    name: 'index',
+    sql: { postgres: 'create index wide_n on wide (n); alter table wide add m int' },
+  };
+  await migrate(db, { name: 'quorate_wide', migrations: [first] });
+  const dump = await open().connect();
+  await dump.query('begin; lock table wide in access share mode');
+  const waits: Error[] = [];
+  const migrated = migrate(db, {
+    name: 'quorate_wide',
+    migrations: [first, second],
+    onError: (error) => waits.push(error),
+  });
+  await expect.poll(() => waits.length).toBe(1);
+  await db.query('insert into wide values (0)');
+  const indexes = async () =>
+    (await db.query(`select indexname from pg_indexes where tablename = 'wide'`)).rows;
+  expect(await indexes()).toEqual([{ indexname: 'wide_n_draft_2' }]);
+  dump.release(true);
+  expect(await migrated).toEqual({ applied: [2] });
+  expect(await indexes()).toEqual([{ indexname: 'wide_n' }]);
+});

@@ -12,10 +12,11 @@ import { sagaOutcomeOf, stepValues } from '../definition/outcome.js';
 import type { AnySaga } from '../definition/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
-import { messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
+import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
+import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
+import { afterReopening } from './history.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
 /** An attempt at a step. */
@@ -63,6 +64,10 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (news.length === 0) return;
     this.mail.push(...news);
     this.onMail(news.flatMap((message) => message.order ?? []));
+  }
+
+  protected override lastMessage(): string {
+    return markOfLast(this.mail);
   }
 
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
@@ -158,6 +163,12 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     };
   }
 
+  /** Leaves the steps that the saga was begun with out of all further writes. Only for one that has never written. */
+  protected forgetSteps(): void {
+    const empty: SagaRecord = { status: 'running', steps: {} };
+    this.#pager = new Pager(pagedRecord(empty), empty);
+  }
+
   /** The next attempt at what concerns the saga as a whole. */
   protected retryAtMs(): number {
     return this.nowMs() + this.retryMs(this.instance.attempts, { minMs: 100, maxMs: 60_000 });
@@ -170,7 +181,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   }
 
   async #load(): Promise<void> {
-    const loaded = await retry(this.host.runtime, () => withSteps(this.host.store, this.instance), {
+    const { runtime, store } = this.host;
+    const loaded = await retry(runtime, () => withSteps(store, this.instance, rememberingReader(store)), {
       minMs: 50,
       maxMs: 60_000,
       attempts: Infinity,
@@ -186,13 +198,14 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     const { record: stored, remainingMs, attempts } = this.instance;
     if (isPaged(stored)) this.#pager = new Pager(stored, whole);
     const { name, version, shape } = this.definition;
-    const { claims = 0, ...record } = whole;
+    const { record: found, sparedDeaths } = afterReopening(whole);
+    const { claims = 0, ...record } = found;
     if (this.instance.shape !== shape) {
       const error = new DefinitionMismatchError(this.id, name, version, this.instance.shape);
       this.report('load', error);
       this.instanceError = describeError(error);
       // Deaths that were not dealt with are left to the right definition.
-      const unchanged = { ...record, claims: claims + 1 };
+      const unchanged = { ...record, claims: claims + 1 + sparedDeaths };
       this.writing = this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
       return;
     }
@@ -203,7 +216,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     }
     this.resume(record, {
       nowMs: this.nowMs(),
-      deaths: attempts - 1 - claims,
+      deaths: Math.max(0, attempts - 1 - claims - sparedDeaths),
       late: remainingMs <= 0,
       orders: this.mail.slice(record.read ?? 0).flatMap((message) => message.order ?? []),
       read: this.mail.length,

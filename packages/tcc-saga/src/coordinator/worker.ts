@@ -26,7 +26,6 @@ export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
-  readonly definitions: () => readonly AnyDefinition[];
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
@@ -291,9 +290,11 @@ export class Worker {
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.
-      if (isLimited(definition) && (end.how === 'ended' || instance.queued === undefined)) this.wake();
+      if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
       slot.leave();
     });
+    // A claim that had to wait, as for a connection, has used up a part of its lease.
+    if (this.#options.runtime.monotonic() - sentAt > this.#options.leaseMs / 3) this.#renewals?.wake();
     run.start();
   }
 
@@ -309,7 +310,7 @@ export class Worker {
       },
       turn: async () => {
         const dueAt = runtime.monotonic() + leaseMs / 3;
-        await this.#renew([...this.#runs.values()].filter((run) => run.renewable));
+        await this.#renew([...this.#runs.values()].filter((run) => run.needsRenewal));
         return dueAt - runtime.monotonic();
       },
     });
@@ -332,7 +333,7 @@ export class Worker {
       if (renewed) run?.renewed(sentAt);
       if (mail !== undefined && run?.renewable === true) run.receive(mail);
       // A run that ended meanwhile did not lose its lease.
-      else if (lost && run?.renewable === true) run.lose();
+      else if (lost && run?.renewable === true) void run.refused();
     }
   }
 }

@@ -3,15 +3,19 @@ import type { SqlTransaction } from '@quorate/sql';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
   type EndHook,
+  type ForcedEnd,
   type HeldInstance,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  type OldInstance,
+  queueKeyOf,
   recordOf,
   type Renewal,
-  type RowWork,
   shownStatus,
   stateOf,
   type Store,
@@ -85,12 +89,14 @@ export class MemoryStore implements Store {
 
   readonly begin: Store['begin'] = (row) => this.#access('begin', () => Promise.resolve(this.#insert(row)));
 
-  readonly store: Store['store'] = (row) => this.#access('store', () => Promise.resolve(this.#write(row)));
+  readonly store: (row: StoreRow) => Promise<Stored | undefined> = (row) =>
+    this.#access('store', () => Promise.resolve(this.#write(row)));
 
   #insert(row: BeginRow): number | undefined {
     const nowMs = this.#runtime.now();
     if (this.#begun(row) !== undefined) return undefined;
     const { id, definition, version, shape, input, dedupeKey, record, lease } = row;
+    const queueKey = queueKeyOf(row);
     this.#rows.set(id, {
       id,
       definition,
@@ -113,6 +119,7 @@ export class MemoryStore implements Store {
       mail: '',
       mailCount: 0,
       pages: [],
+      ...(queueKey !== undefined && { queued: true, queueKey }),
     });
     return nowMs;
   }
@@ -131,7 +138,7 @@ export class MemoryStore implements Store {
     const before = { ...known };
     const stored = this.#write(row);
     try {
-      if (stored !== undefined) await hook(NO_TRANSACTION);
+      if (stored !== undefined && stored.locked !== true) await hook(NO_TRANSACTION);
       return stored;
     } catch (error) {
       this.#rows.set(row.id, before);
@@ -139,15 +146,18 @@ export class MemoryStore implements Store {
     }
   }
 
-  storeAfter(held: Pick<HeldInstance, 'id' | 'fence'>, work: RowWork): Promise<Stored | undefined> {
+  storeAfter(
+    held: Pick<HeldInstance, 'id' | 'fence'>,
+    work: (tx: SqlTransaction) => Promise<StoreRow>,
+  ): Promise<Stored | undefined> {
     // Nothing can be rolled back here, so the fence is checked first.
     return this.#access('store', async () =>
       this.#rows.get(held.id)?.fence === held.fence ? this.#write(await work(NO_TRANSACTION)) : undefined,
     );
   }
 
-  pages(id: string, count: number): Promise<string[]> {
-    return Promise.resolve(this.#rows.get(id)?.pages.slice(0, count) ?? []);
+  pages(id: string, count: number, from = 0): Promise<string[]> {
+    return Promise.resolve(this.#rows.get(id)?.pages.slice(from, count) ?? []);
   }
 
   nudge(_tx: unknown, id: string): Promise<void> {
@@ -172,7 +182,7 @@ export class MemoryStore implements Store {
     for (const { queued, queueKey = '' } of open)
       if (queued === false) running.set(queueKey, (running.get(queueKey) ?? 0) + 1);
     const waiting = open
-      .filter((row) => row.queued === true && row.owner === undefined)
+      .filter((row) => row.queued === true)
       .map(({ id, queueKey = '' }) => ({ id, key: queueKey }))
       .sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
     const last = all.toSorted((a, b) => (a.admission ?? 0) - (b.admission ?? 0)).at(-1);
@@ -262,9 +272,14 @@ export class MemoryStore implements Store {
     return Promise.resolve();
   }
 
-  post(_connection: unknown, id: string, message: string): Promise<boolean> {
+  /** Memory never goes back. */
+  reopen(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
+  post(_connection: unknown, id: string, message: string, limit: number = MAX_MESSAGES): Promise<boolean> {
     const row = this.#rows.get(id);
-    if (row === undefined || row.endedMs !== undefined || row.mailCount >= MAX_MESSAGES)
+    if (row === undefined || row.endedMs !== undefined || row.mailCount >= limit)
       return Promise.resolve(false);
     row.mail += `${message}\n`;
     row.mailCount++;
@@ -288,11 +303,48 @@ export class MemoryStore implements Store {
     return Promise.resolve(found.map((row) => ({ ...row, ...read(row), nowMs: this.#runtime.now() })));
   }
 
-  prune(olderThanMs: number, limit: number): Promise<number> {
-    const before = this.#runtime.now() - olderThanMs;
-    const old = [...this.#rows.values()].filter((row) => (row.endedMs ?? Infinity) < before).slice(0, limit);
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
+    const among = ids && new Set(ids);
+    const old = this.#endedBefore(olderThanMs)
+      .filter(({ id }) => among?.has(id) ?? true)
+      .slice(0, limit);
     for (const { id } of old) this.#rows.delete(id);
     return Promise.resolve(old.length);
+  }
+
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return Promise.resolve(
+      this.#endedBefore(olderThanMs)
+        .slice(skip, skip + limit)
+        .map(read),
+    );
+  }
+
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    const row = this.#rows.get(id);
+    if (row?.endedMs !== undefined) row.state = stateOf(record);
+    return Promise.resolve();
+  }
+
+  endByForce({ id, status, reason, error, message }: ForcedEnd): Promise<boolean> {
+    const row = this.#rows.get(id);
+    if (row === undefined || row.endedMs !== undefined) return Promise.resolve(false);
+    Object.assign(row, {
+      status,
+      reason: reason ?? null,
+      error,
+      owner: undefined,
+      endedMs: this.#runtime.now(),
+    });
+    row.mail += `${message}\n`;
+    row.mailCount++;
+    row.fence++;
+    return Promise.resolve(true);
+  }
+
+  #endedBefore(olderThanMs: number): Row[] {
+    const before = this.#runtime.now() - olderThanMs;
+    return [...this.#rows.values()].filter((row) => (row.endedMs ?? Infinity) < before);
   }
 
   #begun(row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>): Row | undefined {
@@ -302,11 +354,14 @@ export class MemoryStore implements Store {
     return this.#rows.get(id) ?? [...this.#rows.values()].find(same);
   }
 
-  #write(change: StoreRow): Stored | undefined {
+  #write(change: StoreRow & Partial<CheckedRow>): Stored | undefined {
     const row = this.#rows.get(change.id);
     if (row?.fence !== change.fence || row.endedMs !== undefined) return undefined;
+    if (change.basis !== undefined && !holds(change.basis, row)) return undefined;
     const nowMs = this.#runtime.now();
     const news = row.mailCount > change.mailCount;
+    if (news && change.record.status === 'completed' && row.mail.includes('"cancel"'))
+      return { mail: row.mail, locked: true };
     row.status = change.record.status;
     row.reason = change.record.reason ?? null;
     row.state = stateOf(change.record);
@@ -319,6 +374,13 @@ export class MemoryStore implements Store {
     if (change.why === 'end') row.endedMs = nowMs;
     return { mail: news ? row.mail : undefined };
   }
+}
+
+function holds({ owner, confirmed, unanswered, lastMessage }: CheckedRow['basis'], row: Row): boolean {
+  const isKnown = [confirmed, unanswered].some(
+    (one) => one?.status === row.status && one.state === row.state,
+  );
+  return isKnown && row.owner === owner && row.mail.includes(lastMessage);
 }
 
 function read(row: Row): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {

@@ -1,17 +1,39 @@
 import { coalesce } from '@quorate/runtime/internal';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import {
+  type Dialect,
+  isDataError,
+  type SqlConnection,
+  type SqlDatabase,
+  type TransactionOptions,
+} from '@quorate/sql';
+import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { basisCondition } from './portable-basis.js';
+import {
+  COLUMNS,
+  IN_PAGES,
+  inOrder,
+  instanceOf,
+  type InstanceRow,
+  marks,
+  SHOWN_STATUS,
+  unreadMail,
+} from './portable-rows.js';
 import {
   type BeginRow,
+  type CheckedRow,
   type ClaimedInstance,
+  type ForcedEnd,
   type HeldInstance,
   inBothFormats,
   type InstanceFilter,
+  type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
-  recordOf,
+  type OldInstance,
+  queueKeyOf,
   type Renewal,
   renewalTimeoutMs,
   stateOf,
@@ -19,14 +41,17 @@ import {
   type Stored,
   type StoredInstance,
   type StoreOptions,
-  type StoreRow,
-  UNSTORABLE,
-  versionAndTurn,
   versionColumn,
 } from './store.js';
 
 /** Rows that share a transaction, and with it a commit; a value that the database refuses fails its own instance only. */
 const BATCHES = { maxItems: 64, oneToBlame: isDataError };
+
+/** A claim looks at so many more rows than it wants, since other coordinators may be claiming the first ones. */
+const SPARE_CANDIDATES = 256;
+
+/** Claims, writes and renewals begin or prolong a lease, and cannot wait for a pool that is used up. */
+const URGENT = { urgent: true };
 
 /** The differences between the dialects. */
 const DIALECTS = {
@@ -34,6 +59,7 @@ const DIALECTS = {
     now: NOW_MS.mysql,
     insert: 'insert ignore',
     append: 'concat(mail, ?)',
+    spared: `concat('{"spared":true,', substr(state, 2))`,
     replacePage: 'on duplicate key update steps = values(steps)',
     // Rows that are locked are being written: never wait for them, or two transactions over several rows could deadlock.
     lock: 'for update skip locked',
@@ -44,6 +70,7 @@ const DIALECTS = {
     now: NOW_MS.sqlite,
     insert: 'insert or ignore',
     append: 'mail || ?',
+    spared: `'{"spared":true,' || substr(state, 2)`,
     replacePage: 'on conflict (id, page) do update set steps = excluded.steps',
     lock: '',
     latest: '',
@@ -52,21 +79,6 @@ const DIALECTS = {
 
 /** A `bigint` column: a string if the client is configured so. */
 type Big = number | string;
-
-interface InstanceRow {
-  readonly id: string | Uint8Array;
-  readonly definition: string | Uint8Array;
-  readonly version: number | bigint;
-  readonly shape: string;
-  readonly status: string;
-  readonly reason: string | null;
-  readonly input: string;
-  readonly state: string;
-  readonly attempts: number | bigint;
-  readonly mail: string;
-  readonly mail_count: number | bigint;
-  readonly queued: number | bigint | null;
-}
 
 /**
  * The table `saga_instance` in MySQL, MariaDB and SQLite: one statement for each row, and one transaction for the calls of one
@@ -78,6 +90,7 @@ export class PortableStore implements Store {
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
+  server: string | undefined;
   readonly #db: SqlDatabase<Dialect>;
   readonly #options: StoreOptions;
   readonly #sql: (typeof DIALECTS)[keyof typeof DIALECTS];
@@ -95,7 +108,7 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows)), BATCHES);
+    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows), URGENT), BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
@@ -136,6 +149,13 @@ export class PortableStore implements Store {
     const wanted = inBothFormats(definitions);
     // The plus keeps SQLite from reading every instance of the definition along the index of dedupe keys.
     const known = wanted.map(() => '(+definition = ? and version = ?)').join(' or ');
+    const due = `ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'}`;
+    // A locking scan locks each row that it passes for a moment, and so hides the sagas of other definitions from their coordinators.
+    const from =
+      lock === ''
+        ? `saga_instance where ${due} and (${known}) order by next_run_ms`
+        : `(select id as due_id from saga_instance where ${due} and (${known}) order by next_run_ms limit ${String(limit + SPARE_CANDIDATES)})
+           as candidate straight_join saga_instance force index (primary) on id = due_id where ${due}`;
     return this.#transaction(async (tx) => {
       const { rows } = await withSchema('tccSagaSchema', () =>
         tx.query<
@@ -144,11 +164,11 @@ export class PortableStore implements Store {
             readonly limit_ms: Big;
             readonly deadline_ms: Big | null;
             readonly now_ms: Big;
+            readonly server: Big;
           }
         >(
-          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms from saga_instance
-           where ended_ms is null and next_run_ms <= ${now} ${retries ? '' : 'and attempts = 0'} and (${known})
-           order by next_run_ms limit ${String(limit)} ${lock}`,
+          `select ${COLUMNS}, fence, limit_ms, deadline_ms, ${now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server
+           from ${from} limit ${String(limit)} ${lock}`,
           wanted.flatMap(({ name, version }) => [name, version]),
         ),
       );
@@ -163,6 +183,8 @@ export class PortableStore implements Store {
         const nowMs = Number(row.now_ms);
         const remainingMs = row.deadline_ms === null ? Number(row.limit_ms) : Number(row.deadline_ms) - nowMs;
         const claim = {
+          state: row.state,
+          server: String(row.server),
           fence: Number(row.fence) + 1,
           attempts: Number(row.attempts) + 1,
           nowMs,
@@ -170,7 +192,7 @@ export class PortableStore implements Store {
         };
         return { ...instanceOf(row), ...claim };
       });
-    });
+    }, URGENT);
   }
 
   renew(held: readonly HeldInstance[], leaseMs: number): Promise<Renewal[]> {
@@ -205,7 +227,7 @@ export class PortableStore implements Store {
           );
         return renewals;
       },
-      renewalTimeoutMs(this.#options, leaseMs),
+      { ...URGENT, statementTimeoutMs: renewalTimeoutMs(this.#options, leaseMs) },
     );
   }
 
@@ -221,13 +243,32 @@ export class PortableStore implements Store {
     });
   }
 
-  async post(connection: SqlConnection<Dialect> | undefined, id: string, message: string): Promise<boolean> {
+  async reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean> {
+    const { now, spared } = this.#sql;
+    const { id, fence } = held;
+    // See reopen.sql.
+    const { rowCount } = await this.#db.query(
+      `update saga_instance set attempts = attempts + (fence < ?), fence = ?, lease_owner = null, next_run_ms = ${now},
+       state = case when shape = '' then state else ${spared} end,
+       deadline_ms = case when deadline_ms < ${now} + ? then ${now} + ? else deadline_ms end
+       where id = ? and ended_ms is null and (lease_owner = ? and fence <= ? or lease_owner is null and fence < ?)`,
+      [fence, fence, graceMs, graceMs, id, owner, fence, fence],
+    );
+    return rowCount > 0;
+  }
+
+  async post(
+    connection: SqlConnection<Dialect> | undefined,
+    id: string,
+    message: string,
+    limit: number = MAX_MESSAGES,
+  ): Promise<boolean> {
     const { now, append } = this.#sql;
     const { rowCount } = await ours(connection ?? this.#db, this.#db).query(
       `update saga_instance set mail = ${append}, mail_count = mail_count + 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null and mail_count < ?`,
-      [`${message}\n`, id, MAX_MESSAGES],
+      [`${message}\n`, id, limit],
     );
     return rowCount > 0;
   }
@@ -236,9 +277,21 @@ export class PortableStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  async nudge(tx: SqlConnection<Dialect>, id: string): Promise<void> {
+  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, skip, limit);
+  }
+
+  amendEnded(id: string, record: InstanceRecord): Promise<void> {
+    return amendEnded(this.#db, id, record);
+  }
+
+  endByForce(end: ForcedEnd): Promise<boolean> {
+    return endByForce(this.#db, end);
+  }
+
+  async nudge(tx: SqlConnection<Dialect> | undefined, id: string): Promise<void> {
     const { now } = this.#sql;
-    await ours(tx, this.#db).query(
+    await ours(tx ?? this.#db, this.#db).query(
       `update saga_instance set nudged = 1,
        next_run_ms = case when lease_owner is null and next_run_ms > ${now} then ${now} else next_run_ms end
        where id = ? and ended_ms is null`,
@@ -246,10 +299,10 @@ export class PortableStore implements Store {
     );
   }
 
-  async pages(id: string, count: number): Promise<string[]> {
+  async pages(id: string, count: number, from = 0): Promise<string[]> {
     const { rows } = await this.#db.query<{ steps: string }>(
-      'select steps from saga_instance_page where id = ? and page < ? order by page',
-      [id, count],
+      'select steps from saga_instance_page where id = ? and page < ? and page >= ? order by page',
+      [id, count, from],
     );
     return rows.map((row) => row.steps);
   }
@@ -303,29 +356,29 @@ export class PortableStore implements Store {
     }));
   }
 
-  prune(olderThanMs: number, limit: number): Promise<number> {
+  prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number> {
     return this.#transaction(async (tx) => {
       const { rows } = await tx.query<Pick<InstanceRow, 'id'>>(
         `select id from saga_instance where ended_ms < ${this.#sql.now} - ?
-         order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
-        [olderThanMs],
+         ${ids === undefined ? '' : `and id in (${marks(ids)})`} order by ended_ms limit ${String(limit)} ${this.#sql.lock}`,
+        [olderThanMs, ...(ids ?? [])],
       );
       if (rows.length === 0) return 0;
-      const ids = rows.map((row) => row.id);
-      return (await tx.query(`delete from saga_instance where id in (${marks(ids)})`, ids)).rowCount;
+      const locked = rows.map((row) => row.id);
+      return (await tx.query(`delete from saga_instance where id in (${marks(locked)})`, locked)).rowCount;
     });
   }
 
   async #insert(connection: SqlConnection<Dialect>, row: BeginRow): Promise<number | undefined> {
     const { now, insert } = this.#sql;
     const { id, definition, shape, input, record, lease } = row;
-    const version = versionColumn(row);
+    const [version, queueKey] = [versionColumn(row), queueKeyOf(row)];
     const { rowCount } = await withSchema('tccSagaSchema', () =>
       connection.query(
         `${insert} into saga_instance
          (id, definition, version, shape, status, input, state, dedupe_key, limit_ms, deadline_ms, next_run_ms, lease_owner,
-          fence, attempts, mail, created_ms)
-         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now})`,
+          fence, attempts, mail, created_ms, queued, limit_key)
+         values (?, ?, ?, ?, ?, ?, ?, ?, ?, ${row.deferred ? 'null' : `${now} + ?`}, ${now} + ?, ?, ?, ?, '', ${now}, ?, ?)`,
         [
           ...[id, definition, version, shape, record.status, input, stateOf(record), row.dedupeKey ?? null],
           ...(row.deferred ? [row.deadlineMs] : [row.deadlineMs, row.deadlineMs]),
@@ -335,15 +388,19 @@ export class PortableStore implements Store {
             lease === undefined ? 0 : 1,
             lease === undefined ? 0 : 1,
           ],
+          ...(queueKey === undefined ? [null, null] : [1, queueKey]),
         ],
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number }>(`select ${now} as now_ms`);
+    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
+      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+    );
+    this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }
 
-  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly StoreRow[]): Promise<(Stored | undefined)[]> {
+  async #writeAll(tx: SqlConnection<Dialect>, rows: readonly CheckedRow[]): Promise<(Stored | undefined)[]> {
     const locked = await this.#lockedByOthers(tx, rows);
     return inOrder(rows, async (row) =>
       locked.has(row.id) ? { mail: undefined, locked: true } : this.#write(tx, row),
@@ -370,24 +427,28 @@ export class PortableStore implements Store {
     return others.length === 0 ? new Set() : select(others, '');
   }
 
-  async #write(connection: SqlConnection<Dialect>, row: StoreRow): Promise<Stored | undefined> {
+  async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { now } = this.#sql;
     const { why, record, page, queueKey } = row;
     const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
+    const completes = record.status === 'completed';
+    const basis = basisCondition(this.#db.dialect, row);
     const { rowCount } = await connection.query(
       `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
        next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
        ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null`,
+       where id = ? and fence = ? and ended_ms is null and ${basis.text}
+       ${completes ? `and not (mail_count > ? and instr(mail, '"cancel"') > 0)` : ''}`,
       [
-        ...[record.status, record.reason ?? null, stateOf(record), row.error ?? null, row.attempts],
+        ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
         ...(why === 'retry' ? [row.mailCount] : []),
         Math.ceil(row.delayMs),
         ...(queueKey === undefined ? [] : [queueKey]),
-        ...[row.id, row.fence],
+        ...[row.id, row.fence, ...basis.values],
+        ...(completes ? [row.mailCount] : []),
       ],
     );
-    if (rowCount === 0) return undefined;
+    if (rowCount === 0) return completes ? unreadMail(connection, row) : undefined;
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
       await connection.query(
@@ -407,49 +468,14 @@ export class PortableStore implements Store {
 
   #transaction<T>(
     work: (tx: SqlConnection<Dialect>) => Promise<T>,
-    statementTimeoutMs = this.#options.timeoutMs,
+    options: TransactionOptions = {},
   ): Promise<T> {
     // Under `repeatable read` MySQL also locks the gaps between rows, into which others insert.
     const isolation = this.#db.dialect === 'mysql' && { isolation: 'read committed' as const };
-    return this.#db.transaction(work, { statementTimeoutMs, ...isolation });
+    return this.#db.transaction(work, {
+      statementTimeoutMs: this.#options.timeoutMs,
+      ...isolation,
+      ...options,
+    });
   }
-}
-
-const COLUMNS =
-  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
-
-const IN_PAGES =
-  'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
-
-/** See `shownStatus`. */
-const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
-
-/** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
-async function inOrder<Row extends { readonly id: string }, Result>(
-  rows: readonly Row[],
-  work: (row: Row) => Promise<Result>,
-): Promise<Result[]> {
-  const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
-  const results: Result[] = [];
-  for (const { row, at } of order) results[at] = await work(row);
-  return results;
-}
-
-function marks(values: readonly unknown[]): string {
-  return values.map(() => '?').join(', ') || 'null';
-}
-
-function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
-  const { shape, mail } = row;
-  return {
-    id: textOf(row.id),
-    definition: textOf(row.definition),
-    ...versionAndTurn(row),
-    shape,
-    attempts: Number(row.attempts),
-    input: JSON.parse(row.input) as unknown,
-    record: recordOf(row.status, row.reason, row.state),
-    mail,
-    mailCount: Number(row.mail_count),
-  };
 }

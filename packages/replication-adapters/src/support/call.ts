@@ -1,0 +1,61 @@
+import {
+  abortable,
+  deadline,
+  type Deadline,
+  DeadlineError,
+  linkSignals,
+  type Runtime,
+} from '@quorate/runtime';
+import type { CallOptions, Codec } from '../contract.js';
+import { ReplicationError } from '../errors.js';
+import type { Membership } from '../history/membership.js';
+
+/** The deadline of a call without `timeoutMs`. */
+export const DEFAULT_TIMEOUT_MS = 5_000;
+
+/** Runs a user's call once the store is trusted. Its deadline also ends when the node stops. */
+export async function limited<R>(
+  { runtime, membership }: { readonly runtime: Runtime; readonly membership: Membership },
+  stopped: AbortSignal,
+  { timeoutMs = DEFAULT_TIMEOUT_MS, signal }: CallOptions,
+  work: (limit: Deadline) => Promise<R>,
+): Promise<R> {
+  stopped.throwIfAborted();
+  // Signals are the largest single cost of a write, so a second one is made only for a caller who has one.
+  using linked = signal === undefined ? undefined : linkSignals(signal, stopped);
+  using limit = deadline(runtime, timeoutMs, { signal: linked?.signal ?? stopped });
+  if (!membership.isOpen) await membership.admit(limit.signal);
+  membership.checkServing();
+  return await work(limit);
+}
+
+/** Waits for a read of this node's store, but not beyond the deadline of a call. */
+export async function fromStore<R>(read: Promise<R>, signal: AbortSignal): Promise<R> {
+  try {
+    return await abortable(read, signal);
+  } catch (error) {
+    if (!(error instanceof DeadlineError)) throw error;
+    throw new ReplicationError('NOT_CAUGHT_UP', 'the store of this node did not answer in time', {
+      cause: error,
+    });
+  }
+}
+
+/** The bytes of a value. Throws `TOO_LARGE`. */
+export function encodeValue<T>(codec: Codec<T>, key: string, value: T, maxValueBytes: number): Uint8Array {
+  const bytes = codec.encode(value);
+  if (bytes.length <= maxValueBytes) return bytes;
+  throw new ReplicationError(
+    'TOO_LARGE',
+    `the value of ${JSON.stringify(key)} has ${String(bytes.length)} bytes, and maxValueBytes is ${String(maxValueBytes)}`,
+  );
+}
+
+/** The error for a backup of a group that may lack acknowledged writes. */
+export function unconfirmedBackup(why: string, cause?: unknown): ReplicationError {
+  return new ReplicationError(
+    'NOT_CONFIRMED',
+    `a backup could miss acknowledged writes, because ${why}. Try again when the members answer and run the present release`,
+    { cause },
+  );
+}
