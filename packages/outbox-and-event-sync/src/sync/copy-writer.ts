@@ -206,8 +206,15 @@ class CopyWriter implements Writer {
     const skipped = outdated.filter(
       (table) => table.key.length === 0 || unsafe.includes(table) || this.hooks.merge !== undefined,
     );
+    const attempt = async (inner: SqlTransaction): Promise<Conflicts> => {
+      const found = await apply(inner, skipped);
+      // A deferred constraint would object only at the commit, when the changes can no longer be skipped.
+      if (inner.dialect === 'postgres')
+        for (const mode of ['immediate', 'deferred']) await inner.query(`set constraints all ${mode}`);
+      return found;
+    };
     const conflicts = outdated.some((table) => changed.has(table) && !skipped.includes(table))
-      ? await tx.savepoint((inner) => apply(inner, skipped)).catch(() => apply(tx, outdated))
+      ? await tx.savepoint(attempt).catch(() => apply(tx, outdated))
       : await apply(tx, outdated);
 
     const evidence = conflicts

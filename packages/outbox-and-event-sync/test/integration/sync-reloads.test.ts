@@ -90,7 +90,8 @@ async function session({ url }: Pick<Place, 'url'>): Promise<pg.Client> {
 }
 
 describe('the generator', () => {
-  it.each([1, 2, 3])('finds the copy equal to its source with seed %i', async (seed) => {
+  // With seed 1051, PostgreSQL 15 fails to decode its own log after a column's type has changed.
+  it.each([1, 2, 1051])('finds the copy equal to its source with seed %i', async (seed) => {
     expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({
       failure: undefined,
     });
@@ -241,6 +242,19 @@ it.each([
   await catchUp();
   await equal('t');
   expect(reloads()).toEqual([reloaded]);
+});
+
+it('a change of an outdated table that breaks a deferred key is left to the reload', async () => {
+  const { source, catchUp, equal } = await pair(
+    'create table t (id int primary key, parent int references t initially deferred)',
+    'create publication p for table t',
+  );
+  await catchUp();
+  await source.sql('alter publication p drop table t; insert into t values (1)');
+  await source.sql('alter publication p add table t');
+  await source.sql('insert into t values (2, 1)');
+  await catchUp();
+  await equal('t');
 });
 
 it('updates of a table whose keys are in its partitions are refused, and arrive after the cure', async () => {

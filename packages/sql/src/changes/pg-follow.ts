@@ -9,7 +9,7 @@
  *
  * The checkpoint says which tables are outdated, so a reload that was interrupted begins again.
  */
-import { abortable, errorCode } from '@quorate/runtime';
+import { abortable, describeError, errorCode } from '@quorate/runtime';
 import { sqlStateOf } from '@quorate/sql';
 import { type Checkpoint, encodeCheckpoint, Replay, restingPlace } from '../core/pg-checkpoint.js';
 import type { PgChange, PgTable } from '../core/pgoutput.js';
@@ -144,6 +144,8 @@ class Follower {
         this.#workingOnMs = undefined;
       }
     } catch (error) {
+      if (this.#copiesAnew && isUndecodable(error))
+        throw new OutdatedError(`the server cannot decode its log: ${describeError(error)}`);
       // A copy of all tables needs one connection and one slot less.
       if (this.#loading !== undefined && NO_ROOM.test(sqlStateOf(error) ?? ''))
         throw new OutdatedError(
@@ -339,6 +341,11 @@ class Follower {
       return isUsable(change.table) ? [change] : [];
     });
   }
+}
+
+/** Whether the server's plugin has failed internally. It would do so at the same change again; only a new slot gets past it. */
+function isUndecodable(error: unknown): boolean {
+  return sqlStateOf(error) === 'XX000' && String((error as { readonly where?: unknown }).where).includes('pgoutput');
 }
 
 function unidentified(table: PgTableName): PgChangesError {
