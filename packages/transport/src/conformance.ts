@@ -1,18 +1,21 @@
-import { InvalidOptionError, numberOption } from '@quorate/runtime';
+import { choiceOption, InvalidOptionError, numberOption } from '@quorate/runtime';
 import { strict as assert } from 'node:assert';
 import { boundsChecks } from './conformance/bounds.js';
 import {
   type Check,
   CheckContext,
+  type ConformanceExtra,
   type ConformanceHook,
   type ConformanceNetwork,
   type WaitLimits,
 } from './conformance/harness.js';
 import { messageChecks } from './conformance/messages.js';
+import { neighbourChecks } from './conformance/neighbours.js';
 import { requestChecks } from './conformance/requests.js';
 import { sessionChecks } from './conformance/sessions.js';
 
 export type {
+  ConformanceExtra,
   ConformanceHook,
   ConformanceNetwork,
   GarbageKind,
@@ -42,6 +45,11 @@ export interface ConformanceOptions {
    */
   readonly impossible?: Partial<Record<ConformanceHook, string>>;
   /**
+   * Further hooks that `setup` offers. Each adds one check.
+   * @defaultValue none
+   */
+  readonly extras?: readonly ConformanceExtra[];
+  /**
    * How long a check waits for something that must happen, in milliseconds. Keep it below the runner's own limit for a
    * test, whose message cannot say what the check waited for.
    * @defaultValue 4_000
@@ -63,16 +71,20 @@ const HOOKS: Record<ConformanceHook, readonly (keyof ConformanceNetwork)[]> = {
   impostor: ['impostor'],
 };
 
-const checks: readonly Check[] = [...messageChecks, ...requestChecks, ...sessionChecks, ...boundsChecks].sort(
-  (one, other) => one.number - other.number,
-);
+const checks: readonly Check[] = [
+  ...messageChecks,
+  ...requestChecks,
+  ...sessionChecks,
+  ...boundsChecks,
+  ...neighbourChecks,
+].sort((one, other) => one.number - other.number);
 
 /**
  * Defines one test for each check that every link, and every decorator of a transport, must pass. Import it in a test
  * of your adapter; it needs no particular test runner.
  */
 export function conformance(options: ConformanceOptions): void {
-  const { name, runner, impossible = {} } = options;
+  const { name, runner, impossible = {}, extras = [] } = options;
   const limits: WaitLimits = {
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- programs of earlier releases set it
     timeoutMs: numberOption('timeoutMs', options.timeoutMs ?? options.limitMs ?? 4_000, { min: 1 }),
@@ -83,9 +95,12 @@ export function conformance(options: ConformanceOptions): void {
       throw new InvalidOptionError('impossible', hook, `of ${Object.keys(HOOKS).join(', ')}`);
     }
   }
+  const offered = neighbourChecks.flatMap(({ extra }) => extra ?? []);
+  for (const extra of extras) choiceOption('extras', extra, offered);
   runner.describe(name, () => {
     for (const check of checks) {
       if (check.needs !== undefined && impossible[check.needs] !== undefined) continue;
+      if (check.extra !== undefined && !extras.includes(check.extra)) continue;
       runner.it(`${String(check.number)}. ${check.name}`, () => run(check, options, limits));
     }
     const left = Object.entries(impossible).map(([hook, reason]) => {

@@ -81,6 +81,8 @@ export interface Link {
   close(drainMs: number): Promise<void>;
   /** The condition of the medium, such as a broker, where the link can tell it apart from that of its peers. */
   health?(): Health | undefined;
+  /** Why there is no session with `peer`, such as a refused certificate, if the link knows. */
+  whyDown?(peer: NodeId): Error | undefined;
 }
 
 /**
@@ -195,10 +197,15 @@ export interface Transport extends AsyncDisposable {
    */
   onPeer(listen: (event: PeerEvent) => void): Unsubscribe;
   /**
-   * `degraded` while a known peer is lost or the broker is silent; `stalled` once the broker has been for 30 seconds, and
-   * unless the transport is open. Every transport of `createTransport` has it.
+   * `degraded` while a known peer is lost, unreachable or refuses this node, and while the broker is silent. `stalled` once the
+   * broker has been silent for 30 seconds, and unless the transport is open. Every transport of `createTransport` has it.
    */
   health?(): Health | undefined;
+  /**
+   * Why there is no session with `peer`, such as a refused certificate, if the link knows. The errors of `request` and
+   * `whenReady` name it too. Every transport of `createTransport` has it.
+   */
+  whyDown?(peer: NodeId): Error | undefined;
   /**
    * Refuses new work, waits at most `drainMs` milliseconds (5,000 by default) for pending requests in both
    * directions, rejects the rest with `CLOSED`, and closes the link. Idempotent; leaves no handle open. A later call

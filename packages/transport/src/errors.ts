@@ -17,7 +17,7 @@ import type { NodeId } from './contract.js';
  * - `CLOSED`: this transport is closed, or was never started
  * - `ALREADY_HANDLED`: the channel has a handler
  * - `NAME_TAKEN`: another process of the cluster has this node's name
- * - `BROKER_UNUSABLE`: at the start, the broker is down, refuses this client, or drops large messages
+ * - `BROKER_UNUSABLE`: the broker is down, refuses this client or drops large messages, or its client has given up
  */
 export type TransportErrorCode =
   | 'TIMEOUT'

@@ -256,6 +256,10 @@ class FaultyTransport implements Transport {
     return this.#inner.health?.();
   }
 
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#inner.whyDown?.(peer);
+  }
+
   peers(): readonly PeerStatus[] {
     return this.#inner.peers().map((status) => {
       const heldBytes = this.#peers.get(status.id)?.heldBytes ?? 0;

@@ -136,6 +136,10 @@ class FifoLink implements Link {
     return this.#inner.health?.();
   }
 
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#inner.whyDown?.(peer);
+  }
+
   peers(): readonly LinkPeer[] {
     return this.#inner
       .peers()

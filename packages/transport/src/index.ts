@@ -1,4 +1,5 @@
-export { type BrokerLinkOptions, type Bus, type BusEvents, createBrokerLink } from './brokers/broker-link.js';
+export { type BrokerLinkOptions, createBrokerLink } from './brokers/broker-link.js';
+export type { Bus, BusEvents } from './brokers/bus.js';
 export {
   type BlobSummary,
   type IncomingBlob,

@@ -98,6 +98,10 @@ class Namespace implements Transport {
     return this.#inner.health?.();
   }
 
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#inner.whyDown?.(peer);
+  }
+
   peers(): readonly PeerStatus[] {
     return this.#inner.peers();
   }

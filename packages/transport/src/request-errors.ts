@@ -12,10 +12,15 @@ function describe({ peer, channel }: Subject): string {
   return `the request on channel ${JSON.stringify(channel)} to ${JSON.stringify(peer)}`;
 }
 
-/** The link did not accept the request. */
-export function notSent(outcome: Exclude<SendOutcome, 'queued'>, subject: Subject): TransportError {
+/** The link did not accept the request. `cause` is its reason for having no session, if it knows one. */
+export function notSent(
+  outcome: Exclude<SendOutcome, 'queued'>,
+  subject: Subject,
+  cause?: Error,
+): TransportError {
   const what = describe(subject);
-  const details = { definite: true, peer: subject.peer };
+  const details = { definite: true, peer: subject.peer, ...(cause && { cause }) };
+  const why = cause === undefined ? '' : ` (${cause.message})`;
   switch (outcome) {
     case 'dropped-full':
       return new TransportError(
@@ -26,11 +31,15 @@ export function notSent(outcome: Exclude<SendOutcome, 'queued'>, subject: Subjec
     case 'dropped-down':
       return new TransportError(
         'PEER_DOWN',
-        `${what} was not sent: there is no session with that peer`,
+        `${what} was not sent: there is no session with that peer${why}`,
         details,
       );
     case 'dropped-unknown':
-      return new TransportError('UNKNOWN_PEER', `${what} was not sent: the link knows no such peer`, details);
+      return new TransportError(
+        'UNKNOWN_PEER',
+        `${what} was not sent: the link knows no such peer${why}`,
+        details,
+      );
     case 'dropped-closed':
       return notOpen(subject.peer);
   }

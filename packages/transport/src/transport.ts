@@ -180,7 +180,7 @@ class LinkTransport implements Transport {
       const peer = this.#peers.get(to) ?? this.#newPeer(to);
       const id = peer.pending.nextId();
       const outcome = this.#transmit(to, this.#frames.request(id, timeoutMs, wire, body));
-      if (outcome !== 'queued') throw notSent(outcome, { peer: to, channel });
+      if (outcome !== 'queued') throw notSent(outcome, { peer: to, channel }, this.whyDown(to));
       const startedMs = this.runtime.monotonic();
       const request = new PendingRequest(
         peer,
@@ -248,6 +248,10 @@ class LinkTransport implements Transport {
 
   health(): Health {
     return this.#health.health();
+  }
+
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#peers.get(peer)?.session === undefined ? this.#link.whyDown?.(peer) : undefined;
   }
 
   onPeer(listen: (event: PeerEvent) => void): Unsubscribe {

@@ -5,7 +5,7 @@ import type { NodeId, RequestOptions, Transport } from './contract.js';
  * Resolves when there is a session with each of `peers`, so that a service can wait for those that it needs before it
  * takes requests. Any session may end again later.
  *
- * Rejects with `DeadlineError` after `timeoutMs` milliseconds, naming the peers that are missing, or with the reason of the
+ * Rejects with `DeadlineError` after `timeoutMs` milliseconds, naming the peers that are missing and why, or with the reason of the
  * signal. Start the transport before, or meanwhile.
  */
 export async function whenReady(
@@ -28,7 +28,11 @@ export async function whenReady(
     await abortable(ready.promise, limit.signal);
   } catch (error) {
     if (!(error instanceof DeadlineError)) throw error;
-    throw new DeadlineError(options.timeoutMs, `connecting to ${[...missing].join(', ')}`);
+    const named = [...missing].map((peer) => {
+      const cause = transport.whyDown?.(peer);
+      return cause === undefined ? peer : `${peer} (${cause.message})`;
+    });
+    throw new DeadlineError(options.timeoutMs, `connecting to ${named.join(', ')}`);
   } finally {
     leave();
     limit[Symbol.dispose]();

@@ -15,6 +15,7 @@ import { MalformedBytesError } from '@quorate/runtime/bytes';
 import { CLOSE_GRACE_MS, settleWithin } from '@quorate/runtime/internal';
 import { BrokerCheck } from './broker-check.js';
 import { BrokerWatch } from './broker-watch.js';
+import type { Bus } from './bus.js';
 import {
   type Capabilities,
   type DownReason,
@@ -39,47 +40,9 @@ import { transportEvents } from '../events.js';
 import { notOpen } from '../request-errors.js';
 import { SendWindow } from '../send-window.js';
 
-/**
- * A message broker, for authors of adapters: bytes on subjects, to everybody who has subscribed. Messages may be lost,
- * such as while the broker is away, and may arrive twice.
- */
-export interface Bus {
-  /** The largest message that the broker accepts, in bytes. */
-  readonly maxBytes: number;
-  /**
-   * Whether a node receives what it publishes on its own subjects. If so, the link checks at its start that messages pass,
-   * and reports it when they no longer do.
-   * @defaultValue false
-   */
-  readonly echoes?: boolean;
-  /** Ends that report, where only the user's client can reconnect: the settings that make it do so. */
-  readonly advice?: string;
-  /** Replaces the connections that the adapter opened, because they have fallen silent. */
-  reconnect?(): void;
-  /**
-   * Subscribes to the subjects, and again after each interruption. Resolves when messages published from now on arrive.
-   * Rejects if the broker cannot be reached or refuses.
-   */
-  start(subjects: readonly string[], events: BusEvents): Promise<void>;
-  /** Publishes a message, or loses it. Does not throw. The bytes belong to the bus. */
-  publish(subject: string, message: Uint8Array): void;
-  /** Ends the subscriptions, and closes what the adapter opened, but not a client that it was given. */
-  close(): Promise<void>;
-}
-
-/** Callbacks of a {@link Bus}. */
-export interface BusEvents {
-  /** A message arrived on one of the subjects. The receiver owns the bytes. */
-  message(bytes: Uint8Array): void;
-  /** The connection to the broker was lost; or, without a broker, that to the subscriber of this subject. */
-  down(subject?: string): void;
-  /** It is back, and the subscriptions too. */
-  up(): void;
-}
-
 /** Options of {@link createBrokerLink}. */
 export interface BrokerLinkOptions extends ErrorReportOptions {
-  /** This node's name. Two living nodes with one name take turns in losing their sessions. */
+  /** This node's name. Of two living processes with one name, one gets the session with each peer, and the other reports `NAME_TAKEN`. */
   readonly self: NodeId;
   /** The cluster's name. Clusters on the same broker do not see each other. */
   readonly clusterId: string;
@@ -280,6 +243,10 @@ class BrokerLink implements Link {
     return this.#watch.health();
   }
 
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#watch.whyDown(peer);
+  }
+
   async close(drainMs: number): Promise<void> {
     if (this.#events === undefined) return;
     this.#closed.abort(notOpen(undefined));
@@ -308,7 +275,6 @@ class BrokerLink implements Link {
       this.#beat();
     });
     this.#announce();
-    if (this.#bus.echoes === true) this.#watch.announced();
     for (const [id, peer] of this.#peers) {
       peer.silent++;
       if (peer.silent > FORGET_AFTER) this.#peers.delete(id);
@@ -316,6 +282,7 @@ class BrokerLink implements Link {
       else this.#perform(id, peer, peer.fifo.tick(this.#runtime.monotonic()));
       this.#confirm(peer, 1);
     }
+    this.#watch.beat([...this.#peers].flatMap(([id, { fifo }]) => (fifo.superseded ? [id] : [])));
   }
 
   #announce(): void {

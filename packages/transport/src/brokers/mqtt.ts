@@ -4,11 +4,12 @@
  * @packageDocumentation
  */
 import { Socket } from 'node:net';
-import type { Bus, BusEvents } from '@quorate/transport';
+import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The methods of a client of `mqtt` (5) that the bus calls. */
 export interface MqttClientLike {
   readonly connected: boolean;
+  readonly reconnecting?: boolean;
   readonly stream?: unknown;
   publish(topic: string, message: Buffer, options: { qos: 0 }): unknown;
   subscribeAsync(topics: string[], options: { qos: 0 }): Promise<unknown>;
@@ -35,6 +36,9 @@ export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): B
   return new MqttBus(client, options.maxBytes ?? 2 ** 20);
 }
 
+/** The started buses of each client. They share the client's subscription to a topic, so the last one ends it. */
+const busesOf = new WeakMap<MqttClientLike, Set<MqttBus>>();
+
 class MqttBus implements Bus {
   readonly echoes = true;
   readonly advice = 'the client replaces a silent connection after its keepalive, so set it to a few seconds';
@@ -48,6 +52,7 @@ class MqttBus implements Bus {
 
   async start(subjects: readonly string[], events: BusEvents): Promise<void> {
     this.#topics = [...subjects];
+    busesOf.set(this.client, (busesOf.get(this.client) ?? new Set<MqttBus>()).add(this));
     this.#listen('message', (topic: string, message: Buffer) => {
       // The client may have other subscriptions.
       if (subjects.includes(topic)) events.message(message);
@@ -76,6 +81,14 @@ class MqttBus implements Bus {
     this.client.on(event, listener);
   }
 
+  problem(): Error | undefined {
+    if (this.client.connected || this.client.reconnecting !== false) return undefined;
+    const message =
+      'the MQTT client has stopped connecting, so the link cannot recover. Give it a reconnectPeriod above 0 and ' +
+      'reconnectOnConnackError: true, and close the transport before its client';
+    return new TransportError('BROKER_UNUSABLE', message, { definite: true });
+  }
+
   publish(subject: string, message: Uint8Array): void {
     // Otherwise the client would keep it until the broker is back.
     if (!this.client.connected) return;
@@ -84,6 +97,10 @@ class MqttBus implements Bus {
 
   async close(): Promise<void> {
     for (const [event, listener] of this.#listeners.splice(0)) this.client.off(event, listener);
-    if (this.client.connected) await this.client.unsubscribeAsync(this.#topics).catch(() => undefined);
+    const others = busesOf.get(this.client) ?? new Set();
+    others.delete(this);
+    const unused = this.#topics.filter((topic) => ![...others].some((bus) => bus.#topics.includes(topic)));
+    if (this.client.connected && unused.length > 0)
+      await this.client.unsubscribeAsync(unused).catch(() => undefined);
   }
 }

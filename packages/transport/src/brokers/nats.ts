@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import type { Bus, BusEvents } from '@quorate/transport';
+import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The methods of a connection of `@nats-io/transport-node` (3) or `nats` (2) that the bus calls. */
 export interface NatsClient {
@@ -55,6 +55,14 @@ class NatsBus implements Bus {
       if (type === 'disconnect') events.down();
       if (type === 'reconnect') events.up();
     }
+  }
+
+  problem(): Error | undefined {
+    if (!this.connection.isClosed()) return undefined;
+    const message =
+      'the NATS connection is closed for good, so the link cannot recover. Connect with maxReconnectAttempts: -1 and ' +
+      'ignoreAuthErrorAbort: true, and close the transport before its connection';
+    return new TransportError('BROKER_UNUSABLE', message, { definite: true });
   }
 
   publish(subject: string, message: Uint8Array): void {

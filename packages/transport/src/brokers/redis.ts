@@ -3,7 +3,7 @@
  *
  * @packageDocumentation
  */
-import { deferred, systemRuntime } from '@quorate/runtime';
+import { booleanOption, deferred, optionNames, systemRuntime } from '@quorate/runtime';
 import {
   openRedis,
   type Redis,
@@ -12,6 +12,7 @@ import {
   type RedisSubscription,
 } from '@quorate/runtime/internal/redis';
 import type { Bus, BusEvents } from '@quorate/transport';
+import { RedisScope } from './redis-scope.js';
 
 /** The methods of an `ioredis` client (5 or 6) that the bus calls. */
 export interface PubSubRedis {
@@ -21,6 +22,16 @@ export interface PubSubRedis {
   subscribe(...channels: string[]): Promise<unknown>;
   disconnect(): void;
   on(event: string, listener: (...args: never[]) => void): unknown;
+}
+
+/** Options of {@link redisBus}. */
+export interface RedisBusOptions {
+  /**
+   * Lets this node join nodes whose clients have another `keyPrefix` or database number. Set it on every node whose client
+   * differs from the others on purpose.
+   * @defaultValue false: `start` refuses, because such nodes usually belong to another deployment
+   */
+  readonly acrossPrefixes?: boolean;
 }
 
 /** Redis accepts 512 MB; half of that leaves room for the command. */
@@ -33,29 +44,44 @@ const FLUSH_MS = 500;
  * replaces them when they end or go silent for 5 seconds. Redis ends the connection of a subscriber that is too far behind
  * (`client-output-buffer-limit pubsub`), which ends its sessions.
  */
-export function redisBus(redis: PubSubRedis): Bus {
-  return new RedisBus(openRedis(redis, { option: 'redis' }));
+export function redisBus(redis: PubSubRedis, options: RedisBusOptions = {}): Bus {
+  const { acrossPrefixes = false } = optionNames('options', options, { acrossPrefixes: true });
+  const client = openRedis(redis, { option: 'redis' });
+  const { db = 0, database = db } = (redis as { options?: { db?: number; database?: number } }).options ?? {};
+  const scopeOf = (subject: string): RedisScope => new RedisScope(subject, database, client.keyPrefix);
+  return new RedisBus(client, booleanOption('acrossPrefixes', acrossPrefixes) ? undefined : scopeOf);
 }
 
 class RedisBus implements Bus {
   readonly echoes = true;
   readonly maxBytes = MAX_BYTES;
   readonly #redis: Redis;
+  readonly #scopeOf: ((clusterSubject: string) => RedisScope) | undefined;
+  /** Until the scope is checked nothing passes, not even a goodbye, which would end the sessions of a namesake. */
+  #isAdmitted = false;
   #subscription: RedisSubscription | undefined;
   /** Exists while the subscription is up. Otherwise messages are lost, and not kept until Redis is back. */
   #publisher: RedisConnection | undefined;
   #lastPublish: Promise<unknown> | undefined;
 
-  constructor(redis: Redis) {
+  constructor(redis: Redis, scopeOf: ((clusterSubject: string) => RedisScope) | undefined) {
     this.#redis = redis;
+    this.#scopeOf = scopeOf;
   }
 
-  start(subjects: readonly string[], events: BusEvents): Promise<void> {
+  async start(subjects: readonly string[], events: BusEvents): Promise<void> {
+    const scope = this.#scopeOf?.(subjects.at(-1) ?? '');
+    await this.#subscribe(scope === undefined ? subjects : [...subjects, scope.channel], events);
+    if (this.#publisher !== undefined) await scope?.check(this.#publisher);
+    this.#isAdmitted = true;
+  }
+
+  #subscribe(channels: readonly string[], events: BusEvents): Promise<void> {
     const started = deferred();
     let wasUp = false;
-    this.#subscription = this.#redis.subscribeToBytes(subjects, {
+    this.#subscription = this.#redis.subscribeToBytes(channels, {
       message: (_channel, message) => {
-        events.message(message);
+        if (this.#isAdmitted) events.message(message);
       },
       up: () => {
         this.#publisher = this.#redis.connection();
@@ -77,6 +103,7 @@ class RedisBus implements Bus {
   }
 
   publish(subject: string, message: Uint8Array): void {
+    if (!this.#isAdmitted) return;
     this.#lastPublish = this.#publisher?.command(['publish', subject, message]).catch(() => undefined);
   }
 

@@ -6,13 +6,14 @@
 import {
   backoff,
   deferred,
+  describeError,
   functionOption,
   randomId,
   type Runtime,
   sleep,
   systemRuntime,
 } from '@quorate/runtime';
-import type { Bus, BusEvents } from '@quorate/transport';
+import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
 /** The members of a `WebSocket`, of `ws` (8) or of the platform, that the bus uses. */
 export interface WebSocketLike {
@@ -63,6 +64,8 @@ interface Connection {
   /** The bus at the other end, once it has introduced itself. */
   remote: Greeting | undefined;
   heardAtMs: number;
+  /** The socket's error, such as the status with which the server refused it. */
+  error?: unknown;
   /** Called once, when the connection has ended or is given up. */
   end(): void;
 }
@@ -96,6 +99,8 @@ class WebsocketBus implements Bus {
   readonly #id: string;
   readonly #closing = new AbortController();
   readonly #connections = new Set<Connection>();
+  /** Why the last attempt to reach a peer failed, by its index in `peers`. */
+  readonly #failures = new Map<number, Error>();
   #greeting = '';
   #events: BusEvents | undefined;
 
@@ -114,7 +119,7 @@ class WebsocketBus implements Bus {
     // An address that cannot be one throws here, before anything has begun.
     const sockets = this.#peers.map((connect) => ({ connect, first: connect() }));
     this.#server?.on('connection', this.#accept);
-    for (const { connect, first } of sockets) void this.#keepConnected(connect, first);
+    for (const [at, { connect, first }] of sockets.entries()) void this.#keepConnected(at, connect, first);
     void this.#keepAlive();
   }
 
@@ -127,6 +132,11 @@ class WebsocketBus implements Bus {
       reached.add(remote.id);
       socket.send(message as Uint8Array<ArrayBuffer>);
     }
+  }
+
+  problem(): Error | undefined {
+    const [first] = this.#failures.values();
+    return first;
   }
 
   async close(): Promise<void> {
@@ -152,21 +162,32 @@ class WebsocketBus implements Bus {
     void this.#use(socket);
   };
 
-  async #keepConnected(connect: () => WebSocketLike, first: WebSocketLike): Promise<void> {
+  async #keepConnected(at: number, connect: () => WebSocketLike, first: WebSocketLike): Promise<void> {
     const { signal } = this.#closing;
     const delays = backoff(this.#runtime, RECONNECT);
-    for (let socket = first; ; socket = connect()) {
+    const failed = (cause: unknown): void => {
+      const message = `connecting to peers[${String(at)}] failed: ${describeError(cause)}; check its address and credentials`;
+      this.#failures.set(at, new TransportError('PEER_DOWN', message, { definite: true, cause }));
+    };
+    for (let isFirst = true; !signal.aborted; isFirst = false) {
       const beganMs = this.#runtime.monotonic();
-      const remote = await this.#use(socket);
-      if (remote?.id === this.#id) return;
+      try {
+        const { remote, error } = await this.#use(isFirst ? first : connect(), () =>
+          this.#failures.delete(at),
+        );
+        if (remote?.id === this.#id) return;
+        if (remote === undefined)
+          failed(error ?? 'the server closed the connection, or is no node of a cluster');
+      } catch (error) {
+        failed(error);
+      }
       if (this.#runtime.monotonic() - beganMs > RECONNECT.maxMs) delays.reset();
       await sleep(this.#runtime, delays.nextMs(), { signal }).catch(() => undefined);
-      if (signal.aborted) return;
     }
   }
 
-  /** Uses a connection until it ends, and then resolves to the bus at its other end, if that has introduced itself. */
-  async #use(socket: WebSocketLike): Promise<Greeting | undefined> {
+  /** Uses a connection until it ends. Calls `onGreeted` for each message after the other end has introduced itself. */
+  async #use(socket: WebSocketLike, onGreeted?: () => unknown): Promise<Connection> {
     const over = deferred();
     const connection: Connection = {
       socket,
@@ -176,12 +197,16 @@ class WebsocketBus implements Bus {
     };
     this.#connections.add(connection);
     socket.binaryType = 'arraybuffer';
-    socket.addEventListener('error', () => undefined); // `close` follows
+    // `close` follows.
+    socket.addEventListener('error', (event) => {
+      connection.error = 'error' in event ? event.error : undefined;
+    });
     socket.addEventListener('close', () => {
       connection.end();
     });
     socket.addEventListener('message', (event) => {
       if ('data' in event) this.#receive(connection, event.data);
+      if (connection.remote !== undefined) onGreeted?.();
     });
     const greet = (): void => {
       socket.send(this.#greeting);
@@ -193,7 +218,7 @@ class WebsocketBus implements Bus {
     const { remote } = connection;
     const other = [...this.#connections].some((open) => open.remote?.id === remote?.id);
     if (!other) for (const subject of remote?.subjects ?? []) this.#events?.down(subject);
-    return remote;
+    return connection;
   }
 
   #receive(connection: Connection, data: unknown): void {

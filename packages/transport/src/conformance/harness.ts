@@ -41,7 +41,26 @@ export interface ConformanceNetwork {
     to: number,
     kind: ImpostorKind,
   ): Promise<{ readonly transport: Transport; readonly refused: Promise<unknown> }>;
+  /** Makes a second process with the name of a node; not started. `kill` ends it without a goodbye. */
+  namesake?(node: number): Promise<{ readonly transport: Transport; kill(): Promise<void> }>;
+  /**
+   * Makes a node that cannot reach node `to`, for example because of wrong credentials or a client that has given up; not
+   * started, or started before it lost its way. `reason` matches the explanation that it must give.
+   */
+  lockedOut?(to: number): Promise<{ readonly transport: Transport; readonly reason: RegExp }>;
+  /**
+   * Makes two further nodes that share one client of the medium; not started. `noticedWithinMs` is how long a node needs to
+   * notice that it receives nothing.
+   */
+  onSameClient?(): Promise<{
+    readonly staying: Transport;
+    readonly leaving: Transport;
+    readonly noticedWithinMs: number;
+  }>;
 }
+
+/** Hooks whose checks run only if they are asked for. */
+export type ConformanceExtra = 'namesake' | 'lockedOut' | 'onSameClient';
 
 /** Abilities of the medium, beyond cutting connections, that a check may need. */
 export type ConformanceHook = 'stall' | 'connections' | 'garbage' | 'impostor';
@@ -61,6 +80,7 @@ export interface Check {
   readonly name: string;
   readonly nodes: number;
   readonly needs?: ConformanceHook;
+  readonly extra?: ConformanceExtra;
   /** The check itself starts the nodes. */
   readonly unstarted?: true;
   run(context: CheckContext): Promise<void>;

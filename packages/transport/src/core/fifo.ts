@@ -6,6 +6,10 @@ import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
  * earlier session are recognised. A side that cannot continue, because a frame is missing for too long, takes a new
  * epoch, which ends the session for both.
  *
+ * Two processes may use one name, as in a rolling update. The one with the higher epoch gets the session. The other sees
+ * packets for that epoch, and waits. If only the waiting process is heard for three hellos, the winner has died, and the
+ * peer forgets its epoch.
+ *
  *   u8 version 1, u8 type, u64 epoch of the sender, u64 epoch of the receiver as the sender knows it (0: not yet),
  *   u64 number; then, in data packets, the frame
  *
@@ -16,6 +20,8 @@ import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 const VERSION = 1;
 const HELLO = 1;
 const DATA = 2;
+/** See above. Counted in ticks too, since a process that was suspended finds much time gone. */
+const MISSED_HELLOS = 3;
 
 /** The number of bytes that a packet adds to its frame. */
 export const FIFO_OVERHEAD = 26;
@@ -54,6 +60,9 @@ export class FifoSession {
   /** A process that was busy or suspended finds much time gone, and the frame perhaps waiting: it gets one more tick. */
   #gapTicks = 0;
   #lastHelloMs = Number.NEGATIVE_INFINITY;
+  /** Set while packets of a lower epoch than `#remoteEpoch` are the last that arrived. */
+  #onlyLower: { readonly sinceMs: number; ticks: number } | undefined;
+  #superseded = false;
 
   /** `epoch` is above zero, and above every epoch that this node has used with the peer. */
   constructor(epoch: number, bounds: FifoBounds) {
@@ -63,6 +72,11 @@ export class FifoSession {
 
   get established(): boolean {
     return this.#established;
+  }
+
+  /** Whether the other side has given the session to another process of this name. */
+  get superseded(): boolean {
+    return this.#superseded;
   }
 
   /** The present epoch. The next session object needs a greater one. */
@@ -86,6 +100,16 @@ export class FifoSession {
 
   /** Call this periodically, and right after construction to send the first hello. */
   tick(nowMs: number): FifoEffect[] {
+    const lower = this.#onlyLower;
+    if (
+      lower &&
+      ++lower.ticks > MISSED_HELLOS &&
+      nowMs - lower.sinceMs >= MISSED_HELLOS * this.#bounds.helloMs
+    ) {
+      this.#onlyLower = undefined;
+      this.#remoteEpoch = 0;
+      return this.#reset(nowMs);
+    }
     if (this.#gapSinceMs === undefined) this.#gapTicks = 0;
     else if (++this.#gapTicks > 1 && nowMs - this.#gapSinceMs >= this.#bounds.gapMs)
       return this.#reset(nowMs);
@@ -102,15 +126,25 @@ export class FifoSession {
     const to = reader.u64();
     const number = reader.u64();
     if (type === HELLO) reader.end();
-    // The packet was sent before the other side took its present epoch.
-    if (from < this.#remoteEpoch) return [];
+    // The packet was sent before the other side took its present epoch, or by another process of its name.
+    if (from < this.#remoteEpoch) {
+      this.#onlyLower ??= { sinceMs: nowMs, ticks: 0 };
+      return [];
+    }
+    this.#onlyLower = undefined;
     const effects: FifoEffect[] = [];
     if (from > this.#remoteEpoch) {
       if (this.#established) effects.push(...this.#end());
       this.#remoteEpoch = from;
+      this.#superseded = false;
       if (to !== this.#epoch) effects.push(this.#hello(nowMs));
     }
-    if (to !== this.#epoch) return effects;
+    if (to > this.#epoch) {
+      if (this.#established) effects.push(...this.#end());
+      this.#superseded = true;
+    }
+    // A late packet must not revive a session that was given away.
+    if (to !== this.#epoch || this.#superseded) return effects;
     if (!this.#established) {
       this.#established = true;
       effects.push({ type: 'up' });
@@ -148,7 +182,8 @@ export class FifoSession {
 
   /** Ends the session and offers the next one. */
   #reset(nowMs: number): FifoEffect[] {
-    const effects = this.#end();
+    const effects = this.#established ? this.#end() : [];
+    this.#superseded = false;
     this.#epoch++;
     return [...effects, this.#hello(nowMs)];
   }

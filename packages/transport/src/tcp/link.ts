@@ -3,6 +3,7 @@ import type { SecureContextOptions } from 'node:tls';
 import {
   backoff,
   type Backoff,
+  type Health,
   InvalidOptionError,
   numberOption,
   onAbort,
@@ -14,9 +15,10 @@ import type { Capabilities, DownReason, LinkEvents, LinkPeer, NodeId, SendOutcom
 import { arbitrate, type EndedSession, follows, isArbiter, type RemoteEnd } from '../core/handshake.js';
 import { type Incarnation, isNewer, type Refusal } from '../core/handshake-messages.js';
 import { Acceptor } from './acceptor.js';
+import { TcpDiagnosis } from './diagnosis.js';
 import { Dial } from './dial.js';
 import { tcpEvents } from './events.js';
-import type { Established, HandshakeContext, HandshakeFailure } from './handshake.js';
+import type { Established, HandshakeContext } from './handshake.js';
 import {
   authSettings,
   type PeerAddress,
@@ -83,6 +85,7 @@ class SocketLink implements TcpLink, SessionOwner {
   /** Every open socket. */
   readonly #sockets = new Set<Socket>();
   readonly #acceptor: Acceptor;
+  readonly #diagnosis: TcpDiagnosis;
   #state: 'new' | 'starting' | 'started' | 'closed' = 'new';
   #events: LinkEvents | undefined;
   #listening: Promise<void> | undefined;
@@ -103,7 +106,11 @@ class SocketLink implements TcpLink, SessionOwner {
     this.heartbeatMisses = settings.heartbeatMisses;
     const { auth } = settings;
     this.#auth = auth;
-    if (auth.mode === 'mtls') this.#tls = secureContext(auth.tls);
+    this.#diagnosis = new TcpDiagnosis(settings);
+    if (auth.mode === 'mtls') {
+      this.#tls = secureContext(auth.tls);
+      this.#diagnosis.useCertificate(auth.tls.cert);
+    }
     this.capabilities = {
       maxPayload: settings.maxPayload,
       ordering: 'fifo-per-session',
@@ -121,7 +128,7 @@ class SocketLink implements TcpLink, SessionOwner {
       track: (socket) => this.#track(socket),
       authenticated: (peer) => this.#decide(peer),
       established: (connection) => this.#establish(connection, true),
-      failed: (failure) => this.#refused(failure),
+      failed: (failure) => this.#diagnosis.refused(failure),
     });
     for (const [id, address] of settings.peers) this.#peers.set(id, this.#peer(id, address));
   }
@@ -145,6 +152,7 @@ class SocketLink implements TcpLink, SessionOwner {
     }
     this.#events = events;
     this.#state = 'started';
+    this.#diagnosis.start();
     for (const peer of this.#peers.values()) this.#dial(peer);
   }
 
@@ -202,6 +210,14 @@ class SocketLink implements TcpLink, SessionOwner {
     });
   }
 
+  health(): Health {
+    return this.#diagnosis.health();
+  }
+
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#diagnosis.whyDown(peer);
+  }
+
   address(): PeerAddress | undefined {
     return this.#acceptor.address();
   }
@@ -232,7 +248,9 @@ class SocketLink implements TcpLink, SessionOwner {
       throw new InvalidOptionError('auth', 'no TLS', '{ tls } for a link whose certificate is replaced');
     }
     const auth = authSettings({ tls });
-    this.#tls = secureContext(tls);
+    const context = secureContext(tls);
+    this.#diagnosis.useCertificate(tls.cert);
+    this.#tls = context;
     this.#auth = auth;
     this.#acceptor.setTls(this.#tls);
   }
@@ -282,6 +300,7 @@ class SocketLink implements TcpLink, SessionOwner {
 
   #unlist(peer: Peer): void {
     peer.address = undefined;
+    this.#diagnosis.solved(peer.id);
     cancelDial(peer);
     peer.retry?.cancel();
     if (peer.session === undefined) this.#peers.delete(peer.id);
@@ -327,8 +346,7 @@ class SocketLink implements TcpLink, SessionOwner {
         },
         failed: (failure) => {
           peer.dial = undefined;
-          if (failure instanceof Error) this.#unreachable(peer, failure);
-          else this.#refused(failure);
+          this.#diagnosis.dialFailed(peer.id, address, failure);
           this.#redial(peer);
         },
       },
@@ -381,6 +399,7 @@ class SocketLink implements TcpLink, SessionOwner {
     }
     peer.retry?.cancel();
     cancelDial(peer);
+    this.#diagnosis.solved(remote.id);
     const number = ++this.#sessions;
     peer.session = new TcpSession(this, socket, decoder, {
       peer: remote,
@@ -399,21 +418,10 @@ class SocketLink implements TcpLink, SessionOwner {
     this.#events?.up(remote.id, number);
   }
 
-  #refused(failure: HandshakeFailure): void {
-    if (!tcpEvents.refused.active) return;
-    const { by, code, text, claimed, remote } = failure;
-    tcpEvents.refused.publish({ self: this.self, peer: claimed, remote, by, code, text });
-  }
-
-  #unreachable(peer: Peer, error: Error): void {
-    if (!tcpEvents.unreachable.active || peer.address === undefined) return;
-    const { host, port } = peer.address;
-    tcpEvents.unreachable.publish({ self: this.self, peer: peer.id, address: `${host}:${port}`, error });
-  }
-
   async #close(drainMs: number): Promise<void> {
     const starting = this.#state === 'starting';
     this.#state = 'closed';
+    this.#diagnosis.stop();
     if (starting) await this.#listening?.catch(() => {});
     const stopped = this.#acceptor.close();
     const sessions: TcpSession[] = [];

@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import type { SecureVersion } from 'node:tls';
 import {
   choiceOption,
+  type ErrorReportOptions,
   functionOption,
   identifierOption,
   integerOption,
@@ -57,7 +58,7 @@ export type TcpAuth =
   { readonly tls: TcpTlsOptions } | { readonly secret: SharedSecret | readonly SharedSecret[] } | 'none';
 
 /** Options of `createTcpLink`. */
-export interface TcpLinkOptions {
+export interface TcpLinkOptions extends ErrorReportOptions {
   /** This node's name. */
   readonly self: NodeId;
   /** The cluster's name. Connections between different clusters are refused. */
@@ -148,13 +149,13 @@ export interface TcpLink extends Link, AsyncDisposable {
   /**
    * Replaces the certificate, key, authorities and `verifyNodeId`, as when a certificate is renewed. Existing
    * connections stay. Only with `auth: { tls }`. Throws `InvalidOptionError` and changes nothing if OpenSSL rejects the
-   * options.
+   * options, or the certificate has expired.
    */
   setTls(tls: TcpTlsOptions): void;
 }
 
 /** The options after validation. */
-export interface TcpSettings {
+export interface TcpSettings extends ErrorReportOptions {
   readonly self: NodeId;
   readonly clusterId: string;
   readonly listen: PeerAddress | undefined;
@@ -225,6 +226,8 @@ export function tcpSettings(options: TcpLinkOptions): TcpSettings {
       }),
     },
     runtime: options.runtime ?? systemRuntime,
+    onError: options.onError,
+    logger: options.logger,
   };
 }
 

@@ -127,6 +127,13 @@ export function secureContext(tls: TcpTlsOptions): SecureContextOptions {
   const pem = (part: string | Uint8Array): string | Buffer =>
     typeof part === 'string' ? part : Buffer.from(part);
   const authorities = typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
+  // OpenSSL skips whatever is not a certificate, and then trusts nobody.
+  if (!authorities.some((one) => /-----BEGIN [A-Z0-9 ]*CERTIFICATE-----/.test(pem(one).toString())))
+    throw new InvalidOptionError(
+      'auth.tls.ca',
+      'text without a certificate',
+      'the PEM text of a certificate, as readFileSync gives it, and not its path',
+    );
   const options: SecureContextOptions = {
     ca: authorities.map(pem),
     cert: pem(cert),

@@ -1,13 +1,17 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import { setImmediate } from 'node:timers/promises';
 import { connect } from '@nats-io/transport-node';
-import { type Bus, createBrokerLink, createTransport, type Transport } from '@quorate/transport';
+import { type Bus, createBrokerLink, createTransport, type Transport, whenReady } from '@quorate/transport';
+import { redisBus } from '@quorate/transport/redis';
+import { Redis } from 'ioredis-newest';
 import { conformance, type ConformanceNetwork } from '@quorate/transport/conformance';
 import { natsBus } from '@quorate/transport/nats';
+import { websocketBus } from '@quorate/transport/websocket';
 import { zeromqBus } from '@quorate/transport/zeromq';
 import { freePorts, service } from '@quorate/testing';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { LIMIT_MS } from '../networks.js';
+import { WebSocket } from 'ws';
 import { Publisher, Subscriber } from 'zeromq';
 import { readBusMessage } from '../../src/core/bus-message.js';
 import { type BrokerName, brokers, type Connected } from './brokers.js';
@@ -19,6 +23,16 @@ const MESHES = Object.keys(meshes) as MeshName[];
 const MAX_PAYLOAD = 64 * 1024;
 const QUEUE_BYTES = 1024 * 1024;
 const HEARTBEAT_MS = 250;
+const ALL = ['namesake', 'lockedOut', 'onSameClient'] as const;
+/** The buses of RabbitMQ open their own connections, and ZeroMQ has no credentials. */
+const EXTRAS = {
+  redis: ALL,
+  nats: ALL,
+  mqtt: ALL,
+  rabbitmq: ['namesake'],
+  websocket: ['lockedOut'],
+  zeromq: [],
+} as const;
 let clusters = 0;
 
 /**
@@ -67,6 +81,8 @@ function filtered(bus: Bus, loses: (from: string) => boolean): Bus {
 /** A node's way to take part, and the connections that end when its machine stalls. */
 interface Place extends Connected {
   readonly proxies: readonly Proxy[];
+  /** Only without a broker. */
+  readonly address?: string;
 }
 
 async function placesAtBroker(broker: BrokerName, count: number): Promise<Place[]> {
@@ -91,7 +107,11 @@ async function placesInMesh(mesh: MeshName, count: number): Promise<Place[]> {
   return nodes.map((node) => {
     const outbound = proxies.flatMap(({ from, proxy }) => (from === node ? [proxy] : []));
     const inbound = proxies.flatMap(({ to, proxy }) => (to === node ? [proxy] : []));
-    return { ...node.connect(outbound.map(({ address }) => address)), proxies: [...outbound, ...inbound] };
+    return {
+      ...node.connect(outbound.map(({ address }) => address)),
+      address: node.address,
+      proxies: [...outbound, ...inbound],
+    };
   });
 }
 
@@ -119,8 +139,57 @@ async function network(name: BrokerName | MeshName, count: number): Promise<Conf
       }),
     );
   });
+  /** A further node, which is closed with the network. */
+  const further = (self: string, bus: Bus): Transport => {
+    const link = createBrokerLink({ self, clusterId, bus, heartbeatMs: HEARTBEAT_MS, onError() {} });
+    const transport = createTransport(link);
+    others.push(transport);
+    return transport;
+  };
+  const others: Transport[] = [];
+  const client = async (path = ''): Promise<Connected> => {
+    const connected = await brokers[name as BrokerName]((await service(name as BrokerName)) + path);
+    places.push({ ...connected, proxies: [] });
+    return connected;
+  };
   return {
     nodes,
+    async namesake(node) {
+      const { bus } = await client();
+      let isDead = false;
+      const mortal = {
+        ...filtered(bus, () => isDead),
+        publish: (subject: string, message: Uint8Array) => void (isDead || bus.publish(subject, message)),
+      };
+      return {
+        transport: further(`n${String(node)}`, mortal),
+        kill: () => Promise.resolve(void (isDead = true)),
+      };
+    },
+    async lockedOut() {
+      if (name === 'redis')
+        return {
+          transport: further('staging', (await client('/1')).bus),
+          reason: /db=0.* db=1.*its own clusterId/,
+        };
+      if (name === 'websocket') {
+        const peers = [() => new WebSocket(`ws://${places[0]?.address ?? ''}/elsewhere`)];
+        return {
+          transport: further('stranger', websocketBus({ peers })),
+          reason: /Unexpected server response: 400/,
+        };
+      }
+      const connected = await client();
+      const transport = further('abandoned', connected.bus);
+      await transport.start();
+      await connected.end();
+      return { transport, reason: name === 'nats' ? /maxReconnectAttempts/ : /reconnectPeriod/ };
+    },
+    async onSameClient() {
+      const connected = await client();
+      const leaving = further('leaving', connected.again?.() ?? connected.bus);
+      return { staying: further('staying', connected.bus), leaving, noticedWithinMs: 4_000 };
+    },
     queueBytes: QUEUE_BYTES,
     sever(a, b) {
       cuts.add(`n${String(a)} n${String(b)}`);
@@ -139,7 +208,7 @@ async function network(name: BrokerName | MeshName, count: number): Promise<Conf
       return Promise.resolve();
     },
     async teardown() {
-      for (const node of nodes) await node.close({ drainMs: 0 });
+      for (const node of [...nodes, ...others]) await node.close({ drainMs: 0 });
       for (const place of places) await place.end();
       for (const proxy of new Set(places.flatMap(({ proxies }) => proxies)))
         await proxy[Symbol.asyncDispose]();
@@ -153,6 +222,7 @@ for (const medium of [...NAMES, ...MESHES]) {
     setup: (nodes) => network(medium, nodes),
     runner: { describe, it },
     timeoutMs: LIMIT_MS,
+    extras: EXTRAS[medium],
     impossible: {
       connections: 'nodes share the connections to the broker',
       garbage: 'a message that nobody can be blamed for is dropped; see below',
@@ -243,4 +313,49 @@ describe('nodes without a broker', () => {
     const answer = await a.request('b', 'echo', Buffer.from('again'), { timeoutMs: 5_000 });
     expect(Buffer.from(answer).toString()).toBe('again');
   });
+});
+
+it('dials again after the function that opens a WebSocket has thrown', async () => {
+  const far = await meshes.websocket();
+  const served = far.connect([]);
+  const sockets: WebSocket[] = [];
+  let dials = 0;
+  const dial = () => {
+    if (++dials === 2) throw new Error('the token file is being replaced');
+    const socket = new WebSocket(`ws://${far.address}/cluster`);
+    sockets.push(socket);
+    return socket;
+  };
+  await using stock = createTransport(createBrokerLink({ self: 'stock', clusterId: 'c', bus: served.bus }));
+  await using orders = createTransport(
+    createBrokerLink({ self: 'orders', clusterId: 'c', bus: websocketBus({ peers: [dial] }) }),
+  );
+  onTestFinished(() => served.end());
+  await Promise.all([stock.start(), orders.start()]);
+  await whenReady(orders, ['stock'], { timeoutMs: LIMIT_MS });
+  sockets[0]?.terminate();
+  await expect.poll(() => dials).toBe(3);
+  await whenReady(orders, ['stock'], { timeoutMs: LIMIT_MS });
+  await expect.poll(() => orders.health().status).toBe('working');
+});
+
+it('refuses a Redis client with another keyPrefix in the same cluster, unless that is meant', async () => {
+  const url = await service('redis');
+  const start = async (self: string, keyPrefix: string, acrossPrefixes = false) => {
+    const redis = new Redis(url, { keyPrefix, lazyConnect: true });
+    const bus = redisBus(redis, { acrossPrefixes });
+    const transport = createTransport(
+      createBrokerLink({ self, clusterId: `prefixes ${String(process.pid)}`, bus }),
+    );
+    onTestFinished(() => transport.close({ drainMs: 0 }));
+    await transport.start();
+    return transport;
+  };
+  await start('stock', 'production:');
+  const orders = await start('orders', 'production:');
+  await whenReady(orders, ['stock'], { timeoutMs: LIMIT_MS });
+  const [before] = orders.peers();
+  await expect(start('stock', 'staging:')).rejects.toThrow(/keyPrefix=production.*keyPrefix=staging/);
+  await whenReady(await start('billing', 'billing:', true), ['orders'], { timeoutMs: LIMIT_MS });
+  expect(orders.peers()[0]?.session).toBe(before?.session);
 });

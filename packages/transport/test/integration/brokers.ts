@@ -11,6 +11,8 @@ import { connectAsync } from 'mqtt-newest';
 /** A bus over a client as users configure it, and a way to close that client. */
 export interface Connected {
   readonly bus: Bus;
+  /** Makes a further bus over the same client. */
+  again?(): Bus;
   end(): Promise<void>;
 }
 
@@ -22,6 +24,7 @@ export const brokers = {
     await redis.ping();
     return {
       bus: redisBus(redis),
+      again: () => redisBus(redis),
       end: () => {
         redis.disconnect();
         return Promise.resolve();
@@ -34,12 +37,12 @@ export const brokers = {
       reconnectTimeWait: 50,
       maxReconnectAttempts: -1,
     });
-    return { bus: natsBus(connection), end: () => connection.close() };
+    return { bus: natsBus(connection), again: () => natsBus(connection), end: () => connection.close() };
   },
   async mqtt(url: string): Promise<Connected> {
     const client = await connectAsync(url, { reconnectPeriod: 50 });
     client.on('error', () => undefined);
-    return { bus: mqttBus(client), end: () => client.endAsync(true) };
+    return { bus: mqttBus(client), again: () => mqttBus(client), end: () => client.endAsync(true) };
   },
   rabbitmq(url: string): Promise<Connected> {
     return Promise.resolve({

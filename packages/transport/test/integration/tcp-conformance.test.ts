@@ -1,4 +1,5 @@
 import { describe, it } from 'vitest';
+import { systemRuntime } from '@quorate/runtime';
 import { LIMIT_MS } from '../networks.js';
 import { createTransport, type Transport } from '@quorate/transport';
 import { conformance, type ConformanceNetwork, type GarbageKind } from '@quorate/transport/conformance';
@@ -11,6 +12,7 @@ import { Proxy } from './tcp-proxy.js';
 const MAX_PAYLOAD = 256 * 1024;
 const QUEUE_BYTES = 2 * 1024 * 1024;
 const CLUSTER = 'conformance';
+const later = { ...systemRuntime, now: () => systemRuntime.now() + 1_000 };
 
 const GARBAGE: Readonly<Record<GarbageKind, Uint8Array>> = {
   random: Uint8Array.from({ length: 500 }, (_, index) => (index * 167 + 91) & 0xff),
@@ -115,6 +117,41 @@ async function tcpNodes(
       await transport.start();
       return { transport, refused };
     },
+    async namesake(node) {
+      const self = `n${node}`;
+      const proxy = await Proxy.to(addresses[0]?.() ?? '');
+      const link = createTcpLink({
+        ...options,
+        self,
+        peers: { n0: proxy.address },
+        auth: await auth(self),
+        runtime: later,
+      });
+      const transport = createTransport(link);
+      extra.push(transport, proxy);
+      const kill = () => {
+        proxy.refuse(true);
+        proxy.cut();
+        return Promise.resolve();
+      };
+      return { transport, kill };
+    },
+    async lockedOut(to) {
+      const peers = { [`n${to}`]: addresses[to]?.() ?? '' };
+      const link = createTcpLink({
+        ...options,
+        self: 'stranger',
+        peers,
+        auth: await auth('stranger', true),
+        onError() {},
+      });
+      const transport = createTransport(link);
+      extra.push(transport);
+      return {
+        transport,
+        reason: /UNAUTHENTICATED: the handshake with "n0" .* failed: .*(secret|certificate)/,
+      };
+    },
     async teardown() {
       for (const node of nodes) await node.close({ drainMs: 0 });
       for (const one of extra.splice(0)) await one[Symbol.asyncDispose]();
@@ -132,6 +169,7 @@ conformance({
     ),
   runner: { describe, it },
   timeoutMs: LIMIT_MS,
+  extras: ['namesake', 'lockedOut'],
 });
 
 const authority = Authority.create('conformance');
@@ -153,4 +191,5 @@ conformance({
     }),
   runner: { describe, it },
   timeoutMs: LIMIT_MS,
+  extras: ['namesake', 'lockedOut'],
 });

@@ -37,6 +37,7 @@ export class Node {
       listen: { port: 0 },
       auth: { secret: SECRET },
       reconnect: { minMs: 5, maxMs: 40 },
+      onError() {},
       ...options,
     });
     this.#unsubscribe = [

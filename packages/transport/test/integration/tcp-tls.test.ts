@@ -2,7 +2,8 @@ import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { InvalidOptionError } from '@quorate/runtime';
+import { InvalidOptionError, type Runtime, systemRuntime } from '@quorate/runtime';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import { createTcpLink, type TcpLinkOptions, type TcpTlsOptions } from '@quorate/transport/tcp';
 import { Authority, type Identity } from './certificates.js';
 import { type Node, Nodes, SECRET } from './tcp-nodes.js';
@@ -22,6 +23,67 @@ const tls = (identity: Identity | undefined, more: Partial<TcpTlsOptions> = {}):
 });
 const node = (self: string, options: Partial<TcpLinkOptions> = {}): Promise<Node> =>
   nodes.start(self, { ...tls(identities[self]), ...options });
+
+/** The real runtime, with a wall clock that starts at this time. */
+function from(time: string): Runtime {
+  const aheadMs = Date.parse(time) - systemRuntime.now();
+  return { ...systemRuntime, now: () => systemRuntime.now() + aheadMs };
+}
+
+describe('the end of a certificate', () => {
+  test('is announced once, makes the link degraded, and is cured by setTls', async () => {
+    const virtual = createVirtualRuntime();
+    const aheadMs = Date.parse('2020-12-01T00:00:00Z') - virtual.now();
+    const errors: string[] = [];
+    await using link = createTcpLink({
+      self: 'a',
+      clusterId: 'c',
+      auth: { tls: { ca: authority.pem, ...(await authority.issueExpired({ type: 'dns', value: 'a' })) } },
+      runtime: { ...virtual, now: () => virtual.now() + aheadMs },
+      onError: ({ message }) => errors.push(message),
+    });
+    await link.start({ up() {}, down() {}, frame() {} });
+    const DAY_MS = 86_400_000;
+    await virtual.advance(16 * DAY_MS);
+    expect(errors).toEqual([]);
+    await virtual.advance(14 * DAY_MS);
+    expect(errors).toEqual([expect.stringContaining('expires at 2021-01-01T00:00:00.000Z; renew it')]);
+    expect(link.health?.()?.status).toBe('working');
+    await virtual.advance(3 * DAY_MS);
+    expect(errors.slice(1)).toEqual([expect.stringContaining('expired at 2021-01-01')]);
+    expect(link.health?.()?.status).toBe('degraded');
+    link.setTls({ ca: authority.pem, cert: '', key: '', ...identities['a'] });
+    expect(link.health?.()?.status).toBe('working');
+  });
+
+  test('an expired certificate, or a path for the authority, is refused at the start and by setTls', async () => {
+    const expired = { ca: authority.pem, ...(await authority.issueExpired({ type: 'dns', value: 'a' })) };
+    const path = { cert: '', key: '', ...identities['a'], ca: 'certificates/ca.pem' };
+    const a = await node('a');
+    for (const [settings, problem] of [
+      [expired, /auth\.tls\.cert.*expired at 2021/],
+      [path, /auth\.tls\.ca.*not its path/],
+    ] as const) {
+      expect(() => createTcpLink({ self: 'a', clusterId: 'c', auth: { tls: settings } })).toThrow(problem);
+      expect(() => a.link.setTls(settings)).toThrow(problem);
+    }
+    await node('b', { peers: { a: a.address } });
+    await a.up('b');
+  });
+
+  test('a refusal is reported once, however often the link dials', async () => {
+    const a = await node('a');
+    const errors: string[] = [];
+    const b = await nodes.start('b', {
+      ...tls(identities['a']),
+      peers: { a: a.address },
+      onError: ({ message }) => errors.push(message),
+    });
+    await b.until(() => b.refusals.length >= 5);
+    expect(errors).toEqual([expect.stringContaining('the certificate is not one of "b"')]);
+    expect(a.link.health?.()?.status).toBe('working');
+  });
+});
 
 describe('mutual TLS', () => {
   test('two nodes with certificates of the authority have a session, and large frames travel', async () => {
@@ -95,7 +157,12 @@ describe('mutual TLS', () => {
   ])('%s is refused by either end, and both say why', async (_, reason, issue) => {
     const identity = await issue();
     const a = await node('a');
-    const stranger = await nodes.start('b', { ...tls(identity), peers: { a: a.address } });
+    // Its own clock is years behind, so it takes its certificate for valid.
+    const stranger = await nodes.start('b', {
+      ...tls(identity),
+      runtime: from('2020-06-01'),
+      peers: { a: a.address },
+    });
     const dialled = { text: `the certificate of the dialler was rejected: ${reason}` };
     expect(await a.refused('unauthenticated')).toMatchObject({ by: 'self', ...dialled });
     expect(await stranger.refused('unauthenticated')).toMatchObject({ by: 'peer', peer: 'a', ...dialled });

@@ -1,0 +1,106 @@
+/** Explains why a TCP link has no session with a peer: in its health, to `onError`, and on the event channels. */
+import { describeError, errorReporter, type ErrorReporter, type Health } from '@quorate/runtime';
+import { TransportError, type TransportErrorCode } from '@quorate/transport';
+import type { NodeId } from '../contract.js';
+import type { RefusalCode } from '../core/handshake-messages.js';
+import { LinkProblems } from '../link-problems.js';
+import { CertificateExpiry } from './certificate.js';
+import { tcpEvents } from './events.js';
+import type { HandshakeFailure } from './handshake.js';
+import type { PeerAddress, TcpSettings } from './options.js';
+
+/** Peers start and restart one by one, so a peer that is merely unreachable is reported only after this long. */
+const UNREACHABLE_REPORT_MS = 30_000;
+const OWN_CERTIFICATE = Symbol('own certificate');
+
+const CREDENTIALS = 'check the option auth on both nodes';
+const ADDRESS = 'check its address in peers';
+/** The refusals that last until somebody changes a setting. The others pass by themselves. */
+const LASTING: Partial<Record<RefusalCode, readonly [TransportErrorCode, cure: string]>> = {
+  version: ['PROTOCOL', 'upgrade the older node'],
+  cluster: ['UNAUTHENTICATED', `give both nodes the same clusterId, or ${ADDRESS}`],
+  'auth-mode': ['UNAUTHENTICATED', CREDENTIALS],
+  unauthenticated: ['UNAUTHENTICATED', CREDENTIALS],
+  'wrong-node': ['UNAUTHENTICATED', ADDRESS],
+  'same-node': ['NAME_TAKEN', ADDRESS],
+  'unknown-node': ['UNAUTHENTICATED', 'list each node in the peers of the other, or set acceptUnknown'],
+  superseded: ['NAME_TAKEN', 'give each process its own name'],
+};
+
+export class TcpDiagnosis {
+  readonly #settings: TcpSettings;
+  readonly #report: ErrorReporter;
+  readonly #problems: LinkProblems<NodeId | typeof OWN_CERTIFICATE>;
+  #expiry: CertificateExpiry | undefined;
+  #isStarted = false;
+
+  constructor(settings: TcpSettings) {
+    this.#settings = settings;
+    this.#report = errorReporter(settings.runtime, settings);
+    this.#problems = new LinkProblems(settings.runtime, this.#report);
+  }
+
+  start(): void {
+    this.#isStarted = true;
+    this.#expiry?.start(this.#report, (error) => this.#problems.failed(OWN_CERTIFICATE, error));
+  }
+
+  stop(): void {
+    this.#isStarted = false;
+    this.#expiry?.stop();
+  }
+
+  /** Watches another certificate from now on. Throws `InvalidOptionError`, and changes nothing, if it has expired. */
+  useCertificate(cert: string | Uint8Array): void {
+    const expiry = new CertificateExpiry(this.#settings.runtime, cert);
+    this.#expiry?.stop();
+    this.#expiry = expiry;
+    this.#problems.solved(OWN_CERTIFICATE);
+    if (this.#isStarted) this.start();
+  }
+
+  /** A handshake failed, in either direction. Anybody can cause that, so it alone says nothing about this node's health. */
+  refused({ by, code, text, claimed, remote }: HandshakeFailure): void {
+    if (!tcpEvents.refused.active) return;
+    tcpEvents.refused.publish({ self: this.#settings.self, peer: claimed, remote, by, code, text });
+  }
+
+  /** This node's own attempt to connect to a listed peer failed. */
+  dialFailed(peer: NodeId, { host, port }: PeerAddress, failure: HandshakeFailure | Error): void {
+    const address = `${host}:${port}`;
+    const whom = `${JSON.stringify(peer)} at ${address}`;
+    const details = { definite: true, peer };
+    if (failure instanceof Error) {
+      if (tcpEvents.unreachable.active)
+        tcpEvents.unreachable.publish({ self: this.#settings.self, peer, address, error: failure });
+      const message = `${whom} is unreachable: ${describeError(failure)}; start it, or ${ADDRESS}`;
+      const error = new TransportError('PEER_DOWN', message, { ...details, cause: failure });
+      this.#problems.failed(peer, error, UNREACHABLE_REPORT_MS);
+      return;
+    }
+    this.refused(failure);
+    // Both nodes dialled at once, and the other connection becomes the session.
+    if (failure.code === 'duplicate') return;
+    const lasting = LASTING[failure.code];
+    const [code, cure] = lasting ?? ['PEER_DOWN', `${ADDRESS}, and ${CREDENTIALS}`];
+    const error = new TransportError(
+      code,
+      `the handshake with ${whom} failed: ${failure.text}; ${cure}`,
+      details,
+    );
+    this.#problems.failed(peer, error, lasting === undefined ? UNREACHABLE_REPORT_MS : 0);
+  }
+
+  /** There is a session with the peer, or it is no longer wanted. */
+  solved(peer: NodeId): void {
+    this.#problems.solved(peer);
+  }
+
+  whyDown(peer: NodeId): Error | undefined {
+    return this.#problems.of(OWN_CERTIFICATE) ?? this.#problems.of(peer);
+  }
+
+  health(): Health {
+    return this.#problems.health();
+  }
+}
