@@ -22,8 +22,10 @@ import {
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 import { ours } from '@quorate/sql/internal';
+import { columns } from './admin/columns.js';
 import { NEVER, runPlain } from './plain-sql.js';
 import { groupCommands } from './admin/group-commands.js';
+import { jobCommands } from './admin/job-commands.js';
 import { syncCommand } from './admin/sync-command.js';
 
 const database = { ...DATABASE_OPTIONS, database: { ...DATABASE_OPTIONS.database, required: false } };
@@ -62,7 +64,7 @@ const list: CliCommand = {
   run: (values) =>
     withDatabase(values, async (db) => {
       const found = await find(db, values);
-      if (values['json'] === undefined) return table(found);
+      if (values['json'] === undefined) return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
       return Object.fromEntries(
         found.map(({ id, state: is, topic: of, key: by, attempts, reason }) => [
           id,
@@ -147,8 +149,16 @@ const migrateTables: CliCommand = {
     }),
 };
 
+/** Only in the list of commands: `main` passes its arguments on. */
+const jobHelp: CliCommand = {
+  summary: 'Shows and steers scheduled jobs; see job --help.',
+  options: {},
+  run: () => Promise.resolve(''),
+};
+
 /** The command `quorate-outbox`. Resolves with the exit code. */
 export function main(args: readonly string[], output?: CliOutput): Promise<number> {
+  if (args[0] === 'job') return runCli('quorate-outbox job', jobCommands, args.slice(1), output);
   return runCli(
     'quorate-outbox',
     {
@@ -161,6 +171,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
       migrate: migrateTables,
       sync: syncCommand(output),
       ...groupCommands,
+      job: jobHelp,
     },
     args,
     output,
@@ -221,20 +232,6 @@ async function endBackoff(db: SqlDatabase<Dialect>, topic: string | undefined): 
     ? ours(db).query(text.replace('{now}', 'now()'), [topic ?? null])
     : runPlain(ours(db), text, [topic ?? null]));
   return rowCount;
-}
-
-/** Messages in aligned columns, one on each line. */
-function table(messages: readonly Listed[]): string {
-  const columns = (['id', 'state', 'topic', 'key', 'attempts', 'reason'] as const).map((name) => {
-    const cells = [
-      name.toUpperCase(),
-      ...messages.map((message) => String(message[name] ?? '').replace(/\p{Cc}+/gu, ' ')),
-    ];
-    const width = Math.max(...cells.map(({ length }) => length));
-    return cells.map((cell) => cell.padEnd(width));
-  });
-  const line = (index: number): string => columns.map((cells) => cells[index]).join('  ');
-  return Array.from({ length: 1 + messages.length }, (_, index) => line(index).trimEnd()).join('\n');
 }
 
 async function one(db: SqlDatabase<Dialect>, id = ''): Promise<Listed> {

@@ -106,6 +106,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-10.sqlite'],
         },
       },
+      {
+        id: 11,
+        name: 'jobs, limits and paused topics',
+        sql: {
+          postgres: sql['outbox-11.postgres'],
+          mysql: sql['outbox-11.mysql'],
+          sqlite: sql['outbox-11.sqlite'],
+        },
+      },
     ],
   };
 }

@@ -675,6 +675,101 @@ end
 $$`,
   'outbox-10.sqlite': `-- See outbox-10.postgres.sql.
 create index outbox_key_block_until on outbox_key_block (partition, until)`,
+  'outbox-11.mysql': `-- See outbox-11.postgres.sql.
+create table if not exists outbox_job (
+  name varbinary(255) primary key,
+  state mediumtext character set utf8mb4 not null
+) engine = InnoDB;
+
+create table if not exists outbox_job_run (
+  job varbinary(255) not null,
+  run_number bigint not null,
+  outcome varchar(16) character set utf8mb4 not null,
+  tick_at bigint not null,
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text character set utf8mb4,
+  primary key (job, run_number)
+) engine = InnoDB;
+
+create table if not exists outbox_limit (
+  name varbinary(255) primary key,
+  state mediumtext character set utf8mb4 not null,
+  expires_at bigint not null
+) engine = InnoDB;
+
+create table if not exists outbox_paused_topic (topic varbinary(255) primary key) engine = InnoDB;
+
+create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key) engine = InnoDB`,
+  'outbox-11.postgres': `-- Scheduled jobs. \`state\` is JSON with the next tick and the runs that have not ended; see docs/formats.md.
+create table outbox_job (
+  name text primary key,
+  state text not null
+);
+
+-- The last runs and skipped ticks of each job. Times are milliseconds since the Unix epoch.
+create table outbox_job_run (
+  job text not null,
+  run_number bigint not null,
+  outcome text not null,
+  tick_at bigint not null,
+  -- Ticks in a row that were skipped for the same reason share a row.
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text,
+  primary key (job, run_number)
+);
+
+-- The permits of each limit on concurrency or rate, as JSON. A row means nothing after \`expires_at\`.
+create table outbox_limit (
+  name text primary key,
+  state text not null,
+  expires_at bigint not null
+);
+
+-- Topics that relays leave alone.
+create table outbox_paused_topic (topic text primary key);
+
+-- The inboxes whose old marks \`quorate()\` prunes, whichever replica uses them.
+create table outbox_retained_inbox (consumer text primary key)`,
+  'outbox-11.sqlite': `-- See outbox-11.postgres.sql.
+create table outbox_job (
+  name text primary key,
+  state text not null
+);
+
+create table outbox_job_run (
+  job text not null,
+  run_number integer not null,
+  outcome text not null,
+  tick_at integer not null,
+  last_tick_at integer not null,
+  ticks integer not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at integer,
+  ended_at integer not null,
+  reason text,
+  primary key (job, run_number)
+);
+
+create table outbox_limit (
+  name text primary key,
+  state text not null,
+  expires_at integer not null
+);
+
+create table outbox_paused_topic (topic text primary key);
+
+create table outbox_retained_inbox (consumer text primary key)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

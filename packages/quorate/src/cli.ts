@@ -37,6 +37,11 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     run: async (args, output) =>
       (await import('@quorate/outbox-and-event-sync/cli')).main(args, as('outbox', output)),
   },
+  job: {
+    summary: 'Shows, runs, pauses and resumes scheduled jobs.',
+    run: async (args, output) =>
+      (await import('@quorate/outbox-and-event-sync/cli')).main(['job', ...args], as('job', output)),
+  },
   saga: {
     summary: 'Shows, steers and checks sagas and TCCs.',
     run: async (args, output) => (await import('@quorate/tcc-saga/cli')).main(args, as('saga', output)),

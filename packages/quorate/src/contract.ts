@@ -4,6 +4,7 @@ import type { Inspector, InspectorOptions } from '@quorate/inspector';
 import type {
   Handlers,
   Inbox,
+  JobAdmin,
   Outbox,
   OutboxOptions,
   Relay,
@@ -44,7 +45,7 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
   readonly migrate?: boolean;
   /**
    * Whether work in the background begins at once. Without it, call {@link Quorate.start} or {@link Quorate.drain}.
-   * Only `start` runs `jobs`: a `drain` before it, or a minute without it, reports `JOBS_NOT_STARTED`.
+   * With `jobs`, a minute without either reports `JOBS_NOT_STARTED`.
    * @defaultValue true
    */
   readonly start?: boolean;
@@ -72,6 +73,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   /** Undefined without handlers of events. */
   readonly relay: Relay | undefined;
   readonly coordinator: Coordinator;
+  /** Shows the jobs and their last runs; runs, pauses and resumes them. */
+  readonly jobs: JobAdmin;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
   inbox(consumer: string): Inbox;
   /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
@@ -83,7 +86,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * @param events the handlers, if they did not exist yet when the options were given
    */
   start(events?: Handlers<Events>): Promise<void>;
-  /** Works on the sagas and events that are due, and on those that these cause, and resolves when none is left. */
+  /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;

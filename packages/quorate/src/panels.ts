@@ -5,10 +5,12 @@ import type { Locks } from '@quorate/distributed-lock';
 import type { Panel } from '@quorate/inspector';
 import { trialPanel, type TrialSources } from '@quorate/inspector/config';
 import { type ConsumerGroup, groupPanel } from '@quorate/inspector/groups';
+import { jobPanel } from '@quorate/inspector/jobs';
 import { lockPanel } from '@quorate/inspector/locks';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { transactionPanel } from '@quorate/inspector/transactions';
+import { type JobAdmin, jobAdmin } from '@quorate/outbox-and-event-sync';
 import { postgresBroker } from '@quorate/outbox-and-event-sync/postgres';
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
@@ -20,6 +22,8 @@ export interface Shown {
   readonly db: SqlDatabase<Dialect>;
   readonly runtime: Runtime;
   readonly hasOutbox: boolean;
+  /** @defaultValue those of the tables, if there is an outbox */
+  readonly jobs?: JobAdmin;
   readonly coordinator: Coordinator | undefined;
   readonly locks: Locks | undefined;
   /** Whether `locks` are lease rows of `db`, whose keys can be listed. */
@@ -28,13 +32,14 @@ export interface Shown {
 
 const LIMITS = { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 };
 
-/** Sagas, outbox and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
-export function databasePanels({ db, runtime, hasOutbox, coordinator, locks, hasLeaseRows }: Shown): Panel[] {
+/** Sagas, outbox, jobs and locks; transactions in doubt; on PostgreSQL also the groups of its queue, and trials. */
+export function databasePanels(shown: Shown): Panel[] {
+  const { db, runtime, hasOutbox, jobs, coordinator, locks, hasLeaseRows } = shown;
   const bounded = boundedDatabase(db, LIMITS);
   const server = db as SqlDatabase;
   const panels: Panel[] = [];
   if (coordinator !== undefined) panels.push(sagaPanel(coordinator));
-  if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }));
+  if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
   if (db.dialect === 'postgres') {
     const { group } = postgresBroker(server, { runtime });
     panels.push(groupPanel({ group, groups: () => queueGroups(bounded) }));

@@ -4,11 +4,10 @@ import { leaseRowBackend as mysqlLeaseRows } from '@quorate/distributed-lock/mys
 import { leaseRowBackend as postgresLeaseRows } from '@quorate/distributed-lock/postgres';
 import { createInspector, eventFeed, type Inspector } from '@quorate/inspector';
 import {
-  createInbox,
   createOutbox,
   createRelay,
+  createScheduler,
   type Handlers,
-  type Inbox,
   type TableRelay,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
@@ -28,10 +27,12 @@ import { whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
-import { Schedule, startReminder } from './jobs.js';
+import { JobLocks, LOCK_CLIENT } from './job-locks.js';
+import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
-import { prune, retentionOf } from './retention.js';
+import { RetainedInboxes } from './retained-inboxes.js';
+import { prune, RETENTION_JOB, retentionOf } from './retention.js';
 import { missingMigrations, tablesOf } from './tables.js';
 
 const OPTIONS = {
@@ -53,7 +54,6 @@ const OPTIONS = {
 } as const;
 
 const CHECK_TIMEOUT_MS = 30_000;
-const RETENTION_JOB = 'quorate/retention';
 const RETENTION_EVERY_MS = 3_600_000;
 
 /**
@@ -100,7 +100,7 @@ function join<Events extends object>(
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
 
-  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), shared);
+  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), { ...shared, client: LOCK_CLIENT });
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
@@ -109,12 +109,13 @@ function join<Events extends object>(
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...own, ...shared, db, definitions: sagas }),
   );
-  const inboxes = new Map<string, Inbox>();
+  const inboxes = new RetainedInboxes(db, runtime, report);
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
-  const jobs = { ...options.jobs, ...(retention !== false && { [RETENTION_JOB]: pruning }) };
-  const schedule = new Schedule(jobs, runtime, report);
+  const jobLocks = new JobLocks(locks, runtime);
+  const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
+  const jobs = createScheduler({ ...shared, db, jobs: jobLocks.around({ ...options.jobs, ...ownJobs }) });
   const reminder = startReminder(
     options.start === false ? Object.keys(options.jobs ?? {}) : [],
     runtime,
@@ -135,10 +136,15 @@ function join<Events extends object>(
   };
 
   async function closeInOrder(drainMs: number): Promise<void> {
-    reminder.cancel();
-    await Promise.all([schedule.stop(), ...inspectors.map((one) => one.close())]);
+    reminder?.cancel();
+    await Promise.all(inspectors.map((one) => one.close()));
     // Jobs and handlers may begin sagas, and all three may take locks.
-    await Promise.all([stopJobs(locks, { ...shared, drainMs }), relay?.close({ drainMs })]);
+    await Promise.all([
+      jobs.close({ drainMs }),
+      stopJobs(locks, { ...shared, drainMs }),
+      relay?.close({ drainMs }),
+      inboxes.settle(drainMs),
+    ]);
     await coordinator.close({ drainMs });
     await locks.close({ drainMs });
   }
@@ -150,20 +156,17 @@ function join<Events extends object>(
     locks,
     outbox,
     coordinator,
+    jobs,
     get relay() {
       return relay;
     },
-    inbox(consumer) {
-      const inbox = inboxes.get(consumer) ?? createInbox({ ...schema, consumer });
-      inboxes.set(consumer, inbox);
-      return inbox;
-    },
+    inbox: (consumer) => inboxes.use(consumer),
     once: (name, work, onceOptions) => once(locks, name, work, onceOptions),
     inspector({ panels = [], parts, ...rest }) {
       refuseWhenClosed();
       const hasLeaseRows = options.lockBackend === undefined;
       const own = [
-        ...databasePanels({ db, runtime, hasOutbox: true, coordinator, locks, hasLeaseRows }),
+        ...databasePanels({ db, runtime, hasOutbox: true, jobs, coordinator, locks, hasLeaseRows }),
         eventFeed({ runtime }),
       ];
       const inspector = createInspector({
@@ -173,6 +176,7 @@ function join<Events extends object>(
         parts: {
           Coordinator: coordinator,
           Relay: { health: () => relay?.health() },
+          Scheduler: jobs,
           'Lock backend': locks,
           ...parts,
         },
@@ -185,18 +189,20 @@ function join<Events extends object>(
       if (events !== undefined && relay !== undefined)
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       relay ??= relayOf(events);
-      reminder.cancel();
+      reminder?.cancel();
       await relay?.start();
+      refuseWhenClosed();
+      await jobs.start();
       refuseWhenClosed();
       // Not awaited: steps that use the result of `quorate()` must not run before the caller has it.
       coordinator.start().then(undefined, (error: unknown) => {
         report(error, 'starting the coordinator failed');
       });
-      schedule.start(locks);
     },
     async drain() {
       refuseWhenClosed();
-      reminder.remind();
+      reminder?.cancel();
+      await jobs.drain();
       // A saga may publish an event, whose handler may begin or signal a saga.
       for (let before = -1; before !== handled;) {
         before = handled;
@@ -205,7 +211,7 @@ function join<Events extends object>(
       }
     },
     prune: () => prune(tables, ages),
-    health: () => worstHealth(coordinator.health(), locks.health(), relay?.health()),
+    health: () => worstHealth(coordinator.health(), locks.health(), relay?.health(), jobs.health()),
     close,
     [Symbol.asyncDispose]: () => close(),
   };

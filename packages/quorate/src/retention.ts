@@ -1,8 +1,8 @@
 import { pruneLeases } from '@quorate/distributed-lock/postgres';
-import type { Inbox } from '@quorate/outbox-and-event-sync';
 import { integerOption, optionNames } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase } from '@quorate/sql';
 import { type Coordinator, pruneBarrier } from '@quorate/tcc-saga';
+import type { RetainedInboxes } from './retained-inboxes.js';
 
 /** How long rows are kept, in milliseconds: at least a minute, or `Infinity` for ever. */
 export interface Retention {
@@ -34,8 +34,11 @@ export type Pruned = Readonly<Record<'sagas' | 'inbox' | 'locks' | 'barrier', nu
 interface Tables {
   readonly db: SqlDatabase<Dialect>;
   readonly coordinator: Coordinator;
-  readonly inboxes: ReadonlyMap<string, Inbox>;
+  readonly inboxes: RetainedInboxes;
 }
+
+/** The name of the job that prunes. */
+export const RETENTION_JOB = 'quorate/retention';
 
 const DAY_MS = 86_400_000;
 
@@ -77,7 +80,8 @@ export async function prune(
     }
   };
   await run('sagas', (options) => coordinator.prune(options));
-  for (const inbox of inboxes.values()) await run('inbox', (options) => inbox.prune(db, options));
+  const retained = await inboxes.all().catch((error: unknown) => void errors.push(error));
+  for (const inbox of retained ?? []) await run('inbox', (options) => inbox.prune(db, options));
   if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
   await run('barrier', (options) => pruneBarrier(db, options));
   if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');

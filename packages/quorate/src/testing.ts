@@ -1,12 +1,12 @@
 import { memoryBackend } from '@quorate/distributed-lock/memory';
-import type { Topics } from '@quorate/outbox-and-event-sync';
-import { errorReporter, InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
+import type { Scheduler, Topics } from '@quorate/outbox-and-event-sync';
+import { InvalidOptionError, numberOption, systemRuntime } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type PgliteClient, pgliteDatabase } from '@quorate/sql/pglite';
 import { type SqliteClient, sqliteDatabase } from '@quorate/sql/sqlite';
 import { type Quorate, quorate, type QuorateOptions } from 'quorate';
-import { Schedule } from './jobs.js';
+import { RETENTION_JOB } from './retention.js';
 
 /** A database of `better-sqlite3` or `node:sqlite`. */
 export interface TestSqlite extends SqliteClient {
@@ -32,7 +32,7 @@ export interface TestQuorate<Events extends object = Topics> extends Quorate<Eve
   /** The time of the parts and of the database, in milliseconds since the Unix epoch. It begins at the real time. */
   now(): number;
   /**
-   * Drains, lets `durationMs` pass, and drains again. Jobs run at each of their ticks in between. Waits and retries that end
+   * Drains, lets `durationMs` pass, and drains again. Jobs run at each of their ticks and retries in between. Other waits that end
    * in between are taken up at the next tick or at the end, and a wait that they begin counts from there.
    */
   advance(durationMs: number): Promise<void>;
@@ -43,21 +43,22 @@ export async function testQuorate<Events extends object = Topics>(
   options: TestQuorateOptions<Events>,
 ): Promise<TestQuorate<Events>> {
   const runtime = createVirtualRuntime({ startMs: systemRuntime.now(), seed: systemRuntime.now() % 2 ** 31 });
-  const schedule = new Schedule(options.jobs ?? {}, runtime, errorReporter(runtime, options));
   const { db, followClock } = await withClock(options.db, runtime);
   const lockBackend = memoryBackend({ runtime });
-  const q = await quorate<Events>({ ...options, db, runtime, lockBackend, jobs: {}, start: false });
+  const q = await quorate<Events>({ ...options, db, runtime, lockBackend, start: false });
+  const jobs = q.jobs as Scheduler;
+  // Only `prune` deletes, so that a month of virtual time does not take 720 steps.
+  if (options.retention !== false) await jobs.pause(RETENTION_JOB);
   return Object.assign(q, {
     now: () => runtime.now(),
     async advance(durationMs: number) {
       let leftMs = numberOption('durationMs', durationMs);
       await q.drain();
       while (leftMs > 0) {
-        const stepMs = Math.min(leftMs, schedule.untilNextMs());
+        const stepMs = Math.min(leftMs, Math.max(1, jobs.nextDueMs()));
         leftMs -= stepMs;
         await runtime.advance(stepMs);
         await followClock();
-        await schedule.runDue(q.locks);
         await q.drain();
       }
     },

@@ -37,7 +37,7 @@ describe('quorate', () => {
   });
 
   it.each([
-    ['a drain', true, (q: Quorate) => q.drain().then(() => q.drain()), 0],
+    ['a drain', false, (q: Quorate) => q.drain(), 60_000],
     ['a minute', true, () => undefined, 60_000],
     ['a start', false, (q: Quorate) => q.start().then(() => q.drain()), 60_000],
     ['a close', false, (q: Quorate) => q.close(), 60_000],

@@ -1,0 +1,121 @@
+import { identifierOption, integerOption } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
+import { OutboxError } from '../errors.js';
+import { DIALECTS } from '../plain-sql.js';
+import { type JobRow, type JobRun, type JobState, openRun, troubleOf } from './job-state.js';
+import { JobStore, KEPT_RUNS } from './job-store.js';
+
+/** A job as its row describes it. Times are milliseconds since the Unix epoch. */
+export interface JobStatus {
+  readonly name: string;
+  /** Such as `every 60000 ms` or `0 3 * * * in Europe/Berlin`. */
+  readonly schedule: string;
+  /** `waiting`: a run waits for its start or its next attempt. */
+  readonly state: 'idle' | 'waiting' | 'running' | 'paused';
+  /** The next tick that is neither run nor skipped; null if the schedule has no more. */
+  readonly nextTickAt: number | null;
+  /** The start of the oldest attempt that is at work. */
+  readonly runningSince: number | null;
+  /** The newest record. */
+  readonly lastRun: JobRun | null;
+  /** Says that the job has failed, hangs, or is overdue because no process runs it. */
+  readonly problem: string | null;
+}
+
+/** Shows and steers the jobs of a database. A name without a job is refused with the code `UNKNOWN_JOB`. */
+export interface JobAdmin {
+  /** All jobs that some scheduler has run or registered, by name. */
+  list(): Promise<JobStatus[]>;
+  /** The last runs and skipped ticks of a job, the newest first: 20 by default. The last 100 are kept. */
+  runs(name: string, options?: { readonly limit?: number }): Promise<JobRun[]>;
+  /** Asks for a run outside the schedule, also of a paused job, unless one waits already. Resolves when that is written down. */
+  runNow(name: string): Promise<void>;
+  /** Starts no further tick or retry, in any process. An attempt that is at work goes on. */
+  pause(name: string): Promise<void>;
+  /** Goes on with the next tick. The ticks of the pause are recorded as skipped. */
+  resume(name: string): Promise<void>;
+  /** Forgets a job and its runs. A scheduler that still has the job adds it again. */
+  remove(name: string): Promise<void>;
+}
+
+const OVERDUE_MS = 60_000;
+
+/** The jobs of a database, for a program that does not run them. */
+export function jobAdmin(db: SqlDatabase<Dialect>): JobAdmin {
+  databaseOption('db', db, ...DIALECTS);
+  return adminOf(new JobStore(boundedDatabase(db, { statementTimeoutMs: 10_000, idleTimeoutMs: 10_000 })));
+}
+
+/** The operations on a store. `prepare` runs before each one, and `changed` after each change. */
+export function adminOf(
+  store: JobStore,
+  hooks?: { prepare(): Promise<void>; changed(name: string): void },
+): JobAdmin {
+  const unknownJob = async (name: string): Promise<Error> => {
+    const names = [...(await store.survey()).states.keys()].sort().slice(0, 20).join(', ') || 'none';
+    return new OutboxError('UNKNOWN_JOB', `there is no job ${JSON.stringify(name)}; there are: ${names}`);
+  };
+  const change = async (name: string, edit: (row: JobRow) => void): Promise<void> => {
+    await hooks?.prepare();
+    const state = await store.change(identifierOption('name', name), (row) => {
+      edit(row);
+      row.state.wakeAt = row.now;
+      return row.state;
+    });
+    if (state === undefined) throw await unknownJob(name);
+    hooks?.changed(name);
+  };
+  return {
+    async list() {
+      await hooks?.prepare();
+      const { now, states } = await store.survey();
+      return [...states]
+        .flatMap(([name, state]) => (state === undefined ? [] : [statusOf(name, state, now)]))
+        .sort((a, b) => (a.name < b.name ? -1 : 1));
+    },
+    async runs(name, { limit = 20 } = {}) {
+      await hooks?.prepare();
+      const most = integerOption('limit', limit, { min: 1, max: KEPT_RUNS });
+      const runs = await store.runs(identifierOption('name', name), most);
+      if (runs.length === 0 && !(await store.survey()).states.has(name)) throw await unknownJob(name);
+      return runs;
+    },
+    runNow: (name) =>
+      change(name, (row) => {
+        const { state, now } = row;
+        if (state.runs.some(({ manual, claim }) => manual && claim === null)) return;
+        const serial = `${String(state.last?.number ?? 0)}.${String(state.runs.length)}`;
+        openRun(row, `${name}@${new Date(now).toISOString()}#${serial}`, now, true);
+      }),
+    pause: (name) =>
+      change(name, ({ state }) => {
+        state.paused = true;
+      }),
+    resume: (name) =>
+      change(name, ({ state, now }) => {
+        if (state.paused) state.pausedUntil = now;
+        state.paused = false;
+      }),
+    async remove(name) {
+      if (!(await store.remove(identifierOption('name', name)))) throw await unknownJob(name);
+    },
+  };
+}
+
+function statusOf(name: string, state: JobState, now: number): JobStatus {
+  const starts = state.runs.flatMap(({ claim }) => claim?.startedAt ?? []);
+  const activity = starts.length > 0 ? 'running' : state.runs.length > 0 ? 'waiting' : 'idle';
+  const isOverdue = !state.paused && state.wakeAt !== null && state.wakeAt + OVERDUE_MS < now;
+  return {
+    name,
+    schedule: state.schedule,
+    state: state.paused ? 'paused' : activity,
+    nextTickAt: state.nextAt,
+    runningSince: starts.length > 0 ? Math.min(...starts) : null,
+    lastRun: state.last,
+    problem: isOverdue
+      ? 'is overdue: start a process that has this job, or remove the job'
+      : (troubleOf(state, now)?.text ?? null),
+  };
+}

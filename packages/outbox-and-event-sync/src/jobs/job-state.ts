@@ -1,0 +1,306 @@
+/**
+ * The state of a job and its changes. Pure: every time is given, and comes from the database's clock.
+ *
+ *     tick ──▶ waiting ──claim──▶ running ──▶ succeeded, failed or skipped
+ *       │         ▲─────────────────┘ retry, or interruption
+ *       └──▶ skipped (missed, busy or paused)
+ *
+ * Invariant: every tick before `nextAt` is either an open run or part of exactly one record.
+ */
+import type { Calendar, TickSpan } from './calendar.js';
+
+/** A run that has ended, or ticks in a row that were skipped for one reason. Times are milliseconds since the Unix epoch. */
+export interface JobRun {
+  /** Counts the job's records from 1. */
+  readonly number: number;
+  readonly outcome: 'succeeded' | 'failed' | 'skipped';
+  /** The time of the tick, or of the first one that was skipped. */
+  readonly tickAt: number;
+  /** The time of the last tick that was skipped; otherwise `tickAt`. */
+  readonly lastTickAt: number;
+  /** How many ticks were skipped; otherwise 1. */
+  readonly ticks: number;
+  /** Whether `runNow` asked for it. */
+  readonly manual: boolean;
+  /** How often it was started. */
+  readonly attempts: number;
+  /** How long its last attempt took; null if it never started. */
+  readonly durationMs: number | null;
+  readonly endedAt: number;
+  /** The error of a failure. For skipped ticks `missed`, `busy`, `paused`, or the reason of a `SkipTickError`. */
+  readonly reason: string | null;
+}
+
+/** The right of one process to make one attempt. */
+export interface Claim {
+  /** Random, so that it also differs from every claim that a fail-over has lost. */
+  readonly token: string;
+  /** The server that granted it. Another server may lack what the attempt wrote. */
+  readonly server: string;
+  readonly startedAt: number;
+  /** From then on the attempt counts as hanging. */
+  readonly hangsAt: number;
+  leaseUntil: number;
+}
+
+/** A run that has not ended. It is running if it has a claim, and otherwise waits for `dueAt`. */
+export interface OpenRun {
+  readonly id: string;
+  readonly tickAt: number;
+  readonly manual: boolean;
+  /** Ticks after this time find the job busy. */
+  busySince: number;
+  dueAt: number;
+  starts: number;
+  failures: number;
+  crashes: number;
+  claim: Claim | null;
+  /** Why it waits without having failed. */
+  waitsFor: string | null;
+}
+
+/** The row of a job. */
+export interface JobState {
+  readonly version: 1;
+  /** The calendar that gave `nextAt`. */
+  schedule: string;
+  nextAt: number | null;
+  /** The last tick that was dealt with, or the time at which the row was made. */
+  doneUntil: number;
+  /** When a scheduler has to look at the row; null for never. */
+  wakeAt: number | null;
+  paused: boolean;
+  /** Ticks up to this time fell into a pause. */
+  pausedUntil: number;
+  runs: OpenRun[];
+  last: JobRun | null;
+  /** The last failure, until a run succeeds. */
+  failure: { readonly since: number; readonly error: string } | null;
+}
+
+/** The options of a job that decide its changes. */
+export interface JobRules {
+  readonly calendar: Calendar;
+  readonly missed: 'latest' | 'all' | 'none';
+  readonly graceMs: number;
+  readonly overlap: 'skip' | 'wait' | 'allow';
+  readonly maxAttempts: number;
+  readonly timeoutMs: number | undefined;
+  readonly interrupted: 'repeat' | 'fail';
+  /** The delay before the next attempt, after this many failures. */
+  readonly delayMs: (failures: number) => number;
+}
+
+/** The end of an attempt. */
+export type Outcome =
+  | { readonly is: 'succeeded' | 'unstarted' }
+  | { readonly is: 'skipped' | 'crashed' | 'closed'; readonly reason: string }
+  | { readonly is: 'postponed'; readonly reason: string; readonly delayMs: number }
+  /** A delay of `Infinity` ends the run. */
+  | { readonly is: 'failed'; readonly reason: string; readonly delayMs?: number };
+
+/** The locked row of a job. Changes go to `state` and `records`, which the store then writes. */
+export interface JobRow {
+  readonly state: JobState;
+  readonly records: JobRun[];
+  readonly now: number;
+  readonly server: string;
+}
+
+const MAX_OVERLAP = 16;
+const MAX_CRASHES = 3;
+/** A run without a time limit hangs once it has held up a tick and taken the first of these, or has taken the second. */
+const HANGS_AFTER_MS = { min: 30_000, max: 3_600_000 };
+
+/** The state of a job whose first tick is the one after `since`. */
+export function newJob(calendar: Calendar, since: number): JobState {
+  const nextAt = calendar.after(since);
+  return {
+    version: 1,
+    schedule: calendar.text,
+    nextAt,
+    doneUntil: since,
+    wakeAt: nextAt,
+    paused: false,
+    pausedUntil: 0,
+    runs: [],
+    last: null,
+    failure: null,
+  };
+}
+
+/** Adds a run that waits. */
+export function openRun({ state, now }: JobRow, id: string, tickAt: number, manual: boolean): void {
+  const counts = { starts: 0, failures: 0, crashes: 0 };
+  state.runs.push({ id, tickAt, manual, busySince: now, dueAt: now, ...counts, claim: null, waitsFor: null });
+}
+
+/**
+ * Follows this process's calendar, if another one wrote the row. A tick that is due stays owed. The new calendar's ticks count
+ * from `knownSince`, when this process first saw the job, so that a change invents no missed ticks.
+ */
+export function adoptCalendar({ state, now }: JobRow, calendar: Calendar, knownSince: number): void {
+  if (state.schedule === calendar.text || (state.nextAt !== null && state.nextAt <= now)) return;
+  state.schedule = calendar.text;
+  state.nextAt = calendar.after(Math.max(state.doneUntil, knownSince));
+}
+
+/** Turns the ticks that are due into a run or into records. One call does a bounded amount of work. */
+export function takeTicks(row: JobRow, name: string, rules: JobRules): void {
+  // At most: the ticks of a pause, the missed ticks, and the one that runs.
+  for (let step = 0; step < 3; step++) takeNext(row, name, rules);
+}
+
+function takeNext(row: JobRow, name: string, rules: JobRules): void {
+  const { state, now } = row;
+  const { calendar, missed } = rules;
+  const pass = (last: number): void => {
+    Object.assign(state, { schedule: calendar.text, doneUntil: last, nextAt: calendar.after(last) });
+  };
+  const skip = (span: TickSpan, reason: string): void => {
+    recordSkipped(row, span, reason);
+    pass(span.last);
+  };
+  const first = state.nextAt;
+  if (first === null || first > now || tickWaits(state, rules)) return;
+  if (first <= state.pausedUntil) {
+    skip(calendar.span(first, Math.min(now, state.pausedUntil)), 'paused');
+  } else if (rules.overlap === 'skip' && state.runs.length > 0) {
+    skip(calendar.span(first, now), 'busy');
+  } else if (missed !== 'all' && (calendar.after(first) ?? Infinity) <= now) {
+    skip(calendar.span(first, calendar.span(first, now).last - 1), 'missed');
+  } else if (missed === 'none' && now - first > rules.graceMs) {
+    skip({ first, last: first, count: 1 }, 'missed');
+  } else {
+    openRun(row, `${name}@${new Date(first).toISOString()}`, first, false);
+    pass(first);
+  }
+}
+
+/** Whether the next tick can neither run nor be skipped until something else has happened. */
+function tickWaits({ paused, runs, nextAt }: JobState, { overlap }: JobRules): boolean {
+  if (paused) return true;
+  if (overlap === 'allow') return runs.length >= MAX_OVERLAP;
+  return runs.length > 0 && (overlap === 'wait' || runs.every(({ busySince }) => (nextAt ?? 0) <= busySince));
+}
+
+/** The runs that may start once they are due. */
+function startable({ paused, runs }: JobState, { overlap }: JobRules): OpenRun[] {
+  if (overlap !== 'allow' && runs.some(({ claim }) => claim !== null)) return [];
+  return runs.filter(({ claim, manual }) => claim === null && (manual || !paused));
+}
+
+/** Claims the first run that may start now. */
+export function claimRun(row: JobRow, rules: JobRules, token: string, leaseMs: number): OpenRun | undefined {
+  const { state, now, server } = row;
+  const run = startable(state, rules).find(({ dueAt }) => dueAt <= now);
+  if (run === undefined) return undefined;
+  const { min, max } = HANGS_AFTER_MS;
+  const holdsUpAt = rules.overlap === 'allow' ? Infinity : (rules.calendar.after(now) ?? Infinity);
+  const allowedMs =
+    rules.timeoutMs === undefined ? Math.min(max, Math.max(min, holdsUpAt - now)) : rules.timeoutMs + min;
+  run.claim = { token, server, startedAt: now, hangsAt: now + allowedMs, leaseUntil: now + leaseMs };
+  run.starts++;
+  return run;
+}
+
+/** Writes down how the attempt of a running run ended. */
+export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: Outcome): void {
+  const { state, now } = row;
+  const durationMs = Math.max(0, now - (run.claim?.startedAt ?? now));
+  const end = (result: JobRun['outcome'], reason: string | null): void => {
+    state.runs = state.runs.filter((other) => other !== run);
+    const { tickAt, manual, starts: attempts } = run;
+    record(row, { outcome: result, tickAt, lastTickAt: tickAt, ticks: 1, manual, attempts, durationMs, reason });
+  };
+  const fail = (error: string): void => {
+    state.failure = { since: state.failure?.since ?? now, error };
+  };
+  run.claim = null;
+  run.waitsFor = null;
+  switch (outcome.is) {
+    case 'succeeded':
+      state.failure = null;
+      end('succeeded', null);
+      return;
+    case 'skipped':
+      end('skipped', outcome.reason);
+      return;
+    case 'unstarted':
+      run.starts--;
+      return;
+    case 'postponed':
+      run.starts--;
+      run.dueAt = now + outcome.delayMs;
+      run.waitsFor = outcome.reason;
+      return;
+    case 'failed':
+      fail(outcome.reason);
+      if (++run.failures >= rules.maxAttempts || outcome.delayMs === Infinity) end('failed', outcome.reason);
+      else run.dueAt = now + Math.ceil(outcome.delayMs ?? Math.max(1, rules.delayMs(run.failures)));
+      return;
+    case 'crashed':
+    case 'closed':
+      // The ticks that came while no process ran are missed ticks. The job was not busy.
+      run.busySince = now;
+      if (outcome.is === 'crashed') run.crashes++;
+      if (rules.interrupted === 'repeat' && run.crashes < MAX_CRASHES) return;
+      fail(outcome.reason);
+      end('failed', outcome.reason);
+  }
+}
+
+/** Notes when the row next needs a scheduler. Call it after the changes. */
+export function planWake(state: JobState, rules: JobRules): void {
+  const wakeAt = Math.min(
+    tickWaits(state, rules) ? Infinity : (state.nextAt ?? Infinity),
+    ...state.runs.map(({ claim }) => claim?.leaseUntil ?? Infinity),
+    ...startable(state, rules).map(({ dueAt }) => dueAt),
+  );
+  state.wakeAt = wakeAt === Infinity ? null : wakeAt;
+}
+
+/** Something that keeps a job from doing its work. */
+export interface Trouble {
+  readonly code: 'JOB_FAILED' | 'JOB_HANGS';
+  readonly since: number;
+  /** Follows the job's name in a sentence. */
+  readonly text: string;
+}
+
+/** What is wrong with a job, if anything. A paused job owes no work. */
+export function troubleOf({ paused, runs, failure }: JobState, now: number): Trouble | undefined {
+  for (const { claim, waitsFor, busySince } of runs) {
+    if (claim !== null && claim.hangsAt <= now) {
+      const text = `has been running since ${new Date(claim.startedAt).toISOString()}; give it a timeoutMs`;
+      return { code: 'JOB_HANGS', since: claim.hangsAt, text };
+    }
+    const since = busySince + HANGS_AFTER_MS.min;
+    if (waitsFor !== null && !paused && since <= now)
+      return { code: 'JOB_HANGS', since, text: `cannot start: ${waitsFor}` };
+  }
+  if (failure === null || paused) return undefined;
+  return { code: 'JOB_FAILED', since: failure.since, text: `failed: ${failure.error}` };
+}
+
+/** Skipped ticks join the last record if it has the same reason, so that they do not push the runs out of the history. */
+function recordSkipped(row: JobRow, { first, last, count }: TickSpan, reason: string): void {
+  const before = row.state.last;
+  const joins =
+    before?.outcome === 'skipped' &&
+    before.attempts === 0 &&
+    before.reason === reason &&
+    before.lastTickAt === row.state.doneUntil;
+  const span = { tickAt: joins ? before.tickAt : first, lastTickAt: last, ticks: count + (joins ? before.ticks : 0) };
+  const skipped = { outcome: 'skipped', manual: false, attempts: 0, durationMs: null, reason } as const;
+  record(row, { ...skipped, ...span }, joins ? before.number : undefined);
+}
+
+function record(
+  row: JobRow,
+  run: Omit<JobRun, 'number' | 'endedAt'>,
+  number = (row.state.last?.number ?? 0) + 1,
+): void {
+  row.state.last = { number, ...run, endedAt: row.now };
+  row.records.push(row.state.last);
+}

@@ -1,0 +1,140 @@
+/** The tables of jobs. Every change reads the job's row under its lock, so nothing depends on what a process remembers. */
+import { type Dialect, isUndefinedTable, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
+import { OutboxNotMigratedError } from '../errors.js';
+import { runPlain, textOf } from '../plain-sql.js';
+import { upsert, type UpsertTarget } from '../upsert.js';
+import type { JobRow, JobRun, JobState } from './job-state.js';
+
+type Text = string | Uint8Array;
+
+type RunColumns = Record<
+  'run_number' | 'tick_at' | 'last_tick_at' | 'ticks' | 'by_hand' | 'attempts' | 'started_at' | 'ended_at',
+  unknown
+> & { readonly outcome: Text; readonly reason: Text | null };
+
+/** How many records of each job are kept. */
+export const KEPT_RUNS = 100;
+
+const JOBS: UpsertTarget = { table: 'outbox_job', key: ['name'], others: ['state'] };
+const RUNS: UpsertTarget = {
+  table: 'outbox_job_run',
+  key: ['job', 'run_number'],
+  others: ['outcome', 'tick_at', 'last_tick_at', 'ticks', 'by_hand', 'attempts', 'started_at', 'ended_at', 'reason'],
+};
+
+/** An expression whose value changes with a fail-over. */
+const SERVER: Readonly<Record<Dialect, string>> = {
+  postgres: `date_part('epoch', pg_postmaster_start_time())::numeric::text`,
+  mysql: `concat(@@server_id, ' ', @@hostname, ' ', @@port)`,
+  sqlite: `''`,
+};
+
+/** All jobs at one moment of the database's clock. */
+export interface JobSurvey {
+  readonly now: number;
+  /** Undefined for a row in a format that this release does not know. */
+  readonly states: ReadonlyMap<string, JobState | undefined>;
+}
+
+/** Reads and writes the rows of jobs. */
+export class JobStore {
+  readonly #db: SqlDatabase<Dialect>;
+
+  constructor(db: SqlDatabase<Dialect>) {
+    this.#db = db;
+  }
+
+  /** One statement, whatever the number of jobs. */
+  async survey(): Promise<JobSurvey> {
+    const { rows } = await runPlain<{ now_ms: unknown; name: Text | null; state: string }>(
+      this.#db,
+      'select {now} as now_ms, j.name, j.state from (select 1 as n) as one left join outbox_job as j on 1 = 1',
+    ).catch(explain);
+    return {
+      now: Number(rows[0]?.now_ms),
+      states: new Map(rows.flatMap(({ name, state }) => (name === null ? [] : [[textOf(name), parse(state)]]))),
+    };
+  }
+
+  /** Adds the jobs that have no row yet. */
+  async add(states: ReadonlyMap<string, JobState>): Promise<void> {
+    const rows = [...states.keys()].sort().map((name) => [name, JSON.stringify(states.get(name))]);
+    await this.#db.transaction((tx) => upsert(tx, JOBS, 'keep', rows));
+  }
+
+  /** Locks a job's row, and writes what `change` made of it. Resolves with undefined if there is no such row. */
+  change<Result extends object>(name: string, change: (row: JobRow) => Result): Promise<Result | undefined> {
+    const work = async (tx: SqlTransaction<Dialect>): Promise<Result | undefined> => {
+      const { rows } = await runPlain<{ now_ms: unknown; server: Text; state: string }>(
+        tx,
+        `select {now} as now_ms, ${SERVER[tx.dialect]} as server, state from outbox_job where name = ? {lock}`,
+        [name],
+      );
+      const [found] = rows;
+      const state = found && parse(found.state);
+      if (found === undefined || state === undefined) return undefined;
+      const row: JobRow = { state, records: [], now: Number(found.now_ms), server: textOf(found.server) };
+      const result = change(row);
+      const text = JSON.stringify(state);
+      if (text !== found.state) await runPlain(tx, 'update outbox_job set state = ? where name = ?', [text, name]);
+      for (const record of row.records) await keep(tx, name, record);
+      return result;
+    };
+    return this.#db.transaction(work).catch(explain);
+  }
+
+  /** The records of a job, the newest first. */
+  async runs(name: string, limit: number): Promise<JobRun[]> {
+    const { rows } = await runPlain<RunColumns>(
+      this.#db,
+      `select run_number, ${RUNS.others.join()} from outbox_job_run where job = ? order by run_number desc limit ${String(limit)}`,
+      [name],
+    ).catch(explain);
+    return rows.map((row) => ({
+      number: Number(row.run_number),
+      outcome: textOf(row.outcome) as JobRun['outcome'],
+      tickAt: Number(row.tick_at),
+      lastTickAt: Number(row.last_tick_at),
+      ticks: Number(row.ticks),
+      manual: Number(row.by_hand) === 1,
+      attempts: Number(row.attempts),
+      durationMs: row.started_at === null ? null : Number(row.ended_at) - Number(row.started_at),
+      endedAt: Number(row.ended_at),
+      reason: row.reason === null ? null : textOf(row.reason),
+    }));
+  }
+
+  /** Deletes a job and its records. Resolves with false if there was none. */
+  remove(name: string): Promise<boolean> {
+    const work = async (tx: SqlTransaction<Dialect>): Promise<boolean> => {
+      const { rowCount } = await runPlain(tx, 'delete from outbox_job where name = ?', [name]);
+      await runPlain(tx, 'delete from outbox_job_run where job = ?', [name]);
+      return rowCount > 0;
+    };
+    return this.#db.transaction(work).catch(explain);
+  }
+}
+
+async function keep(tx: SqlTransaction<Dialect>, name: string, run: JobRun): Promise<void> {
+  const { number, outcome, tickAt, lastTickAt, ticks, manual, attempts, durationMs, endedAt, reason } = run;
+  const startedAt = durationMs === null ? null : endedAt - durationMs;
+  await upsert(tx, RUNS, 'replace', [
+    [name, number, outcome, tickAt, lastTickAt, ticks, Number(manual), attempts, startedAt, endedAt, reason],
+  ]);
+  if (number > KEPT_RUNS)
+    await runPlain(tx, 'delete from outbox_job_run where job = ? and run_number = ?', [name, number - KEPT_RUNS]);
+}
+
+function parse(text: string): JobState | undefined {
+  try {
+    const state = JSON.parse(text) as { readonly version?: unknown };
+    return state.version === 1 ? (state as JobState) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function explain(cause: unknown): never {
+  if (!isUndefinedTable(cause)) throw cause;
+  throw new OutboxNotMigratedError('the tables of jobs are missing (migration 11 of the outbox)', { cause });
+}

@@ -1,0 +1,401 @@
+/**
+ * Runs jobs at their ticks.
+ *
+ * A survey reads all rows with one statement, and tells when each job needs a visit. A visit is one transaction on one job's
+ * row: it writes down the outcomes that this process owes, ends attempts whose lease is over, takes the ticks that are due, and
+ * claims a run. `job-state.ts` makes those decisions; what is kept here only says when to look.
+ */
+import {
+  errorReporter,
+  type ErrorReportOptions,
+  type Health,
+  type HealthSource,
+  integerOption,
+  InvalidOptionError,
+  optionNames,
+  randomId,
+  type Runtime,
+  sleep,
+  systemRuntime,
+} from '@quorate/runtime';
+import {
+  CLOSE_GRACE_MS,
+  drainOption,
+  HealthTracker,
+  type Loop,
+  renewalSchedule,
+  settleWithin,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { boundedDatabase, databaseOption } from '@quorate/sql/internal';
+import { OutboxError } from '../errors.js';
+import { DIALECTS } from '../plain-sql.js';
+import { attempt, type AttemptContext, type Claimed, reasonOf } from './attempt.js';
+import { adminOf, type JobAdmin } from './job-admin.js';
+import { type JobSettings, jobSettings, type ScheduledJob } from './job-options.js';
+import {
+  adoptCalendar,
+  claimRun,
+  endAttempt,
+  type JobRow,
+  type JobState,
+  newJob,
+  type Outcome,
+  planWake,
+  takeTicks,
+  type Trouble,
+  troubleOf,
+} from './job-state.js';
+import { JobStore } from './job-store.js';
+
+/** Options of {@link createScheduler}. */
+export interface SchedulerOptions extends ErrorReportOptions {
+  /** The database with the outbox's tables. Its clock decides what is due. */
+  readonly db: SqlDatabase<Dialect>;
+  /** The jobs that this process can run, by name. */
+  readonly jobs: Readonly<Record<string, ScheduledJob>>;
+  /**
+   * How long a silent process keeps a run, in milliseconds. After a crash the others wait this long.
+   * @defaultValue 30_000
+   */
+  readonly leaseMs?: number;
+  /**
+   * How often the rows of all jobs are read, in milliseconds. Ticks do not wait for that; `runNow` from elsewhere does.
+   * @defaultValue 5_000
+   */
+  readonly pollMs?: number;
+  /** @defaultValue systemRuntime */
+  readonly runtime?: Runtime;
+}
+
+/**
+ * Runs jobs at their ticks, in one of the processes that have them.
+ *
+ * Every tick since a job was first registered becomes one run, or is recorded as skipped. A run starts a second time only after
+ * a failure or an interruption, as its options say.
+ */
+export interface Scheduler extends JobAdmin, AsyncDisposable, HealthSource {
+  /**
+   * Registers the jobs and begins. Rejects with `OutboxNotMigratedError` when the tables are missing, and with the database's
+   * error when it cannot be reached; it can then be called again. Afterwards failures go to `onError` or `logger`. Idempotent.
+   */
+  start(): Promise<void>;
+  /**
+   * Runs the ticks and retries that are due, and resolves when those have ended. It needs no {@link Scheduler.start}, so a
+   * platform's cron can call it. It rejects with errors of the database, and not with those of jobs.
+   */
+  drain(): Promise<void>;
+  /** The milliseconds until a job needs attention, as of the last `drain` or poll; `Infinity` if none does. */
+  nextDueMs(): number;
+  /** `degraded` while one of its jobs hangs or its last attempt has failed, in any process. Jobs never make it `stalled`. */
+  health(): Health;
+  /**
+   * Starts no further run, and aborts those at work after `drainMs` milliseconds (default 5_000), which another process then
+   * repeats. Returns within a second after that, and never rejects. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
+}
+
+/** A scheduler, not yet started. Run one in each process. Throws `InvalidOptionError`, which names the job and the option. */
+export function createScheduler(options: SchedulerOptions): Scheduler {
+  const scheduler = new JobScheduler(options);
+  return {
+    ...scheduler.admin,
+    start: () => scheduler.start(),
+    drain: () => scheduler.drain(),
+    nextDueMs: () => scheduler.nextDueMs(),
+    health: () => scheduler.health(),
+    close: ({ drainMs } = {}) => scheduler.close(drainOption(drainMs)),
+    [Symbol.asyncDispose]: () => scheduler.close(drainOption(undefined)),
+  };
+}
+
+/** A job, and what this process last saw of it. Times are those of the database. */
+interface Known {
+  readonly job: JobSettings;
+  /** Outcomes that are not written down yet, by the tokens of their claims. */
+  readonly owed: Map<string, Outcome>;
+  wakeAt: number;
+  trouble: Trouble | undefined;
+}
+
+const TIMEOUT_MS = 10_000;
+/** The pause before another visit to a job whose visit failed, so that the other jobs come first. */
+const FAILED_VISIT_PAUSE_MS = 1_000;
+
+class JobScheduler {
+  readonly admin: JobAdmin;
+  readonly #context: AttemptContext;
+  readonly #pollMs: number;
+  readonly #jobs: readonly Known[];
+  readonly #attempts = new Set<Promise<void>>();
+  readonly #cutOff = new AbortController();
+  /** Aborts all statements when a close has run out of time. */
+  readonly #abandon = new AbortController();
+  /** Makes the health `stalled` unless the scheduler runs. */
+  readonly #life: HealthTracker;
+  /** The database's time at the first survey and at the last one. */
+  #surveys: { readonly first: number; readonly last: number } | undefined;
+  /** On the monotonic clock. */
+  #nextSurveyAt = 0;
+  /** The database's clock less the monotonic one. */
+  #clockOffset = 0;
+  #loop: Loop | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(options: SchedulerOptions) {
+    const { db, jobs, runtime = systemRuntime } = optionNames('options', options, {
+      db: true,
+      jobs: true,
+      leaseMs: true,
+      pollMs: true,
+      runtime: true,
+      onError: true,
+      logger: true,
+    });
+    databaseOption('db', db, ...DIALECTS);
+    if (typeof jobs !== 'object' || (jobs as unknown) === null || Array.isArray(jobs))
+      throw new InvalidOptionError('jobs', jobs, 'an object with a job for each name');
+    const leaseMs = integerOption('leaseMs', options.leaseMs ?? 30_000, { min: 100, max: 3_600_000 });
+    this.#pollMs = integerOption('pollMs', options.pollMs ?? 5_000, { min: 1 });
+    const limits = {
+      runtime,
+      statementTimeoutMs: TIMEOUT_MS,
+      idleTimeoutMs: renewalSchedule(leaseMs).turnTimeoutMs,
+      signal: this.#abandon.signal,
+    };
+    const store = new JobStore(boundedDatabase(db, limits));
+    const report = errorReporter(runtime, options);
+    this.#context = { runtime, store, report, leaseMs, cutOff: this.#cutOff.signal };
+    this.#jobs = Object.entries(jobs).map(([name, job]) => ({
+      job: jobSettings(name, job, runtime),
+      owed: new Map(),
+      wakeAt: Infinity,
+      trouble: undefined,
+    }));
+    this.#life = new HealthTracker(runtime);
+    this.#life.stopped();
+    this.admin = adminOf(store, {
+      prepare: async () => {
+        if (this.#surveys === undefined) await this.#survey();
+      },
+      changed: (name) => {
+        const known = this.#jobs.find(({ job }) => job.name === name);
+        if (known !== undefined) this.#visitSoon(known);
+      },
+    });
+  }
+
+  async start(): Promise<void> {
+    this.#refuseWhenClosed();
+    if (this.#jobs.length > 0 && this.#loop === undefined) await this.#survey();
+    if (this.#closed !== undefined) return;
+    this.#life.succeeded();
+    if (this.#jobs.length === 0) return;
+    const { runtime, report } = this.#context;
+    this.#loop ??= startLoop({
+      runtime,
+      what: 'starting jobs',
+      report,
+      // A visit takes several statements, and each has its own deadline.
+      turnTimeoutMs: 4 * TIMEOUT_MS,
+      // A job that uses the result of the call that started it must not run before the caller has that.
+      firstDelayMs: 1,
+      turn: (turn) => this.#turn(turn),
+    });
+  }
+
+  async drain(): Promise<void> {
+    this.#refuseWhenClosed();
+    if (this.#jobs.length === 0) return;
+    // Later ticks are left to the next call, or a job that is slower than its schedule would keep this one going.
+    const until = await this.#survey();
+    const own = new Set<Promise<void>>();
+    try {
+      for (;;) {
+        this.#refuseWhenClosed();
+        const due = this.#dueBy(until);
+        if (due.length === 0 && own.size === 0) return;
+        if (due.length === 0) await Promise.race(own);
+        for (const known of due) {
+          const { ended } = await this.#visit(known);
+          if (ended !== undefined) own.add(ended);
+          void ended?.then(() => own.delete(ended));
+        }
+      }
+    } finally {
+      await Promise.all(own);
+    }
+  }
+
+  nextDueMs(): number {
+    return Math.max(0, this.#jobs.reduce((first, { wakeAt }) => Math.min(first, wakeAt), Infinity) - this.#now());
+  }
+
+  health(): Health {
+    const troubles = this.#jobs.map(({ job, trouble }): Health | undefined => {
+      if (trouble === undefined) return undefined;
+      const lastError = new OutboxError(trouble.code, `the job ${JSON.stringify(job.name)} ${trouble.text}`);
+      return { status: 'degraded', sinceMs: trouble.since, lastError };
+    });
+    return worstHealth(this.#life.health(), this.#loop?.health(), ...troubles);
+  }
+
+  close(drainMs: number): Promise<void> {
+    return (this.#closed ??= this.#close(drainMs));
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    const { runtime } = this.#context;
+    this.#life.stopped();
+    const finish = async (): Promise<void> => {
+      await this.#loop?.stop(Infinity);
+      await Promise.all([...this.#attempts, ...this.#jobs.map((known) => this.#writeOwed(known))]);
+    };
+    const finished = finish();
+    await settleWithin(runtime, drainMs, finished);
+    const why = `it is still at work after ${String(drainMs)} ms; give close() a longer drainMs`;
+    this.#cutOff.abort(new OutboxError('JOB_CUT_OFF', why));
+    await settleWithin(runtime, CLOSE_GRACE_MS, finished);
+    this.#abandon.abort(closedError());
+  }
+
+  /** Writes outcomes down while the scheduler closes, when its loop no longer does. Never rejects. */
+  async #writeOwed(known: Known): Promise<void> {
+    const { runtime, report } = this.#context;
+    const { signal } = this.#abandon;
+    for (let failures = 0; known.owed.size > 0 && !signal.aborted;) {
+      try {
+        await this.#visit(known);
+      } catch (error) {
+        if (failures++ === 0) report(error, `writing down a run of ${JSON.stringify(known.job.name)} failed`);
+        await sleep(runtime, CLOSE_GRACE_MS / 3, { signal, keepAlive: true }).catch(() => undefined);
+      }
+    }
+  }
+
+  #refuseWhenClosed(): void {
+    if (this.#closed !== undefined) throw closedError();
+  }
+
+  #now(): number {
+    return Math.round(this.#context.runtime.monotonic() + this.#clockOffset);
+  }
+
+  #dueBy(time: number): Known[] {
+    return this.#jobs.filter(({ wakeAt }) => wakeAt <= time).sort((a, b) => a.wakeAt - b.wakeAt);
+  }
+
+  #visitSoon(known: Known): void {
+    known.wakeAt = 0;
+    this.#loop?.wake();
+  }
+
+  async #turn({ signal, stopping, progress }: Turn): Promise<number> {
+    const { runtime } = this.#context;
+    if (runtime.monotonic() >= this.#nextSurveyAt) await this.#survey();
+    for (const known of this.#dueBy(this.#now())) {
+      if (signal.aborted || stopping.aborted) break;
+      await this.#visit(known);
+      progress();
+    }
+    return Math.min(this.nextDueMs(), this.#nextSurveyAt - runtime.monotonic());
+  }
+
+  /** Reads all rows, adds those that are missing, and returns the database's time. */
+  async #survey(): Promise<number> {
+    const { runtime, store } = this.#context;
+    const { now, states } = await store.survey();
+    this.#clockOffset = now - runtime.monotonic();
+    // A row that was there at the last survey may be lost in a fail-over, and the ticks since then are still owed.
+    const since = Math.min(now, this.#surveys?.last ?? now);
+    const missing = this.#jobs.filter(({ job }) => !states.has(job.name));
+    const added = new Map(missing.map(({ job }) => [job.name, newJob(job.calendar, since)]));
+    if (added.size > 0) await store.add(added);
+    this.#surveys = { first: this.#surveys?.first ?? now, last: now };
+    this.#nextSurveyAt = runtime.monotonic() + this.#pollMs;
+    for (const known of this.#jobs) {
+      const state = states.get(known.job.name) ?? added.get(known.job.name);
+      this.#saw(known, state, now);
+      if (state !== undefined && state.schedule !== known.job.calendar.text) known.wakeAt = 0;
+    }
+    return now;
+  }
+
+  #saw(known: Known, state: JobState | undefined, now: number): void {
+    const text = 'has a row that is missing, or that only a newer release can read';
+    known.trouble = state === undefined ? { code: 'JOB_HANGS', since: now, text } : troubleOf(state, now);
+    known.wakeAt = known.owed.size > 0 ? 0 : (state?.wakeAt ?? Infinity);
+  }
+
+  /** Brings a job's row up to date. If that claims a run, `ended` resolves when its attempt has ended. */
+  async #visit(known: Known): Promise<{ readonly ended?: Promise<void> }> {
+    const { runtime, store, report, leaseMs } = this.#context;
+    const { job } = known;
+    const [token, sentAtMs, owed] = [randomId(runtime), runtime.monotonic(), new Map(known.owed)];
+    let mayHaveClaimed = false;
+    const visited = await store
+      .change(job.name, (row) => {
+        const interruptions = endAttempts(row, job, owed);
+        adoptCalendar(row, job.calendar, this.#surveys?.first ?? row.now);
+        if (this.#closed === undefined) takeTicks(row, job.name, job);
+        const run = this.#closed === undefined ? claimRun(row, job, token, leaseMs) : undefined;
+        mayHaveClaimed ||= run !== undefined;
+        planWake(row.state, job);
+        return { ...row, interruptions, run };
+      })
+      .catch((error: unknown) => {
+        // The transaction may have committed. A claim whose answer is lost costs no attempt.
+        if (mayHaveClaimed) known.owed.set(token, UNSTARTED);
+        known.wakeAt = this.#now() + FAILED_VISIT_PAUSE_MS;
+        throw error;
+      });
+    for (const written of owed.keys()) known.owed.delete(written);
+    if (visited !== undefined) this.#clockOffset = visited.now - runtime.monotonic();
+    this.#saw(known, visited?.state, this.#now());
+    for (const error of visited?.interruptions ?? [])
+      report(error, `the job ${JSON.stringify(job.name)} was interrupted`);
+    if (!visited?.run?.claim) return {};
+    const { id, tickAt, starts, manual, claim } = visited.run;
+    const tick = { job: job.name, at: tickAt, id, attempt: starts, manual };
+    const ended = this.#attempt(known, { tick, claim, sentAtMs });
+    this.#attempts.add(ended);
+    void ended.then(() => this.#attempts.delete(ended));
+    return { ended };
+  }
+
+  async #attempt(known: Known, claimed: Claimed): Promise<void> {
+    const outcome = this.#closed === undefined ? await attempt(this.#context, known.job, claimed) : UNSTARTED;
+    known.owed.set(claimed.claim.token, outcome);
+    if (this.#closed === undefined) this.#visitSoon(known);
+    else await this.#writeOwed(known);
+  }
+}
+
+const UNSTARTED: Outcome = { is: 'unstarted' };
+
+/** Ends the attempts whose outcomes are known or whose leases are over, and returns the errors of those that were interrupted. */
+function endAttempts(row: JobRow, job: JobSettings, outcomes: ReadonlyMap<string, Outcome>): Error[] {
+  const errors: Error[] = [];
+  const crashed = (why: string): Outcome => {
+    errors.push(new OutboxError('JOB_INTERRUPTED', why));
+    return { is: 'crashed', reason: reasonOf(errors.at(-1)) };
+  };
+  for (const run of [...row.state.runs]) {
+    if (run.claim === null) continue;
+    let outcome = outcomes.get(run.claim.token);
+    if (outcome === undefined && run.claim.leaseUntil <= row.now)
+      outcome = crashed(`the process that ran ${run.id} ended or fell silent`);
+    else if (outcome?.is === 'succeeded' && run.claim.server !== row.server)
+      outcome = crashed(`the database restarted or failed over during ${run.id}, and may lack what the run wrote`);
+    if (outcome !== undefined) endAttempt(row, job, run, outcome);
+  }
+  return errors;
+}
+
+function closedError(): Error {
+  return new OutboxError('SCHEDULER_CLOSED', 'the scheduler was closed; create a new one');
+}

@@ -1,0 +1,249 @@
+import {
+  createScheduler,
+  jobAdmin,
+  NonRetryableError,
+  RetryAfterError,
+  type ScheduledJob,
+  SkipTickError,
+  type Tick,
+} from '@quorate/outbox-and-event-sync';
+import { sleep } from '@quorate/runtime';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { jobsTrial } from './fuzz/jobs-trial.js';
+import { virtualDatabase } from './fuzz/virtual-database.js';
+
+const [MINUTE, HOUR] = [60_000, 3_600_000];
+const START = Date.UTC(2027, 0, 1, 0, 0, 1);
+const never = () => new Promise(() => undefined);
+
+async function stage(startMs = START) {
+  const world = await virtualDatabase(startMs);
+  onTestFinished(() => world[Symbol.dispose]());
+  const errors: string[] = [];
+  const ticks: Tick[] = [];
+  const line = { isCut: false, losesAnswer: false };
+  const replicaOf = (jobs: Record<string, ScheduledJob>, own = line) =>
+    createScheduler({
+      db: world.client(own),
+      runtime: world.runtime,
+      jobs,
+      onError: ({ message }) => errors.push(message),
+    });
+  const replica = (job: Partial<ScheduledJob> = {}, own = line) =>
+    replicaOf(
+      {
+        report: {
+          ...(job.cron === undefined && { everyMs: MINUTE }),
+          ...job,
+          run: (signal, tick) => (ticks.push(tick), job.run?.(signal, tick)),
+        },
+      },
+      own,
+    );
+  const admin = jobAdmin(world.db);
+  return {
+    ...world,
+    ...{ errors, ticks, line, admin, replica, replicaOf },
+    advance: (ms: number) => world.runtime.advance(ms),
+    minutes: () => ticks.map(({ at }) => (at + 1_000 - START) / MINUTE),
+    records: async () =>
+      (await admin.runs('report'))
+        .reverse()
+        .map(({ outcome, reason, ticks: count }) => (outcome === 'skipped' ? `${String(count)} ${String(reason)}` : outcome)),
+  };
+}
+
+describe('scheduled jobs', () => {
+  it.each([1, 2, 3, 4, 5, 6])('give every tick one record through crashes and fail-overs, seed %i', async (seed) => {
+    expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);
+  }, 120_000);
+
+  it.each([
+    [{ cron: '61 * * * *' }, /jobs\.report\.cron .*minute/],
+    [{ cron: '0 0 30 2 *' }, /jobs\.report\.cron .*no time in the future/],
+    [{ cron: '2099-01-01T00:00:00' }, /jobs\.report\.cron .*five or six/],
+    [{ cron: '0 3 * * *', timeZone: 'Europe/Bonn' }, /jobs\.report\.timeZone .*Europe\/Bonn/],
+    [{ cron: '0 3 * * *', everyMs: HOUR }, /jobs\.report\.everyMs .*beside cron/],
+    [{ timeZone: 'UTC' }, /jobs\.report\.timeZone .*unless the job has cron/],
+    [{ everyMs: undefined }, /jobs\.report\.everyMs must be given/],
+    [{ maxAttempts: 0 }, /jobs\.report\.maxAttempts/],
+    [{ backoff: { minMs: -1 } }, /jobs\.report\.backoff\.minMs/],
+    [{ missed: 'some' }, /jobs\.report\.missed/],
+  ])('refuse %o', async (job, message) => {
+    const { replica } = await stage();
+    expect(() => replica(job as never)).toThrow(message);
+  });
+
+  it.each([
+    ['30 2 * * *', '2027-03-27T00:00Z', 72, ['27T01:30', '28T01:00', '29T00:30']],
+    ['30 2 * * *', '2027-10-30T00:00Z', 72, ['30T00:30', '31T00:30', '01T01:30']],
+    ['30 2,14 * * *', '2027-10-31T00:00Z', 14, ['31T00:30', '31T13:30']],
+    ['30 * * * *', '2027-10-31T00:00Z', 3, ['31T00:30', '31T01:30', '31T02:30']],
+  ])('run %s in Berlin from %s across the change of clocks', async (cron, from, hours, expected) => {
+    const { replica, advance, ticks } = await stage(Date.parse(from));
+    const scheduler = replica({ cron, timeZone: 'Europe/Berlin', missed: 'all' });
+    await scheduler.drain();
+    await advance(hours * HOUR);
+    await scheduler.drain();
+    expect(ticks.map(({ at }) => new Date(at).toISOString().slice(8, 16))).toEqual(expected);
+  });
+
+  it.each([
+    [{}, [3], ['2 missed', 'succeeded']],
+    [{ missed: 'all' }, [1, 2, 3], ['succeeded', 'succeeded', 'succeeded']],
+    [{ missed: 'none', graceMs: 10_000 }, [], ['3 missed']],
+    [{ missed: 'none' }, [3], ['2 missed', 'succeeded']],
+  ] as const)('treat missed ticks as %o says', async (job, ran, recorded) => {
+    const { replica, advance, minutes, records } = await stage();
+    await replica(job).drain();
+    await advance(3.5 * MINUTE);
+    await replica(job).drain();
+    expect([minutes(), await records()]).toEqual([ran, recorded]);
+  });
+
+  it('count the ticks of a long outage exactly, in bounded steps', async () => {
+    const { replica, advance, records } = await stage();
+    await replica({ cron: '* * * * *' }).drain();
+    await advance(3_500 * MINUTE);
+    await replica({ cron: '* * * * *' }).drain();
+    expect(await records()).toEqual(['3499 missed', 'succeeded']);
+  });
+
+  it.each([
+    ['skip', [1, 4]],
+    ['wait', [1, 3, 4]],
+    ['allow', [1, 2, 3, 4]],
+  ] as const)('with overlap %s run the ticks %j beside a slow run', async (overlap, ran) => {
+    const { replica, advance, minutes, runtime, ticks } = await stage();
+    const job = { overlap, run: () => ticks.length === 1 && sleep(runtime, 2.5 * MINUTE) };
+    await Promise.all([replica(job).start(), replica(job).start()]);
+    await advance(4 * MINUTE);
+    expect(minutes()).toEqual(ran);
+  });
+
+  it('retry with the same tick, and obey the errors of the job', async () => {
+    const { replica, advance, ticks, admin, errors } = await stage();
+    const thrown = [
+      new Error('no paper'),
+      new RetryAfterError(20_000, { usesAttempt: false }),
+      new RetryAfterError(20_000),
+      undefined,
+      new NonRetryableError('no printer'),
+      new SkipTickError('holiday'),
+    ];
+    const run = () => (thrown[ticks.length - 1] ? Promise.reject(thrown[ticks.length - 1]!) : undefined);
+    await replica({ maxAttempts: 3, run }).start();
+    await advance(MINUTE + 30_000);
+    expect(ticks.map(({ attempt }) => attempt)).toEqual([1, 2, 2]);
+    await advance(2 * MINUTE);
+    expect(new Set(ticks.map(({ id }) => id)).size).toBe(3);
+    expect(await admin.runs('report')).toMatchObject([
+      { outcome: 'skipped', reason: 'holiday' },
+      { outcome: 'failed', attempts: 1, reason: expect.stringContaining('no printer') as string },
+      { outcome: 'succeeded', attempts: 3 },
+    ]);
+    expect(errors).toHaveLength(3);
+  });
+
+  it('end a run at its time limit, and show the failure on every replica until a run succeeds', async () => {
+    const { replica, advance, ticks, admin } = await stage();
+    const job = { timeoutMs: 10_000, run: () => ticks.length === 1 && never() };
+    const replicas = [replica(job), replica(job)];
+    for (const one of replicas) await one.start();
+    await advance(1.5 * MINUTE);
+    const degraded = { status: 'degraded', lastError: { code: 'JOB_FAILED' } };
+    expect(replicas.map((one) => one.health())).toMatchObject([degraded, degraded]);
+    expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed', durationMs: 10_000 }]);
+    await advance(MINUTE);
+    expect(replicas.map((one) => one.health().status)).toEqual(['working', 'working']);
+  });
+
+  it('report a run that hangs, once', async () => {
+    const { replica, advance, errors, records } = await stage();
+    const scheduler = replica({ run: never });
+    await scheduler.start();
+    await advance(5 * MINUTE);
+    expect(scheduler.health()).toMatchObject({ status: 'degraded', lastError: { code: 'JOB_HANGS' } });
+    expect(errors).toEqual([expect.stringMatching(/"report" seems to hang/)]);
+    expect(await records()).toEqual(['4 busy']);
+  });
+
+  it('give up a run that kills its process three times', async () => {
+    const { replica, advance, ticks, admin } = await stage();
+    const lines = [1, 2, 3, 4].map(() => ({ isCut: false, losesAnswer: false }));
+    for (const line of lines)
+      await replica({ everyMs: HOUR, run: () => ((line.isCut = true), never()) }, line).start();
+    await advance(HOUR + 5 * MINUTE);
+    expect(ticks).toHaveLength(3);
+    expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed', attempts: 3 }]);
+  });
+
+  it('hand a run that a close cuts off to the next process', async () => {
+    const { replica, advance, minutes, records } = await stage();
+    const old = replica({ run: never });
+    await old.start();
+    await advance(MINUTE);
+    await Promise.all([old.close({ drainMs: 100 }), advance(1_000)]);
+    await replica().drain();
+    expect([minutes(), await records()]).toEqual([[1, 1], ['succeeded']]);
+  });
+
+  it('repeat a run whose work a fail-over may have lost', async () => {
+    const { replica, advance, minutes, runtime, standby } = await stage();
+    await replica({ run: () => sleep(runtime, 5_000) }).start();
+    await advance(MINUTE);
+    standby([])();
+    await advance(30_000);
+    expect(minutes()).toEqual([1, 1]);
+  });
+
+  it('pause, run by hand and resume', async () => {
+    const { replica, advance, ticks, admin, records } = await stage();
+    await replica().start();
+    await admin.pause('report');
+    await advance(3.5 * MINUTE);
+    await admin.runNow('report');
+    await advance(10_000);
+    expect(await admin.list()).toMatchObject([{ name: 'report', state: 'paused', problem: null }]);
+    await admin.resume('report');
+    await advance(MINUTE);
+    expect(ticks.map(({ manual }) => manual)).toEqual([true, false]);
+    expect(await records()).toEqual(['succeeded', '3 paused', 'succeeded']);
+    await expect(admin.pause('reprot')).rejects.toThrow(/UNKNOWN_JOB.*there are: report/);
+  });
+
+  it('invent no missed tick when the schedule changes, and keep one that is owed', async () => {
+    const { replica, advance, minutes } = await stage();
+    await replica({ cron: '0 20 * * *' }).drain();
+    await advance(12 * HOUR);
+    await replica({ cron: '0 5 * * *' }).drain();
+    await advance(18 * HOUR);
+    await replica({ cron: '0 23 * * *' }).drain();
+    expect(minutes()).toEqual([29 * 60]);
+  });
+
+  it('cost as many statements for a thousand idle jobs as for one', async () => {
+    const costOf = async (count: number) => {
+      const { replicaOf, advance, statements } = await stage();
+      const job = { everyMs: HOUR, run: () => undefined };
+      await replicaOf(Object.fromEntries(Array.from({ length: count }, (_, n) => [`job-${String(n)}`, job]))).start();
+      statements.length = 0;
+      await advance(MINUTE);
+      return statements.length;
+    };
+    expect([await costOf(1), await costOf(1_000)]).toEqual([12, 12]);
+  });
+
+  it('keep the last hundred records', async () => {
+    const { replica, advance, sqlite } = await stage();
+    await replica().start();
+    await advance(105 * MINUTE);
+    expect(sqlite.prepare('select min(run_number), count(*) from outbox_job_run').raw().get()).toEqual([6, 100]);
+  });
+
+  it('name the migration that is missing', async () => {
+    const { replica, sqlite } = await stage();
+    sqlite.exec('drop table outbox_job');
+    await expect(replica().start()).rejects.toThrow(/OUTBOX_NOT_MIGRATED.*migration 11/);
+  });
+});

@@ -1,0 +1,124 @@
+import Database from 'better-sqlite3';
+import { type Quorate, quorate, type QuorateOptions } from 'quorate';
+import { createLocks } from 'quorate/distributed-lock';
+import { once } from 'quorate/distributed-lock/cron';
+import { memoryLockSpace } from 'quorate/distributed-lock/memory';
+import { jobPanel } from 'quorate/inspector/jobs';
+import { sleep } from 'quorate/runtime';
+import { createVirtualRuntime } from 'quorate/runtime/virtual';
+import { testQuorate } from 'quorate/testing';
+import { describe, expect, it } from 'vitest';
+
+const [MINUTE, DAY] = [60_000, 86_400_000];
+
+function stage() {
+  const runtime = createVirtualRuntime();
+  const space = memoryLockSpace({ runtime });
+  const db = new Database(':memory:');
+  db.function('unixepoch', { varargs: true }, () => (runtime.now() + 0.1) / 1_000);
+  const coordinator = { pollMs: 600_000, leaseMs: 3_600_000 };
+  const replica = (options: Partial<QuorateOptions>) =>
+    quorate({ db, runtime, coordinator, lockBackend: space.backend(), onError: () => undefined, ...options });
+  return { runtime, space, db, replica };
+}
+
+describe('the jobs of quorate', () => {
+  it('may take the lock of their own name, which stays theirs', async () => {
+    const { runtime, replica } = stage();
+    const seen: unknown[] = [];
+    const q: Quorate = await replica({
+      jobs: {
+        report: {
+          everyMs: MINUTE,
+          async run(_, lease) {
+            seen.push(await q.locks.using('report', (__, { fence }) => fence === lease.fence));
+            await (await q.locks.acquire('report')).release();
+            await sleep(runtime, 10_000);
+            seen.push(lease.held);
+          },
+        },
+      },
+    });
+    await runtime.advance(MINUTE + 1_000);
+    expect(await q.locks.tryAcquire('report')).toBeUndefined();
+    await runtime.advance(20_000);
+    expect(seen).toEqual([true, true]);
+    await q.close();
+  });
+
+  it('wait for other code that holds their lock', async () => {
+    const { runtime, replica } = stage();
+    let runs = 0;
+    await using q = await replica({ jobs: { report: { everyMs: 5 * MINUTE, run: () => runs++ } } });
+    const lease = await q.locks.acquire('report');
+    await runtime.advance(6 * MINUTE);
+    expect([runs, q.health().lastError?.message]).toEqual([0, expect.stringMatching(/lock "report" is taken/)]);
+    await lease.release();
+    await runtime.advance(2_000);
+    expect([runs, q.health().status]).toEqual([1, 'working']);
+  });
+
+  it.each([
+    ['first', -1_000, ['old', 'old']],
+    ['second', 5_000, ['new', 'new']],
+  ])('run each tick once beside a replica that knows only the lock and comes %s', async (_, lateMs, expected) => {
+    const { runtime, space, replica } = stage();
+    const ran: string[] = [];
+    await using q = await replica({ jobs: { report: { everyMs: MINUTE, run: () => ran.push('new') } } });
+    await using old = createLocks(space.backend(), { runtime });
+    await runtime.advance(MINUTE + lateMs);
+    for (let tick = 0; tick < 2; tick++) {
+      await once(old, 'report', () => ran.push('old'), { atLeastMs: MINUTE / 2 });
+      await runtime.advance(tick === 0 ? MINUTE : 10_000);
+    }
+    expect(ran).toEqual(expected);
+    expect(await q.jobs.runs('report')).toHaveLength(2);
+  });
+
+  it('prune an inbox that only another replica has used', async () => {
+    const { runtime, replica } = stage();
+    const retention = { inboxMs: MINUTE };
+    await using user = await replica({ retention, start: false });
+    await user.inbox('billing').transaction(user.db, 'message-1', () => undefined);
+    await user.close();
+    await using other = await replica({ retention, start: false });
+    await other.drain();
+    await runtime.advance(61 * MINUTE);
+    await other.drain();
+    expect((await other.db.query('select 1 from inbox_message')).rows).toEqual([]);
+  });
+
+  it('follow cron and retry in testQuorate, and show a failure on the overview', async () => {
+    const hours: number[] = [];
+    await using q = await testQuorate({
+      db: new Database(':memory:'),
+      onError: () => undefined,
+      jobs: {
+        billing: {
+          cron: '0 3 * * *',
+          timeZone: 'Asia/Tokyo',
+          maxAttempts: 2,
+          run(_signal, _lease, { at }) {
+            hours.push(new Date(at).getUTCHours());
+            throw new Error('the disk is full');
+          },
+        },
+      },
+    });
+    const [{ nextTickAt } = { nextTickAt: 0 }] = await q.jobs.list();
+    await q.advance(nextTickAt! - q.now() + 1.5 * DAY);
+    expect(hours).toEqual([18, 18, 18, 18]);
+    const panel = jobPanel(q.jobs);
+    expect((await panel.report!())!.problems).toMatchObject([
+      { id: 'billing', text: expect.stringMatching(/billing failed.*disk is full/) as string },
+    ]);
+    await panel.actions!['run']!.run('billing');
+    await q.drain();
+    await q.advance(MINUTE);
+    expect((await panel.item!('billing'))!.timeline).toMatchObject([
+      { label: expect.stringContaining('by hand') as string, note: 'failed after 2 attempts' },
+      { tone: 'bad' },
+      { tone: 'bad' },
+    ]);
+  });
+});
