@@ -107,12 +107,12 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
         },
       },
       {
-        id: 11,
-        name: 'jobs, limits and paused topics',
+        id: 12,
+        name: 'scheduled jobs',
         sql: {
-          postgres: sql['outbox-11.postgres'],
-          mysql: sql['outbox-11.mysql'],
-          sqlite: sql['outbox-11.sqlite'],
+          postgres: sql['outbox-12.postgres'],
+          mysql: sql['outbox-12.mysql'],
+          sqlite: sql['outbox-12.sqlite'],
         },
       },
     ],

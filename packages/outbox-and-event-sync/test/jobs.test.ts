@@ -244,6 +244,6 @@ describe('scheduled jobs', () => {
   it('name the migration that is missing', async () => {
     const { replica, sqlite } = await stage();
     sqlite.exec('drop table outbox_job');
-    await expect(replica().start()).rejects.toThrow(/OUTBOX_NOT_MIGRATED.*migration 11/);
+    await expect(replica().start()).rejects.toThrow(/OUTBOX_NOT_MIGRATED.*migration 12/);
   });
 });

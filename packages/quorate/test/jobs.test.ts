@@ -85,7 +85,7 @@ describe('the jobs of quorate', () => {
     await other.drain();
     await runtime.advance(61 * MINUTE);
     await other.drain();
-    expect((await other.db.query('select 1 from inbox_message')).rows).toEqual([]);
+    expect((await other.db.query('select 1 from inbox_seen')).rows).toEqual([]);
   });
 
   it('follow cron and retry in testQuorate, and show a failure on the overview', async () => {

@@ -136,5 +136,5 @@ function parse(text: string): JobState | undefined {
 
 function explain(cause: unknown): never {
   if (!isUndefinedTable(cause)) throw cause;
-  throw new OutboxNotMigratedError('the tables of jobs are missing (migration 11 of the outbox)', { cause });
+  throw new OutboxNotMigratedError('the tables of jobs are missing (migration 12 of the outbox)', { cause });
 }

@@ -27,7 +27,7 @@ interface Row {
 /** Runs one history, and throws if it breaks a rule. Returns how often each outcome occurred. */
 export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   const random = seededRandom(seed);
-  const below = (bound: number): number => Math.floor(random.next() * bound);
+  const below = (bound: number): number => Math.floor(random() * bound);
   const pick = <T>(...values: T[]): T => values[below(values.length)]!;
   using world = await virtualDatabase(START, seed);
   const { runtime, sqlite } = world;

@@ -1,4 +1,4 @@
--- See outbox-11.postgres.sql.
+-- See outbox-12.postgres.sql.
 create table if not exists outbox_job (
   name varbinary(255) primary key,
   state mediumtext character set utf8mb4 not null
@@ -18,13 +18,5 @@ create table if not exists outbox_job_run (
   reason text character set utf8mb4,
   primary key (job, run_number)
 ) engine = InnoDB;
-
-create table if not exists outbox_limit (
-  name varbinary(255) primary key,
-  state mediumtext character set utf8mb4 not null,
-  expires_at bigint not null
-) engine = InnoDB;
-
-create table if not exists outbox_paused_topic (topic varbinary(255) primary key) engine = InnoDB;
 
 create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key) engine = InnoDB

@@ -21,15 +21,5 @@ create table outbox_job_run (
   primary key (job, run_number)
 );
 
--- The permits of each limit on concurrency or rate, as JSON. A row means nothing after `expires_at`.
-create table outbox_limit (
-  name text primary key,
-  state text not null,
-  expires_at bigint not null
-);
-
--- Topics that relays leave alone.
-create table outbox_paused_topic (topic text primary key);
-
 -- The inboxes whose old marks `quorate()` prunes, whichever replica uses them.
 create table outbox_retained_inbox (consumer text primary key)

@@ -1,4 +1,4 @@
--- See outbox-11.postgres.sql.
+-- See outbox-12.postgres.sql.
 create table outbox_job (
   name text primary key,
   state text not null
@@ -18,13 +18,5 @@ create table outbox_job_run (
   reason text,
   primary key (job, run_number)
 );
-
-create table outbox_limit (
-  name text primary key,
-  state text not null,
-  expires_at integer not null
-);
-
-create table outbox_paused_topic (topic text primary key);
 
 create table outbox_retained_inbox (consumer text primary key)
