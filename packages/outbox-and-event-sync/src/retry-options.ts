@@ -1,4 +1,4 @@
-/** The checks of the options for retries that jobs and topics share. */
+/** The checks of the options for retries. */
 import { type BackoffOptions, integerOption, InvalidOptionError, type Runtime } from '@quorate/runtime';
 import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
 

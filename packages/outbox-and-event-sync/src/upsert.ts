@@ -35,7 +35,7 @@ export async function upsert(
 }
 
 /** Cuts a list into pieces of at most 64 items, whose lengths are powers of two. */
-export function* inPowersOfTwo<Item>(items: readonly Item[]): Generator<Item[]> {
+function* inPowersOfTwo<Item>(items: readonly Item[]): Generator<Item[]> {
   for (let from = 0; from < items.length;)
     yield items.slice(from, (from += Math.min(64, 2 ** Math.floor(Math.log2(items.length - from)))));
 }

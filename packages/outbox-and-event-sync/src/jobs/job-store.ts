@@ -1,5 +1,6 @@
 /** The tables of jobs. Every change reads the job's row under its lock, so nothing depends on what a process remembers. */
 import { type Dialect, isUndefinedTable, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
+import { HISTORY_SQL } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { runPlain, textOf } from '../plain-sql.js';
 import { upsert, type UpsertTarget } from '../upsert.js';
@@ -20,13 +21,6 @@ const RUNS: UpsertTarget = {
   table: 'outbox_job_run',
   key: ['job', 'run_number'],
   others: ['outcome', 'tick_at', 'last_tick_at', 'ticks', 'by_hand', 'attempts', 'started_at', 'ended_at', 'reason'],
-};
-
-/** An expression whose value changes with a fail-over. */
-const SERVER: Readonly<Record<Dialect, string>> = {
-  postgres: `date_part('epoch', pg_postmaster_start_time())::numeric::text`,
-  mysql: `concat(@@server_id, ' ', @@hostname, ' ', @@port)`,
-  sqlite: `''`,
 };
 
 /** All jobs at one moment of the database's clock. */
@@ -65,22 +59,23 @@ export class JobStore {
   /** Locks a job's row, and writes what `change` made of it. Resolves with undefined if there is no such row. */
   change<Result extends object>(name: string, change: (row: JobRow) => Result): Promise<Result | undefined> {
     const work = async (tx: SqlTransaction<Dialect>): Promise<Result | undefined> => {
-      const { rows } = await runPlain<{ now_ms: unknown; server: Text; state: string }>(
+      const { rows } = await runPlain<{ now_ms: unknown; server: unknown; state: string }>(
         tx,
-        `select {now} as now_ms, ${SERVER[tx.dialect]} as server, state from outbox_job where name = ? {lock}`,
+        `select {now} as now_ms, ${HISTORY_SQL[tx.dialect]} as server, state from outbox_job where name = ? {lock}`,
         [name],
       );
       const [found] = rows;
       const state = found && parse(found.state);
       if (found === undefined || state === undefined) return undefined;
-      const row: JobRow = { state, records: [], now: Number(found.now_ms), server: textOf(found.server) };
+      const row: JobRow = { state, records: [], now: Number(found.now_ms), server: String(found.server) };
       const result = change(row);
       const text = JSON.stringify(state);
       if (text !== found.state) await runPlain(tx, 'update outbox_job set state = ? where name = ?', [text, name]);
       for (const record of row.records) await keep(tx, name, record);
       return result;
     };
-    return this.#db.transaction(work).catch(explain);
+    // Leases are renewed here, so it must get through when the pool is full.
+    return this.#db.transaction(work, { urgent: true }).catch(explain);
   }
 
   /** The records of a job, the newest first. */

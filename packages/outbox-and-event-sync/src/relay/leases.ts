@@ -1,6 +1,6 @@
 import { type Health, onAbort, type Runtime } from '@quorate/runtime';
 import { Lease, type Loop, renewalSchedule, startLoop, type Turn } from '@quorate/runtime/internal';
-import type { Dialect, SqlConnection } from '@quorate/sql';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type Claim, type ClaimStore, SHARED } from './claims.js';
 import { planLeases } from '../core/assignment.js';
 import { planClaims, type TopicSet } from '../core/topics.js';
@@ -14,8 +14,8 @@ import type { Fetched, Heartbeat, Judged, Leases, RelayStore, Settlement } from 
 export interface LeaseKeeperHooks {
   /** Whether messages of the partition are in flight, so that it must not be given up yet. */
   busy(partition: number): boolean;
-  /** There is something new to fetch from. */
-  acquired(): void;
+  /** There is something new to fetch from. `isAfterCrash` says that some relay has lately ended without leaving. */
+  acquired(partitions: readonly number[], isAfterCrash: boolean): void;
   /** These partitions are lost, or will be in a moment. */
   lost(partitions: readonly number[]): void;
 }
@@ -37,7 +37,7 @@ const isClaim = (hold: Hold): hold is Claim => 'serial' in hold;
 export class LeaseKeeper<T extends object> {
   readonly #store: RelayStore<T>;
   readonly #claims: ClaimStore;
-  readonly #db: SqlConnection<Dialect>;
+  readonly #db: SqlDatabase<Dialect>;
   readonly #topics: () => readonly string[] | null;
   readonly #runtime: Runtime;
   readonly #failures: Failures;
@@ -63,7 +63,7 @@ export class LeaseKeeper<T extends object> {
     store: RelayStore<T>,
     claims: ClaimStore,
     options: {
-      readonly db: SqlConnection<Dialect>;
+      readonly db: SqlDatabase<Dialect>;
       readonly topics: () => readonly string[] | null;
       readonly runtime: Runtime;
       readonly failures: Failures;
@@ -102,6 +102,11 @@ export class LeaseKeeper<T extends object> {
   /** The topics to fetch under a hold. */
   topicsOf(hold: Hold): TopicSet {
     return isClaim(hold) ? hold.topics : { only: this.#topics(), without: [] };
+  }
+
+  /** Reads the lease's clock, and loses the partitions if it has run out. After a pause of the process, its timer is late. */
+  checkLease(): void {
+    this.#lease?.isHeld();
   }
 
   /** Throws if the renewals have failed for too long. */
@@ -236,11 +241,9 @@ export class LeaseKeeper<T extends object> {
     // A claim that is replaced here has run out, with whatever is in flight under it.
     this.#lose(acquired.map(({ partition }) => partition).filter((partition) => this.#held.has(partition)));
     for (const hold of acquired) this.#held.set(hold.partition, hold);
-    this.#announce(
-      'acquired',
-      acquired.map(({ partition }) => partition),
-    );
-    this.#hooks.acquired();
+    const partitions = acquired.map(({ partition }) => partition);
+    this.#announce('acquired', partitions);
+    this.#hooks.acquired(partitions, beat.crashed > 0);
   }
 
   /** The history of the server that has answered a heartbeat. When it ends, all partitions are dropped and taken again. */

@@ -35,7 +35,7 @@ export async function virtualDatabase(startMs: number, seed = 1): Promise<Virtua
     const query: C['query'] = (text, ...rest) => {
       if (line.isCut) return Promise.reject(new Error('the line is cut'));
       statements.push(text);
-      return connection.query(text.replace(`'' as server`, `'${String(server)}' as server`), ...rest);
+      return connection.query(text.replace('0 as server', `${String(server)} as server`), ...rest);
     };
     return new Proxy(connection, {
       get(target, name) {
