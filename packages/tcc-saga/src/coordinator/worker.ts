@@ -26,7 +26,6 @@ export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
-  readonly definitions: () => readonly AnyDefinition[];
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
 }
 
@@ -291,7 +290,7 @@ export class Worker {
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.
-      if (isLimited(definition) && (end.how === 'ended' || instance.queued === undefined)) this.wake();
+      if (isLimited(definition) && (end.how === 'ended' || instance.queued !== false)) this.wake();
       slot.leave();
     });
     // A claim that had to wait, as for a connection, has used up a part of its lease.
