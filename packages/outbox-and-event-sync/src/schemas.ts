@@ -117,6 +117,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           sqlite: sql['outbox-11.sqlite'],
         },
       },
+      {
+        id: 12,
+        name: 'scheduled jobs',
+        sql: {
+          postgres: sql['outbox-12.postgres'],
+          mysql: sql['outbox-12.mysql'],
+          sqlite: sql['outbox-12.sqlite'],
+        },
+      },
     ],
   };
 }

@@ -839,6 +839,75 @@ insert into outbox_crash_notes (singleton, notes) values (1, '')`,
   'outbox-11.sqlite': `-- One row: the messages whose handlers are running or never came back, as JSON. Relays write it only after a crash.
 create table outbox_crash_notes (singleton integer primary key, notes text not null);
 insert into outbox_crash_notes (singleton, notes) values (1, '')`,
+  'outbox-12.mysql': `-- See outbox-12.postgres.sql.
+create table if not exists outbox_job (
+  name varbinary(255) primary key,
+  state mediumtext character set utf8mb4 not null
+) engine = InnoDB;
+
+create table if not exists outbox_job_run (
+  job varbinary(255) not null,
+  run_number bigint not null,
+  outcome varchar(16) character set utf8mb4 not null,
+  tick_at bigint not null,
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text character set utf8mb4,
+  primary key (job, run_number)
+) engine = InnoDB;
+
+create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key) engine = InnoDB`,
+  'outbox-12.postgres': `-- Scheduled jobs. \`state\` is JSON with the next tick and the runs that have not ended; see docs/formats.md.
+create table outbox_job (
+  name text primary key,
+  state text not null
+);
+
+-- The last runs and skipped ticks of each job. Times are milliseconds since the Unix epoch.
+create table outbox_job_run (
+  job text not null,
+  run_number bigint not null,
+  outcome text not null,
+  tick_at bigint not null,
+  -- Ticks in a row that were skipped for the same reason share a row.
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text,
+  primary key (job, run_number)
+);
+
+-- The inboxes whose old marks \`quorate()\` prunes, whichever replica uses them.
+create table outbox_retained_inbox (consumer text primary key)`,
+  'outbox-12.sqlite': `-- See outbox-12.postgres.sql.
+create table outbox_job (
+  name text primary key,
+  state text not null
+);
+
+create table outbox_job_run (
+  job text not null,
+  run_number integer not null,
+  outcome text not null,
+  tick_at integer not null,
+  last_tick_at integer not null,
+  ticks integer not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at integer,
+  ended_at integer not null,
+  reason text,
+  primary key (job, run_number)
+);
+
+create table outbox_retained_inbox (consumer text primary key)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

@@ -102,8 +102,9 @@ it.each(['postgres', 'mysql'] as const)(
     await expect
       .poll(statuses)
       .toEqual([
-        ...['Sagas', 'Outbox', 'Locks', 'Transactions', 'Trials'].map((name) => `${name} working`),
+        ...['Sagas', 'Outbox', 'Jobs', 'Locks', 'Transactions', 'Trials'].map((name) => `${name} working`),
         'Coordinator stalled',
+        'Scheduler stalled',
         'Lock backend working',
       ]);
     expect(await ask(address, 'panel=Locks')).toContain('"nightly"');
