@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { defaultServerConditions } from 'vite';
-import { configDefaults, defineConfig } from 'vitest/config';
+import { defineConfig } from 'vitest/config';
+import { filesOf, SIMULATION_ENV } from './test/tiers.js';
 
 // Sources are read through a private export condition: a test needs no build. Node does not know the condition `module`, behind
 // which packages such as @opentelemetry/api keep code that only bundlers can load.
@@ -11,8 +12,6 @@ const sources = {
   // Vitest loads the global set-up in an environment of its own.
   environments: { __vitest__: { resolve: { conditions } } },
 };
-
-const SILENCE = 'test/integration/silence.test.ts';
 
 /** Only what hangs is to be ended: on a busy machine everything takes many times as long. */
 const limits = { testTimeout: 300_000, hookTimeout: 300_000, expect: { poll: { timeout: 60_000 } } };
@@ -41,8 +40,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           setupFiles: ['test/property-seed.ts'],
-          include: ['packages/*/test/**/*.test.ts', 'examples/*/test/**/*.test.ts', 'test/**/*.test.ts'],
-          exclude: ['**/test/integration/**', '**/test/simulation/**'],
+          include: filesOf('unit'),
           pool: 'threads',
           isolate: false,
           ...limits,
@@ -52,7 +50,8 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'simulation',
-          include: ['packages/*/test/simulation/**/*.test.ts'],
+          include: filesOf('simulation'),
+          env: SIMULATION_ENV,
           pool: 'threads',
           isolate: false,
           ...limits,
@@ -64,8 +63,7 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'integration',
-          include: ['{packages,examples}/*/test/integration/**/*.test.ts', 'test/integration/**/*.test.ts'],
-          exclude: [SILENCE, ...configDefaults.exclude],
+          include: filesOf('integration'),
           globalSetup: ['packages/testing/src/global-setup.ts'],
           setupFiles: ['packages/testing/src/end-with-run.ts', 'test/property-seed.ts'],
           pool: 'forks',
@@ -77,7 +75,7 @@ export default defineConfig({
         ...sources,
         test: {
           name: 'silence',
-          include: [SILENCE],
+          include: filesOf('silence'),
           setupFiles: ['packages/testing/src/end-with-run.ts'],
           pool: 'forks',
           sequence: { groupOrder: 1 },

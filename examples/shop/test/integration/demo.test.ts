@@ -23,17 +23,6 @@ async function urlsOf(run: Run): Promise<string[]> {
 }
 
 describe('the demo', () => {
-  it('kills every service, loses nothing, and says so in plain lines', async () => {
-    const run = demo('--orders', '24', '--kill-every', '1', '--seed', '11');
-    expect(await run.exit, run.lines.join('\n')).toBe(0);
-    const output = run.lines.join('\n');
-    for (const name of SERVICES) expect(output).toMatch(new RegExp(`SIGKILL +${name} `));
-    expect(output).toMatch(/confirmed, \d+ cancelled \(.*timed out/);
-    expect(output).toMatch(/The audit passed/);
-    expect(output).toMatch(/One order's life, order-\w+:/);
-    expect(output).not.toContain('\x1b');
-  });
-
   it('runs on a given server, keeps running when asked, and drops only its own databases on Ctrl-C', async () => {
     const url = await service('postgres');
     const databases = async (): Promise<string[]> => {

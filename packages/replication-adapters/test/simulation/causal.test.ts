@@ -1,4 +1,4 @@
-import { checkSeeds, runSeeds } from '@quorate/simulator';
+import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { scenarios } from './causal.scenario.js';
 import { causalScenario } from './causal-world.js';
@@ -6,7 +6,7 @@ import { forgetfulReader, lazyDisk } from './planted.js';
 
 describe('a causal group, while nodes, disks, clocks and the network fail', () => {
   it.each(scenarios)('shows no change before its causes: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 25 });
+    await checkSeeds(scenario, testSeeds(25));
   });
 
   it.each([

@@ -1,5 +1,5 @@
 import type { Replicated } from '@quorate/replication-adapters';
-import { checkSeeds, runSeeds } from '@quorate/simulator';
+import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { dataCounts, dataScenario } from './data-world.js';
 import { scenarios } from './data.scenario.js';
@@ -8,7 +8,7 @@ type Node = Replicated<string[]>;
 
 describe('transactions, scans, updates, expiry and watches, while nodes, clocks and the network fail', () => {
   it.each(scenarios)('keep what they promised: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 4 });
+    await checkSeeds(scenario, testSeeds(4));
   });
 
   // The primary's clock was set back. A replica that got no answer in time left keys out of a scan, by its own clock.

@@ -1,4 +1,4 @@
-import { checkSeeds } from '@quorate/simulator';
+import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { backupCounts } from './history-backups.js';
 import { consensusCounts } from './history-consensus.js';
@@ -7,7 +7,7 @@ import { scenarios } from './history.scenario.js';
 
 describe('a group whose store is emptied, set back or swapped', () => {
   it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 24 });
+    await checkSeeds(scenario, testSeeds(24));
   });
 
   it('backs up no store that was refilled from a member that lags, while the other is away', async () => {

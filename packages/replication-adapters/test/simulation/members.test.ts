@@ -1,4 +1,4 @@
-import { checkSeeds } from '@quorate/simulator';
+import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { consensusMembersScenario } from './members-consensus.js';
 import { memberCounts } from './members-world.js';
@@ -6,7 +6,7 @@ import { scenarios } from './members.scenario.js';
 
 describe('a group whose members change', () => {
   it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 3 });
+    await checkSeeds(scenario, testSeeds(3));
   });
 
   it.each([

@@ -1,4 +1,4 @@
-import { checkSeeds, runSeeds } from '@quorate/simulator';
+import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { blindCandidate, hastyReaper, lazyDisk } from './planted.js';
 import { scenarios } from './primary.scenario.js';
@@ -6,7 +6,7 @@ import { counts, primaryScenario } from './primary-world.js';
 
 describe('a group with a primary, while nodes, disks, clocks and the network fail', () => {
   it.each(scenarios)('keeps what it promised: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 25 });
+    await checkSeeds(scenario, testSeeds(25));
   });
 
   it('met every hard case', () => {

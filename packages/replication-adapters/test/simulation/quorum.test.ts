@@ -1,4 +1,4 @@
-import { checkSeeds, runSeeds } from '@quorate/simulator';
+import { checkSeeds, runSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { forgetfulNode, lazyDisk } from './planted.js';
 import { scenarios } from './quorum.scenario.js';
@@ -6,7 +6,7 @@ import { quorumScenario } from './quorum-world.js';
 
 describe('a group without a primary, while nodes, clocks and the network fail', () => {
   it.each(scenarios)('keeps what it promised: $name', async (scenario) => {
-    await checkSeeds(scenario, { from: 1, count: 15 });
+    await checkSeeds(scenario, testSeeds(15));
   });
 
   it('is judged: a tombstone that comes back to life is found', async () => {

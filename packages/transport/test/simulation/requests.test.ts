@@ -1,5 +1,6 @@
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { testSeeds } from '@quorate/simulator';
 import {
   createMemoryNetwork,
   createTransport,
@@ -10,7 +11,7 @@ import {
 } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 
-const SEEDS = 100;
+const { from: FIRST, count: SEEDS } = testSeeds(100);
 const NODES = 4;
 const STEPS = 120;
 
@@ -166,7 +167,7 @@ describe.each(kinds)('requests %s', (_, decorate) => {
   it(`settle once and say truly whether the handler ran, over ${String(SEEDS)} seeds`, async () => {
     let answered = 0;
     const codes = new Map<string, number>();
-    for (let seed = 1; seed <= SEEDS; seed++) {
+    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
       const { asked, handled, violations, drained } = await run(seed, decorate);
       expect(violations, `seed ${String(seed)}`).toEqual([]);
       expect(drained, `seed ${String(seed)}: something is pending`).toBe(NODES);
@@ -186,7 +187,8 @@ describe.each(kinds)('requests %s', (_, decorate) => {
         if (definite) expect(runs, `${where}: ${code} is definite`).toBe(0);
       }
     }
-    // The run is only meaningful if every outcome occurred.
+    // A full run is only meaningful if every outcome occurred.
+    if (SEEDS < 100) return;
     expect(answered).toBeGreaterThan(SEEDS);
     for (const code of ['TIMEOUT', 'ABORTED', 'PEER_DOWN', 'NO_HANDLER', 'HANDLER_ERROR']) {
       expect(codes.get(code) ?? 0, code).toBeGreaterThan(10);

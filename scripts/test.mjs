@@ -1,0 +1,9 @@
+// Runs one tier of the tests: `quick` for `npm test`, `slow` for `npm run test:slow`. test/tiers.ts says which files each has.
+// `npm test` with arguments, such as a folder or `--changed`, chooses among all tests, with all their seeds.
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+const [tier, ...rest] = process.argv.splice(2);
+if (tier === 'slow' || rest.length === 0) process.env.TEST_TIER = tier;
+process.argv.push('run', ...rest);
+await import(pathToFileURL(join(import.meta.dirname, '../node_modules/vitest/vitest.mjs')).href);

@@ -1,0 +1,76 @@
+/**
+ * Sorts the test files into vitest's projects and into two tiers. The quick tier (`npm test`) has every file that is not named
+ * here, and the slow tier (`npm run test:slow`) has the rest. A simulation that takes its seeds from `testSeeds` is in both: with a
+ * few seeds in the quick tier, and with all in the slow one.
+ */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join, sep } from 'node:path';
+
+export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
+
+const SLOW: readonly RegExp[] = [
+  // Whole programs: the examples, but for one run of the demo, and the manual's snippets.
+  /^examples\/.*\/integration\/(?!demo-run\.)/,
+  /^test\/integration\/(snippets|silence|chaos|bench|portable|schemas|schema-option|lint)\./,
+  /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
+  /\/integration\/(browser|system)\./,
+  // Kills, outages and clusters.
+  /\/integration\/.*(crash|kill|chaos|faults|outage|bad-days|silent|cuts|switch-over|cluster|sentinel|topologies|galera)/,
+  // Further clients and servers, beside the run of a conformance kit on each backend.
+  /\/integration\/(redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target)\./,
+  // Large amounts of data, and waits in real time.
+  /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower)\./,
+  /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
+  // Searches for faults that were planted to test the checkers.
+  /\/simulation\/(planted-bugs|register|simulate)\./,
+];
+
+const FEW_SEEDS = '2';
+const root = join(import.meta.dirname, '..');
+/** Unset, all tests run with all their seeds. */
+const tier = process.env['TEST_TIER'];
+
+/** The environment of the simulations. */
+export const SIMULATION_ENV =
+  tier === 'quick' && process.env['SEEDS'] === undefined ? { SEEDS: FEW_SEEDS } : {};
+
+/** The files of a project in the chosen tier, from the root. */
+export function filesOf(project: Project): string[] {
+  return testFiles().filter((file) => projectOf(file) === project && isInTier(file));
+}
+
+function testFiles(): string[] {
+  const workspaces = ['packages', 'examples'].flatMap((kind) =>
+    readdirSync(join(root, kind)).map((name) => `${kind}/${name}/test`),
+  );
+  return ['test', ...workspaces]
+    .filter((folder) => existsSync(join(root, folder)))
+    .flatMap((folder) =>
+      readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `${folder}/${name.replaceAll(sep, '/')}`,
+      ),
+    )
+    .filter((file) => file.endsWith('.test.ts') && !file.includes('/node_modules/'));
+}
+
+function projectOf(file: string): Project {
+  if (file === 'test/integration/silence.test.ts') return 'silence';
+  if (file.includes('test/integration/')) return 'integration';
+  return file.includes('test/simulation/') ? 'simulation' : 'unit';
+}
+
+function isInTier(file: string): boolean {
+  const isSlow = SLOW.some((pattern) => pattern.test(file));
+  if (tier === 'quick') return !isSlow;
+  if (tier !== 'slow' || isSlow) return true;
+  return projectOf(file) === 'simulation' && takesSeeds(join(root, file));
+}
+
+/** Whether this file, or one beside it that it imports, takes its number of seeds from the environment. */
+function takesSeeds(path: string): boolean {
+  const text = readFileSync(path, 'utf8');
+  const imported = [...text.matchAll(/from '(\.\/[^']+)\.js'/g)].map(([, name]) =>
+    join(path, '..', `${name ?? ''}.ts`),
+  );
+  return /\b(testSeeds|SEEDS)\b/.test(text) || imported.some(takesSeeds);
+}
