@@ -49,6 +49,27 @@ create table outbox_dead (
   primary key (partition, seq, id)
 ) engine = InnoDB;
 
+create table outbox_job (
+  name varbinary(255) not null,
+  state mediumtext character set utf8mb4 not null,
+  primary key (name)
+) engine = InnoDB;
+
+create table outbox_job_run (
+  job varbinary(255) not null,
+  run_number bigint not null,
+  outcome varchar(16) character set utf8mb4 not null,
+  tick_at bigint not null,
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand int not null,
+  attempts int not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text character set utf8mb4,
+  primary key (job, run_number)
+) engine = InnoDB;
+
 create table outbox_key (
   name varbinary(520) not null,
   series varbinary(64) not null,
@@ -127,6 +148,11 @@ create table outbox_relay_topics (
   owner varbinary(255) not null,
   topics mediumtext character set utf8mb4 not null,
   primary key (owner)
+) engine = InnoDB;
+
+create table outbox_retained_inbox (
+  consumer varbinary(255) not null,
+  primary key (consumer)
 ) engine = InnoDB;
 
 create table outbox_scheduled (

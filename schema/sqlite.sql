@@ -46,6 +46,26 @@ CREATE TABLE outbox_dead (
 );
 CREATE INDEX outbox_dead_id on outbox_dead (id);
 
+CREATE TABLE outbox_job (
+  name text primary key,
+  state text not null
+);
+
+CREATE TABLE outbox_job_run (
+  job text not null,
+  run_number integer not null,
+  outcome text not null,
+  tick_at integer not null,
+  last_tick_at integer not null,
+  ticks integer not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at integer,
+  ended_at integer not null,
+  reason text,
+  primary key (job, run_number)
+);
+
 CREATE TABLE outbox_key (
   name text primary key,
   series text not null,
@@ -111,6 +131,8 @@ CREATE TABLE outbox_relay_topics (
   owner text primary key,
   topics text not null
 );
+
+CREATE TABLE outbox_retained_inbox (consumer text primary key);
 
 CREATE TABLE outbox_scheduled (
   seq integer primary key autoincrement,

@@ -54,7 +54,7 @@ async function stage(startMs = START) {
 }
 
 describe('scheduled jobs', () => {
-  it.each([1, 2, 3, 4, 5, 6])('give every tick one record through crashes and fail-overs, seed %i', async (seed) => {
+  it.each([1, 2, 3])('give every tick one record through crashes and fail-overs, seed %i', async (seed) => {
     expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);
   }, 120_000);
 

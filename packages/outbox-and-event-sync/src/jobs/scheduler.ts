@@ -67,6 +67,11 @@ export interface SchedulerOptions extends ErrorReportOptions {
    * @defaultValue 5_000
    */
   readonly pollMs?: number;
+  /**
+   * The deadline of each statement, in milliseconds.
+   * @defaultValue 10_000
+   */
+  readonly timeoutMs?: number;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
 }
@@ -122,7 +127,6 @@ interface Known {
   trouble: Trouble | undefined;
 }
 
-const TIMEOUT_MS = 10_000;
 /** The pause before another visit to a job whose visit failed, so that the other jobs come first. */
 const FAILED_VISIT_PAUSE_MS = 1_000;
 
@@ -130,6 +134,7 @@ class JobScheduler {
   readonly admin: JobAdmin;
   readonly #context: AttemptContext;
   readonly #pollMs: number;
+  readonly #timeoutMs: number;
   readonly #jobs: readonly Known[];
   readonly #attempts = new Set<Promise<void>>();
   readonly #cutOff = new AbortController();
@@ -152,6 +157,7 @@ class JobScheduler {
       jobs: true,
       leaseMs: true,
       pollMs: true,
+      timeoutMs: true,
       runtime: true,
       onError: true,
       logger: true,
@@ -161,9 +167,10 @@ class JobScheduler {
       throw new InvalidOptionError('jobs', jobs, 'an object with a job for each name');
     const leaseMs = integerOption('leaseMs', options.leaseMs ?? 30_000, { min: 100, max: 3_600_000 });
     this.#pollMs = integerOption('pollMs', options.pollMs ?? 5_000, { min: 1 });
+    this.#timeoutMs = integerOption('timeoutMs', options.timeoutMs ?? 10_000, { min: 1 });
     const limits = {
       runtime,
-      statementTimeoutMs: TIMEOUT_MS,
+      statementTimeoutMs: this.#timeoutMs,
       idleTimeoutMs: renewalSchedule(leaseMs).turnTimeoutMs,
       signal: this.#abandon.signal,
     };
@@ -201,7 +208,7 @@ class JobScheduler {
       what: 'starting jobs',
       report,
       // A visit takes several statements, and each has its own deadline.
-      turnTimeoutMs: 4 * TIMEOUT_MS,
+      turnTimeoutMs: 4 * this.#timeoutMs,
       // A job that uses the result of the call that started it must not run before the caller has that.
       firstDelayMs: 1,
       turn: (turn) => this.#turn(turn),

@@ -40,6 +40,7 @@ export interface RunHost {
   readonly leaseMs: number;
   readonly stuckAfter: number;
   readonly definitionOf: (name: string, version: number) => AnyDefinition | undefined;
+  readonly definitions: () => readonly AnyDefinition[];
   /** A run has begun another instance. */
   readonly begun: (row: BeginRow) => void;
   /** Another instance may be due. */
@@ -215,6 +216,8 @@ export abstract class Run {
     this.#hooking = hook !== undefined;
     const result = hook === undefined ? await this.#saveAlone(row) : await this.#saveWith(row, hook);
     this.#storing = this.#hooking = false;
+    // An end that a cancellation has overtaken is undone like one whose hook failed. The next claim follows the order.
+    if (typeof result === 'object' && result.locked === true) return 'hook-failed';
     if (result !== undefined) return result;
     await this.refused();
     return 'stopped';
@@ -441,6 +444,7 @@ export abstract class Run {
         this.#history.unanswered(checked);
         throw error;
       });
+      if (stored?.locked === true && stored.mail !== undefined) return stored;
       if (stored?.locked !== true) {
         if (stored !== undefined) this.#confirmed(checked, sentAt);
         return stored;

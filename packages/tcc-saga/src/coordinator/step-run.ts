@@ -13,7 +13,7 @@ import type { AnySaga } from '../definition/saga.js';
 import type { StepLimits } from '../definition/step.js';
 import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../errors.js';
 import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
-import { hasPages, joinPages, Pager, withSteps } from '../stores/pages.js';
+import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
 import { type StoredOutput, storedOutput } from '../values.js';
 import { afterReopening } from './history.js';
@@ -163,6 +163,12 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     };
   }
 
+  /** Leaves the steps that the saga was begun with out of all further writes. Only for one that has never written. */
+  protected forgetSteps(): void {
+    const empty: SagaRecord = { status: 'running', steps: {} };
+    this.#pager = new Pager(pagedRecord(empty), empty);
+  }
+
   /** The next attempt at what concerns the saga as a whole. */
   protected retryAtMs(): number {
     return this.nowMs() + this.retryMs(this.instance.attempts, { minMs: 100, maxMs: 60_000 });
@@ -175,7 +181,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   }
 
   async #load(): Promise<void> {
-    const loaded = await retry(this.host.runtime, () => withSteps(this.host.store, this.instance), {
+    const { runtime, store } = this.host;
+    const loaded = await retry(runtime, () => withSteps(store, this.instance, rememberingReader(store)), {
       minMs: 50,
       maxMs: 60_000,
       attempts: Infinity,

@@ -1,0 +1,77 @@
+/** The rows of `saga_instance` as MySQL, MariaDB and SQLite give them, and the parts of statements over them. */
+import type { Dialect, SqlConnection } from '@quorate/sql';
+import { textOf } from '@quorate/sql/internal';
+import {
+  type CheckedRow,
+  type ClaimedInstance,
+  recordOf,
+  type Stored,
+  UNSTORABLE,
+  versionAndTurn,
+} from './store.js';
+
+export interface InstanceRow {
+  readonly id: string | Uint8Array;
+  readonly definition: string | Uint8Array;
+  readonly version: number | bigint;
+  readonly shape: string;
+  readonly status: string;
+  readonly reason: string | null;
+  readonly input: string;
+  readonly state: string;
+  readonly attempts: number | bigint;
+  readonly mail: string;
+  readonly mail_count: number | bigint;
+  readonly queued: number | bigint | null;
+}
+
+export const COLUMNS =
+  'id, definition, version, shape, status, reason, input, state, attempts, mail, mail_count, queued';
+
+export const IN_PAGES =
+  'exists (select 1 from saga_instance_page p where p.id = saga_instance.id and instr(p.steps, ?) > 0)';
+
+/** See `shownStatus`. */
+export const SHOWN_STATUS = `case when status = 'running' and error like '${UNSTORABLE}%' then 'stuck' else status end`;
+
+/** Takes rows in one order everywhere, so that transactions that meet wait for each other instead of deadlocking. */
+export async function inOrder<Row extends { readonly id: string }, Result>(
+  rows: readonly Row[],
+  work: (row: Row) => Promise<Result>,
+): Promise<Result[]> {
+  const order = rows.map((row, at) => ({ row, at })).sort((a, b) => (a.row.id < b.row.id ? -1 : 1));
+  const results: Result[] = [];
+  for (const { row, at } of order) results[at] = await work(row);
+  return results;
+}
+
+/** The answer to an end that was refused, if new messages may be the reason. */
+export async function unreadMail(
+  connection: SqlConnection<Dialect>,
+  row: CheckedRow,
+): Promise<Stored | undefined> {
+  const { rows } = await connection.query<{ mail: string }>(
+    'select mail from saga_instance where id = ? and fence = ? and ended_ms is null and mail_count > ?',
+    [row.id, row.fence, row.mailCount],
+  );
+  return rows[0] && { mail: rows[0].mail, locked: true };
+}
+
+export function marks(values: readonly unknown[]): string {
+  return values.map(() => '?').join(', ') || 'null';
+}
+
+export function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' | 'remainingMs'> {
+  const { shape, mail } = row;
+  return {
+    id: textOf(row.id),
+    definition: textOf(row.definition),
+    ...versionAndTurn(row),
+    shape,
+    attempts: Number(row.attempts),
+    input: JSON.parse(row.input) as unknown,
+    record: recordOf(row.status, row.reason, row.state),
+    mail,
+    mailCount: Number(row.mail_count),
+  };
+}
