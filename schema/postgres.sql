@@ -75,6 +75,27 @@ create table outbox_dead (
 );
 CREATE INDEX outbox_dead_id ON outbox_dead USING btree (id);
 
+create table outbox_job (
+  name text not null,
+  state text not null,
+  constraint outbox_job_pkey PRIMARY KEY (name)
+);
+
+create table outbox_job_run (
+  job text not null,
+  run_number bigint not null,
+  outcome text not null,
+  tick_at bigint not null,
+  last_tick_at bigint not null,
+  ticks bigint not null,
+  by_hand integer not null,
+  attempts integer not null,
+  started_at bigint,
+  ended_at bigint not null,
+  reason text,
+  constraint outbox_job_run_pkey PRIMARY KEY (job, run_number)
+);
+
 create table outbox_key (
   name text not null,
   series text not null,
@@ -149,6 +170,11 @@ create table outbox_relay_topics (
   owner text not null,
   topics text not null,
   constraint outbox_relay_topics_pkey PRIMARY KEY (owner)
+);
+
+create table outbox_retained_inbox (
+  consumer text not null,
+  constraint outbox_retained_inbox_pkey PRIMARY KEY (consumer)
 );
 
 create table outbox_scheduled (
