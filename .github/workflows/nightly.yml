@@ -23,7 +23,7 @@ jobs:
         env:
           SEED: ${{ github.run_number }}000001
           SEEDS: 10x
-      # The scenarios of consensus are the dearest, so `npm test` runs few of their seeds.
+      # The scenarios of consensus are the dearest, so CI runs few of their seeds.
       - run: npm test -- --project simulation packages/raft-core packages/paxos-core packages/zab-core raft-locks
         env:
           SEED: ${{ github.run_number }}500001
