@@ -28,7 +28,9 @@ export function jobPanel(jobs: JobAdmin): Panel {
     async report() {
       const all = await jobs.list();
       const problems = all.flatMap(({ name, problem }) =>
-        problem === null ? [] : { text: `The job ${name} ${problem}`, count: 1, tone: 'bad' as const, id: name },
+        problem === null
+          ? []
+          : { text: `The job ${name} ${problem}`, count: 1, tone: 'bad' as const, id: name },
       );
       return { figures: figuresOf(all), problems };
     },

@@ -64,7 +64,8 @@ const list: CliCommand = {
   run: (values) =>
     withDatabase(values, async (db) => {
       const found = await find(db, values);
-      if (values['json'] === undefined) return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
+      if (values['json'] === undefined)
+        return columns(found, ['id', 'state', 'topic', 'key', 'attempts', 'reason']);
       return Object.fromEntries(
         found.map(({ id, state: is, topic: of, key: by, attempts, reason }) => [
           id,

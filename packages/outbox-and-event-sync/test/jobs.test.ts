@@ -49,14 +49,20 @@ async function stage(startMs = START) {
     records: async () =>
       (await admin.runs('report'))
         .reverse()
-        .map(({ outcome, reason, ticks: count }) => (outcome === 'skipped' ? `${String(count)} ${String(reason)}` : outcome)),
+        .map(({ outcome, reason, ticks: count }) =>
+          outcome === 'skipped' ? `${String(count)} ${String(reason)}` : outcome,
+        ),
   };
 }
 
 describe('scheduled jobs', () => {
-  it.each([1, 2, 3])('give every tick one record through crashes and fail-overs, seed %i', async (seed) => {
-    expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);
-  }, 120_000);
+  it.each([1, 2, 3])(
+    'give every tick one record through crashes and fail-overs, seed %i',
+    async (seed) => {
+      expect((await jobsTrial(seed))['succeeded']).toBeGreaterThan(0);
+    },
+    120_000,
+  );
 
   it.each([
     [{ cron: '61 * * * *' }, /jobs\.report\.cron .*minute/],
@@ -131,7 +137,10 @@ describe('scheduled jobs', () => {
       new NonRetryableError('no printer'),
       new SkipTickError('holiday'),
     ];
-    const run = () => (thrown[ticks.length - 1] ? Promise.reject(thrown[ticks.length - 1]!) : undefined);
+    const run = () => {
+      const error = thrown[ticks.length - 1];
+      if (error !== undefined) throw error;
+    };
     await replica({ maxAttempts: 3, run }).start();
     await advance(MINUTE + 30_000);
     expect(ticks.map(({ attempt }) => attempt)).toEqual([1, 2, 2]);
@@ -226,7 +235,9 @@ describe('scheduled jobs', () => {
     const costOf = async (count: number) => {
       const { replicaOf, advance, statements } = await stage();
       const job = { everyMs: HOUR, run: () => undefined };
-      await replicaOf(Object.fromEntries(Array.from({ length: count }, (_, n) => [`job-${String(n)}`, job]))).start();
+      await replicaOf(
+        Object.fromEntries(Array.from({ length: count }, (_, n) => [`job-${String(n)}`, job])),
+      ).start();
       statements.length = 0;
       await advance(MINUTE);
       return statements.length;
@@ -238,7 +249,9 @@ describe('scheduled jobs', () => {
     const { replica, advance, sqlite } = await stage();
     await replica().start();
     await advance(105 * MINUTE);
-    expect(sqlite.prepare('select min(run_number), count(*) from outbox_job_run').raw().get()).toEqual([6, 100]);
+    expect(sqlite.prepare('select min(run_number), count(*) from outbox_job_run').raw().get()).toEqual([
+      6, 100,
+    ]);
   });
 
   it('name the migration that is missing', async () => {

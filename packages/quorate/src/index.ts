@@ -4,6 +4,13 @@ export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
 // What a service writes its handlers, sagas and probes with.
-export { NonRetryableError, type Outbox, RetryAfterError, SkipTickError, type Tick, type TopicMessage } from '@quorate/outbox-and-event-sync';
+export {
+  NonRetryableError,
+  type Outbox,
+  RetryAfterError,
+  SkipTickError,
+  type Tick,
+  type TopicMessage,
+} from '@quorate/outbox-and-event-sync';
 export { healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

@@ -14,7 +14,11 @@ export interface Job extends JobOptions {
 const START_WITHIN_MS = 60_000;
 
 /** Reports after a minute that the jobs `names` do not run, unless the timer is cancelled first. */
-export function startReminder(names: readonly string[], runtime: Runtime, report: ErrorReporter): Timer | undefined {
+export function startReminder(
+  names: readonly string[],
+  runtime: Runtime,
+  report: ErrorReporter,
+): Timer | undefined {
   if (names.length === 0) return undefined;
   return runtime.setTimer(START_WITHIN_MS, () => {
     const advice = 'with start: false, call start(), or call drain() from the cron of your platform';

@@ -114,7 +114,10 @@ function join<Events extends object>(
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
 
-  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), { ...shared, client: LOCK_CLIENT });
+  const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
+    ...shared,
+    client: LOCK_CLIENT,
+  });
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>

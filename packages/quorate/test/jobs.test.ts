@@ -52,7 +52,10 @@ describe('the jobs of quorate', () => {
     await using q = await replica({ jobs: { report: { everyMs: 5 * MINUTE, run: () => runs++ } } });
     const lease = await q.locks.acquire('report');
     await runtime.advance(6 * MINUTE);
-    expect([runs, q.health().lastError?.message]).toEqual([0, expect.stringMatching(/lock "report" is taken/)]);
+    expect([runs, q.health().lastError?.message]).toEqual([
+      0,
+      expect.stringMatching(/lock "report" is taken/),
+    ]);
     await lease.release();
     await runtime.advance(2_000);
     expect([runs, q.health().status]).toEqual([1, 'working']);
@@ -61,19 +64,22 @@ describe('the jobs of quorate', () => {
   it.each([
     ['first', -1_000, ['old', 'old']],
     ['second', 5_000, ['new', 'new']],
-  ])('run each tick once beside a replica that knows only the lock and comes %s', async (_, lateMs, expected) => {
-    const { runtime, space, replica } = stage();
-    const ran: string[] = [];
-    await using q = await replica({ jobs: { report: { everyMs: MINUTE, run: () => ran.push('new') } } });
-    await using old = createLocks(space.backend(), { runtime });
-    await runtime.advance(MINUTE + lateMs);
-    for (let tick = 0; tick < 2; tick++) {
-      await once(old, 'report', () => ran.push('old'), { atLeastMs: MINUTE / 2 });
-      await runtime.advance(tick === 0 ? MINUTE : 10_000);
-    }
-    expect(ran).toEqual(expected);
-    expect(await q.jobs.runs('report')).toHaveLength(2);
-  });
+  ])(
+    'run each tick once beside a replica that knows only the lock and comes %s',
+    async (_, lateMs, expected) => {
+      const { runtime, space, replica } = stage();
+      const ran: string[] = [];
+      await using q = await replica({ jobs: { report: { everyMs: MINUTE, run: () => ran.push('new') } } });
+      await using old = createLocks(space.backend(), { runtime });
+      await runtime.advance(MINUTE + lateMs);
+      for (let tick = 0; tick < 2; tick++) {
+        await once(old, 'report', () => ran.push('old'), { atLeastMs: MINUTE / 2 });
+        await runtime.advance(tick === 0 ? MINUTE : 10_000);
+      }
+      expect(ran).toEqual(expected);
+      expect(await q.jobs.runs('report')).toHaveLength(2);
+    },
+  );
 
   it('prune an inbox that only another replica has used', async () => {
     const { runtime, replica } = stage();
@@ -106,16 +112,16 @@ describe('the jobs of quorate', () => {
       },
     });
     const [{ nextTickAt } = { nextTickAt: 0 }] = await q.jobs.list();
-    await q.advance(nextTickAt! - q.now() + 1.5 * DAY);
+    await q.advance((nextTickAt ?? 0) - q.now() + 1.5 * DAY);
     expect(hours).toEqual([18, 18, 18, 18]);
     const panel = jobPanel(q.jobs);
-    expect((await panel.report!())!.problems).toMatchObject([
+    expect((await panel.report?.())?.problems).toMatchObject([
       { id: 'billing', text: expect.stringMatching(/billing failed.*disk is full/) as string },
     ]);
-    await panel.actions!['run']!.run('billing');
+    await panel.actions?.['run']?.run('billing');
     await q.drain();
     await q.advance(MINUTE);
-    expect((await panel.item!('billing'))!.timeline).toMatchObject([
+    expect((await panel.item?.('billing'))?.timeline).toMatchObject([
       { label: expect.stringContaining('by hand') as string, note: 'failed after 2 attempts' },
       { tone: 'bad' },
       { tone: 'bad' },

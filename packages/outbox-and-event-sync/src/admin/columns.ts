@@ -4,7 +4,10 @@ export function columns<Name extends string>(
   names: readonly Name[],
 ): string {
   const padded = names.map((name) => {
-    const cells = [name.toUpperCase(), ...rows.map((row) => String(row[name] ?? '').replace(/\p{Cc}+/gu, ' '))];
+    const cells = [
+      name.toUpperCase(),
+      ...rows.map((row) => String(row[name] ?? '').replace(/\p{Cc}+/gu, ' ')),
+    ];
     const width = Math.max(...cells.map(({ length }) => length));
     return cells.map((cell) => cell.padEnd(width));
   });

@@ -31,13 +31,21 @@ export const jobCommands: Readonly<Record<string, CliCommand>> = {
       withDatabase(values, async (db) => {
         const jobs = await jobAdmin(db).list();
         if (values['json'] !== undefined) return { jobs };
-        const rows = jobs.map((job) => ({ ...job, next: timeOf(job.nextTickAt), last: job.lastRun?.outcome }));
+        const rows = jobs.map((job) => ({
+          ...job,
+          next: timeOf(job.nextTickAt),
+          last: job.lastRun?.outcome,
+        }));
         return columns(rows, ['name', 'schedule', 'state', 'next', 'last', 'problem']);
       }),
   },
   runs: {
     summary: 'Lists the last runs and skipped ticks of a job, the newest first.',
-    options: { ...DATABASE_OPTIONS, name, limit: { value: 'NUMBER', help: 'how many at most, 20 by default' } },
+    options: {
+      ...DATABASE_OPTIONS,
+      name,
+      limit: { value: 'NUMBER', help: 'how many at most, 20 by default' },
+    },
     run: (values) =>
       withDatabase(values, async (db) => {
         const runs = await jobAdmin(db).runs(values['name'] ?? '', { limit: Number(values['limit'] ?? 20) });
@@ -46,8 +54,16 @@ export const jobCommands: Readonly<Record<string, CliCommand>> = {
         return columns(rows, ['tick', 'outcome', 'ticks', 'attempts', 'ms', 'reason']);
       }),
   },
-  run: action('runNow', 'requested', 'Asks for a run now. A process that has the job starts it within seconds.'),
+  run: action(
+    'runNow',
+    'requested',
+    'Asks for a run now. A process that has the job starts it within seconds.',
+  ),
   pause: action('pause', 'paused', 'Starts no further tick or retry of a job, in any process.'),
-  resume: action('resume', 'resumed', 'Goes on with the next tick. The ticks of the pause are recorded as skipped.'),
+  resume: action(
+    'resume',
+    'resumed',
+    'Goes on with the next tick. The ticks of the pause are recorded as skipped.',
+  ),
   remove: action('remove', 'removed', 'Forgets a job that no process has any more, and its runs.'),
 };

@@ -72,7 +72,11 @@ function cronCalendar(at: string, expression: string, timeZone: string, now: num
     after,
     span(first, until) {
       let [last, count] = [first, 1];
-      for (let next = after(last); next !== null && next <= until && count < MAX_CRON_SPAN; next = after(last))
+      for (
+        let next = after(last);
+        next !== null && next <= until && count < MAX_CRON_SPAN;
+        next = after(last)
+      )
         [last, count] = [next, count + 1];
       return { first, last, count };
     },

@@ -211,7 +211,16 @@ export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: 
   const end = (result: JobRun['outcome'], reason: string | null): void => {
     state.runs = state.runs.filter((other) => other !== run);
     const { tickAt, manual, starts: attempts } = run;
-    record(row, { outcome: result, tickAt, lastTickAt: tickAt, ticks: 1, manual, attempts, durationMs, reason });
+    record(row, {
+      outcome: result,
+      tickAt,
+      lastTickAt: tickAt,
+      ticks: 1,
+      manual,
+      attempts,
+      durationMs,
+      reason,
+    });
   };
   const fail = (error: string): void => {
     state.failure = { since: state.failure?.since ?? now, error };
@@ -291,7 +300,11 @@ function recordSkipped(row: JobRow, { first, last, count }: TickSpan, reason: st
     before.attempts === 0 &&
     before.reason === reason &&
     before.lastTickAt === row.state.doneUntil;
-  const span = { tickAt: joins ? before.tickAt : first, lastTickAt: last, ticks: count + (joins ? before.ticks : 0) };
+  const span = {
+    tickAt: joins ? before.tickAt : first,
+    lastTickAt: last,
+    ticks: count + (joins ? before.ticks : 0),
+  };
   const skipped = { outcome: 'skipped', manual: false, attempts: 0, durationMs: null, reason } as const;
   record(row, { ...skipped, ...span }, joins ? before.number : undefined);
 }

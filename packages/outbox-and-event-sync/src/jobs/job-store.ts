@@ -20,7 +20,17 @@ const JOBS: UpsertTarget = { table: 'outbox_job', key: ['name'], others: ['state
 const RUNS: UpsertTarget = {
   table: 'outbox_job_run',
   key: ['job', 'run_number'],
-  others: ['outcome', 'tick_at', 'last_tick_at', 'ticks', 'by_hand', 'attempts', 'started_at', 'ended_at', 'reason'],
+  others: [
+    'outcome',
+    'tick_at',
+    'last_tick_at',
+    'ticks',
+    'by_hand',
+    'attempts',
+    'started_at',
+    'ended_at',
+    'reason',
+  ],
 };
 
 /** All jobs at one moment of the database's clock. */
@@ -46,7 +56,9 @@ export class JobStore {
     ).catch(explain);
     return {
       now: Number(rows[0]?.now_ms),
-      states: new Map(rows.flatMap(({ name, state }) => (name === null ? [] : [[textOf(name), parse(state)]]))),
+      states: new Map(
+        rows.flatMap(({ name, state }) => (name === null ? [] : [[textOf(name), parse(state)]])),
+      ),
     };
   }
 
@@ -70,7 +82,8 @@ export class JobStore {
       const row: JobRow = { state, records: [], now: Number(found.now_ms), server: String(found.server) };
       const result = change(row);
       const text = JSON.stringify(state);
-      if (text !== found.state) await runPlain(tx, 'update outbox_job set state = ? where name = ?', [text, name]);
+      if (text !== found.state)
+        await runPlain(tx, 'update outbox_job set state = ? where name = ?', [text, name]);
       for (const record of row.records) await keep(tx, name, record);
       return result;
     };
@@ -117,7 +130,10 @@ async function keep(tx: SqlTransaction<Dialect>, name: string, run: JobRun): Pro
     [name, number, outcome, tickAt, lastTickAt, ticks, Number(manual), attempts, startedAt, endedAt, reason],
   ]);
   if (number > KEPT_RUNS)
-    await runPlain(tx, 'delete from outbox_job_run where job = ? and run_number = ?', [name, number - KEPT_RUNS]);
+    await runPlain(tx, 'delete from outbox_job_run where job = ? and run_number = ?', [
+      name,
+      number - KEPT_RUNS,
+    ]);
 }
 
 function parse(text: string): JobState | undefined {

@@ -152,7 +152,11 @@ class JobScheduler {
   #closed: Promise<void> | undefined;
 
   constructor(options: SchedulerOptions) {
-    const { db, jobs, runtime = systemRuntime } = optionNames('options', options, {
+    const {
+      db,
+      jobs,
+      runtime = systemRuntime,
+    } = optionNames('options', options, {
       db: true,
       jobs: true,
       leaseMs: true,
@@ -239,7 +243,10 @@ class JobScheduler {
   }
 
   nextDueMs(): number {
-    return Math.max(0, this.#jobs.reduce((first, { wakeAt }) => Math.min(first, wakeAt), Infinity) - this.#now());
+    return Math.max(
+      0,
+      this.#jobs.reduce((first, { wakeAt }) => Math.min(first, wakeAt), Infinity) - this.#now(),
+    );
   }
 
   health(): Health {
@@ -397,7 +404,9 @@ function endAttempts(row: JobRow, job: JobSettings, outcomes: ReadonlyMap<string
     if (outcome === undefined && run.claim.leaseUntil <= row.now)
       outcome = crashed(`the process that ran ${run.id} ended or fell silent`);
     else if (outcome?.is === 'succeeded' && run.claim.server !== row.server)
-      outcome = crashed(`the database restarted or failed over during ${run.id}, and may lack what the run wrote`);
+      outcome = crashed(
+        `the database restarted or failed over during ${run.id}, and may lack what the run wrote`,
+      );
     if (outcome !== undefined) endAttempt(row, job, run, outcome);
   }
   return errors;

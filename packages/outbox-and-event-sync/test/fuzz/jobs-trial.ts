@@ -28,7 +28,7 @@ interface Row {
 export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   const random = seededRandom(seed);
   const below = (bound: number): number => Math.floor(random() * bound);
-  const pick = <T>(...values: T[]): T => values[below(values.length)]!;
+  const pick = <T>(...values: T[]): T => values[below(values.length)] as T;
   using world = await virtualDatabase(START, seed);
   const { runtime, sqlite } = world;
   const admin = jobAdmin(world.db);
@@ -58,7 +58,10 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   async function run(line: Line, signal: AbortSignal, { job, at, manual }: Tick): Promise<void> {
     if (!manual && at > runtime.now()) faults.push(`${job} ran before its tick`);
     const others = [...atWork].filter((one) => one.job === job && one.failOvers === failOvers);
-    if (jobs.find(({ name }) => name === job)!.options.overlap !== 'allow' && others.some((one) => !one.signal.aborted))
+    if (
+      jobs.find(({ name }) => name === job)?.options.overlap !== 'allow' &&
+      others.some((one) => !one.signal.aborted)
+    )
       faults.push(`two runs of ${job} overlap at ${String(at)}`);
     const write = (is: Entry['is']): unknown => manual || ledger.push({ job, tickAt: at, is });
     const self = { job, signal, line, failOvers };
@@ -69,7 +72,9 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
       if (fate === 'works' || fate === 'slow') write('done');
       else write('thrown');
       if (fate === 'throws') throw new Error('no luck');
-      await sleep(runtime, { works: below(2 * SECOND), slow: below(50 * SECOND), hangs: 1e9 }[fate], { signal });
+      await sleep(runtime, { works: below(2 * SECOND), slow: below(50 * SECOND), hangs: 1e9 }[fate], {
+        signal,
+      });
     } finally {
       atWork.delete(self);
     }
@@ -97,7 +102,7 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
   const closing: Promise<void>[] = [];
   async function add(): Promise<void> {
     replicas.push(replica());
-    await replicas.at(-1)!.scheduler.start();
+    await replicas.at(-1)?.scheduler.start();
   }
   await add();
 
@@ -145,14 +150,20 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
 
   const counts: Record<string, number> = {};
   for (const { name, periodMs, options, wasPaused } of jobs) {
-    const rows = sqlite.prepare('select * from outbox_job_run where job = ? and by_hand = 0').all(name) as Row[];
+    const rows = sqlite
+      .prepare('select * from outbox_job_run where job = ? and by_hand = 0')
+      .all(name) as Row[];
     for (const row of rows)
-      assert.equal(row.ticks, 1 + (row.last_tick_at - row.tick_at) / periodMs, `${name} miscounts skipped ticks`);
+      assert.equal(
+        row.ticks,
+        1 + (row.last_tick_at - row.tick_at) / periodMs,
+        `${name} miscounts skipped ticks`,
+      );
     for (let at = Math.ceil(START / periodMs) * periodMs; at < calmSince + 280 * SECOND; at += periodMs) {
       const tick = `seed ${String(seed)}: tick ${String((at - START) / SECOND)} of ${JSON.stringify(options)}`;
       const found = rows.filter((row) => row.tick_at <= at && at <= row.last_tick_at);
       assert.equal(found.length, 1, `${tick} has ${String(found.length)} records`);
-      const { outcome, reason } = found[0]!;
+      const { outcome, reason } = found[0] ?? assert.fail(tick);
       const times = (is: Entry['is']): number =>
         ledger.filter((entry) => entry.job === name && entry.tickAt === at && entry.is === is).length;
       const kind = outcome === 'skipped' ? String(reason) : outcome;
@@ -166,7 +177,11 @@ export async function jobsTrial(seed: number): Promise<Record<string, number>> {
       if (options.interrupted === 'fail' && options.maxAttempts === 1)
         assert.ok(times('begun') <= 1, `${tick} began twice`);
       if (isRough || outcome === 'skipped') continue;
-      assert.equal(times('done'), outcome === 'succeeded' ? 1 : 0, `${tick} is done ${String(times('done'))} times`);
+      assert.equal(
+        times('done'),
+        outcome === 'succeeded' ? 1 : 0,
+        `${tick} is done ${String(times('done'))} times`,
+      );
       if (outcome === 'failed') assert.equal(times('thrown'), options.maxAttempts, `${tick} lost an attempt`);
     }
   }

@@ -20,7 +20,7 @@ export interface VirtualDatabase extends Disposable {
   readonly statements: string[];
   client(line: Line): SqlDatabase<Dialect>;
   /** Returns a function that fails over to a server that has the tables as they are now. */
-  standby(tables: readonly string[]): () => void;
+  readonly standby: (tables: readonly string[]) => () => void;
 }
 
 export async function virtualDatabase(startMs: number, seed = 1): Promise<VirtualDatabase> {
@@ -61,12 +61,14 @@ export async function virtualDatabase(startMs: number, seed = 1): Promise<Virtua
       },
     }),
     standby(tables) {
-      const copies = tables.map((table) => sqlite.prepare(`select * from ${table}`).raw().all() as unknown[][]);
+      const copies = tables.map(
+        (table) => sqlite.prepare(`select * from ${table}`).raw().all() as unknown[][],
+      );
       return () => {
         server++;
         for (const [index, table] of tables.entries()) {
           sqlite.exec(`delete from ${table}`);
-          for (const row of copies[index]!)
+          for (const row of copies[index] ?? [])
             sqlite.prepare(`insert into ${table} values (${row.map(() => '?').join()})`).run(row);
         }
       };

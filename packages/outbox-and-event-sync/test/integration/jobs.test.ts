@@ -28,8 +28,10 @@ describe.each(['postgres', 'mysql'] as const)('scheduled jobs on %s', { timeout:
     await vi.waitUntil(async () => (await jobAdmin(db).runs('täglich ✓')).length >= 3, 90_000);
     await vi.waitUntil(() => third.health().status === 'degraded', 20_000);
     await job('pause', '--name', 'täglich ✓');
-    expect(ticks.map(({ at }) => at)).toEqual(ticks.map((_, index) => ticks[0]!.at + index * 1_000));
-    expect(await job('list')).toMatch(/täglich ✓ +every 1000 ms +paused.*\nyearly .* failed +failed: .*no paper 📄/);
+    expect(ticks.map(({ at }) => at)).toEqual(ticks.map((_, index) => (ticks[0]?.at ?? 0) + index * 1_000));
+    expect(await job('list')).toMatch(
+      /täglich ✓ +every 1000 ms +paused.*\nyearly .* failed +failed: .*no paper 📄/,
+    );
     expect(await job('runs', '--name', 'yearly')).toMatch(/failed +1 +1 +\d+ +.*no paper 📄/);
     expect(await job('resume', '--name', 'daily')).toMatch(/UNKNOWN_JOB/);
   });
