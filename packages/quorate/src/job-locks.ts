@@ -7,11 +7,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Lease, type Locks, LockUnsupportedError, type Work } from '@quorate/distributed-lock';
 import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox-and-event-sync';
-import { linkSignals, onAbort, type Runtime } from '@quorate/runtime';
+import { linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
 import type { Job } from './jobs.js';
 
 /** The beginning of the owners of our locks. Releases without rows for jobs have none. */
-export const LOCK_CLIENT = 'quorate';
+const OWNER_PREFIX = 'quorate-';
+
+/** The `client` of one replica's locks. It is unique, because elections tell leaders apart by it. */
+export function lockClient(runtime: Runtime): string {
+  return OWNER_PREFIX + randomId(runtime).slice(0, 16);
+}
 
 /** The longest time after a tick for which its lock stays taken, so that an older replica that is late finds it so. */
 const MAX_LINGER_MS = 15_000;
@@ -92,7 +97,7 @@ export class JobLocks {
   async #isHeldByOlderRelease(key: string): Promise<boolean> {
     try {
       const { holders } = await this.#locks.inspect(key);
-      return holders.some(({ owner }) => !owner.startsWith(`${LOCK_CLIENT}~`));
+      return holders.some(({ owner }) => !owner.startsWith(OWNER_PREFIX));
     } catch (error) {
       if (error instanceof LockUnsupportedError) return true;
       throw error;

@@ -28,7 +28,7 @@ import { whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
-import { JobLocks, LOCK_CLIENT } from './job-locks.js';
+import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
 import { databasePanels } from './panels.js';
@@ -116,7 +116,7 @@ function join<Events extends object>(
 
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
     ...shared,
-    client: LOCK_CLIENT,
+    client: lockClient(runtime),
   });
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
