@@ -15,7 +15,7 @@ import {
 import { ours, withPlaceholders, withSchema } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncTarget, TargetCall } from './contract.js';
 import { uniqueConflict } from './merge-rows.js';
-import { useExactText, verb } from './statements.js';
+import { useExactText } from './statements.js';
 import { historyToSave, savedHistory } from './table-history.js';
 
 type Conflicts = readonly Conflict<SqlRow>[];

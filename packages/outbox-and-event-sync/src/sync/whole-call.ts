@@ -14,7 +14,7 @@ export class WholeCall<Row> {
   readonly #linked: ReturnType<typeof linkSignals>;
   #next = deferred<ChangeBatch<Row>>();
   #stored: Deferred<Conflicts<Row>> | undefined;
-  #result: Promise<Conflicts<Row>> | undefined;
+  #hasBegun = false;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(
@@ -35,7 +35,7 @@ export class WholeCall<Row> {
     const stored = (this.#stored = deferred());
     this.isWaiting = false;
     this.#next.resolve(batch);
-    this.#result ??= this.#begin(signal);
+    if (!this.#hasBegun) this.#begin(signal);
     try {
       const limits = { timeoutMs, signal, what: 'a call of the target' };
       return await withDeadline(this.runtime, limits, () => stored.promise);
@@ -54,16 +54,15 @@ export class WholeCall<Row> {
     this.#linked[Symbol.dispose]();
   }
 
-  #begin(signal: AbortSignal): Promise<Conflicts<Row>> {
-    const result = this.call(this.#batches(signal), signal);
-    result.then(
+  #begin(signal: AbortSignal): void {
+    this.#hasBegun = true;
+    this.call(this.#batches(signal), signal).then(
       (conflicts) => this.#stored?.resolve(conflicts),
       (error: unknown) => {
         this.#failure = { error };
         this.#stored?.reject(error);
       },
     );
-    return result;
   }
 
   async *#batches(signal: AbortSignal): AsyncGenerator<ChangeBatch<Row>> {

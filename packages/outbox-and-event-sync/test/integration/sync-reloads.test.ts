@@ -56,12 +56,12 @@ async function pair(
     equal,
     /** The tables of each reload that has begun. */
     reloads: () => reports.flatMap((report) => /a reload of (.*) begins/.exec(report)?.[1] ?? []),
-    async catchUp(to = sqlTables({ db: copy.db })) {
+    catchUp: async (to = sqlTables({ db: copy.db })) => {
       const run = follow(source, to, log);
       await run.caughtUp();
       await run.stop();
     },
-    start(more: Partial<PgTablesSourceOptions> = {}, wrap = (from: SyncSource<SqlRow>) => from) {
+    start: (more: Partial<PgTablesSourceOptions> = {}, wrap = (from: SyncSource<SqlRow>) => from) => {
       const from = wrap(pgTablesSource({ ...log, ...more }));
       const sync = startSync({ name: log.slot, from, to: sqlTables({ db: copy.db }), onError: log.onError });
       onTestFinished(() => sync.close({ drainMs: 0 }));
@@ -372,13 +372,14 @@ it('a target with one connection gets a whole load in the place of a reload', as
     ({ reload }) => reload?.step === 'rows' && source.sql('insert into u default values'),
   );
   const from = write(pgTablesSource({ ...log, maxChanges: 2 }));
-  await using _ = startSync({
+  const sync = startSync({
     name: log.slot,
     from,
     to: sqlTables({ db: pgDatabase(pool) }),
     timeoutMs: 2_000,
     onError: log.onError,
   });
+  onTestFinished(() => sync.close({ drainMs: 0 }));
   await equal('t');
   await equal('u');
   expect(reports.join()).toContain('a new copy begins');
@@ -406,13 +407,16 @@ it.each(['changes', 'a reload'])(
     await source.sql(
       what === 'changes' ? 'insert into t values (2, 2)' : 'alter table t alter n type int using 5',
     );
-    await using _ = startSync({
+    const sync = startSync({
       name: log.slot,
       from: pgTablesSource(log),
       to: sqlTables({ db }),
       onError: log.onError,
-      onProgress: ({ received }) => void (received > 0 && stored.resolve()),
+      onProgress: ({ received }) => {
+        if (received > 0) stored.resolve();
+      },
     });
+    onTestFinished(() => sync.close({ drainMs: 0 }));
     await stored.promise;
     await expect.poll(() => rowsOf(copy, 't')).toEqual(await rowsOf(source, 't'));
     primary = promoted.db;

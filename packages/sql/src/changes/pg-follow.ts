@@ -345,7 +345,10 @@ class Follower {
 
 /** Whether the server's plugin has failed internally. It would do so at the same change again; only a new slot gets past it. */
 function isUndecodable(error: unknown): boolean {
-  return sqlStateOf(error) === 'XX000' && String((error as { readonly where?: unknown }).where).includes('pgoutput');
+  return (
+    sqlStateOf(error) === 'XX000' &&
+    String((error as { readonly where?: unknown }).where).includes('pgoutput')
+  );
 }
 
 function unidentified(table: PgTableName): PgChangesError {
