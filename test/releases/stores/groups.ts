@@ -52,8 +52,7 @@ const relayTopics = (dialect: Dialect): Store => ({
     const { kit, db } = await openOutbox(site, dialect);
     const status = () => kit.createOutbox().status(db);
     const sent: Record<string, Record<string, unknown[]>> = { mail: {}, bill: {}, audit: {} };
-    const start = async (topic: string): Promise<void> => {
-      const byKey = sent[topic] ?? {};
+    const start = async ([topic, byKey]: [string, Record<string, unknown[]>]): Promise<void> => {
       const relay = kit.createRelay({
         db,
         pollMs: 10,
@@ -72,7 +71,7 @@ const relayTopics = (dialect: Dialect): Store => ({
     // A lease that lapses on a loaded machine repeats messages.
     const seen = new Set<string>();
     assert.equal((await status()).pending, 6 * KEYS.length);
-    await Promise.all(Object.keys(sent).map(start));
+    await Promise.all(Object.entries(sent).map(start));
     await until('the messages', async () => (await status()).pending === 0);
     assert.deepEqual(sent, { mail: payloads(1, 2), bill: payloads(1, 2), audit: payloads(1, 2) });
   },
