@@ -13,6 +13,7 @@ import type {
   TransactionOptions,
 } from './contract.js';
 import { withOwnNames } from './core/column-names.js';
+import { driverCallOf } from './drivers/driver-call.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
 import { runSession, runStatement } from './run-session.js';
@@ -129,8 +130,8 @@ class AdoptedTransaction<Client extends object> implements TransactionBody {
 
   async query<Row>(text: string, values?: readonly unknown[]): Promise<SqlResult<Row>> {
     const result = await this.#connection.query<Row>(text, values);
-    // Any client may be set up to rename columns, also under an ORM.
-    withOwnNames(result.rows);
+    // Any client may be set up to rename columns, also under an ORM. An ORM's own statement keeps the rows that it asked for.
+    if (driverCallOf(values) === undefined) withOwnNames(result.rows);
     return result;
   }
 
