@@ -152,6 +152,7 @@ create table outbox_relay_topics (
 
 create table outbox_retained_inbox (
   consumer varbinary(255) not null,
+  keep_ms bigint,
   primary key (consumer)
 ) engine = InnoDB;
 

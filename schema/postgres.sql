@@ -174,6 +174,7 @@ create table outbox_relay_topics (
 
 create table outbox_retained_inbox (
   consumer text not null,
+  keep_ms bigint,
   constraint outbox_retained_inbox_pkey PRIMARY KEY (consumer)
 );
 
@@ -756,8 +757,15 @@ CREATE OR REPLACE FUNCTION outbox_lock_rows(hashes integer[])
 AS $function$
 declare
   places tid[];
+  -- Locking a hash again would visit all its earlier rows, so the latest ones are remembered.
+  recent integer[] := coalesce(nullif(current_setting('quorate.locked_rows', true), ''), '{}')::integer[];
+  fresh integer[] := array(select unnest(hashes) except select unnest(recent));
 begin
-  with locked as (insert into outbox_key_lock select distinct unnest(hashes) order by 1 returning ctid as place)
+  if cardinality(fresh) = 0 then
+    return;
+  end if;
+  perform set_config('quorate.locked_rows', ((fresh || recent)[1:64])::text, true);
+  with locked as (insert into outbox_key_lock select unnest(fresh) order by 1 returning ctid as place)
   select array_agg(place) into places from locked;
   delete from outbox_key_lock where ctid = any (places);
 end

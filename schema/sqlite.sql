@@ -132,7 +132,7 @@ CREATE TABLE outbox_relay_topics (
   topics text not null
 );
 
-CREATE TABLE outbox_retained_inbox (consumer text primary key);
+CREATE TABLE outbox_retained_inbox (consumer text primary key, keep_ms bigint);
 
 CREATE TABLE outbox_scheduled (
   seq integer primary key autoincrement,

@@ -699,8 +699,15 @@ set jit = off
 as $$
 declare
   places tid[];
+  -- Locking a hash again would visit all its earlier rows, so the latest ones are remembered.
+  recent integer[] := coalesce(nullif(current_setting('quorate.locked_rows', true), ''), '{}')::integer[];
+  fresh integer[] := array(select unnest(hashes) except select unnest(recent));
 begin
-  with locked as (insert into outbox_key_lock select distinct unnest(hashes) order by 1 returning ctid as place)
+  if cardinality(fresh) = 0 then
+    return;
+  end if;
+  perform set_config('quorate.locked_rows', ((fresh || recent)[1:64])::text, true);
+  with locked as (insert into outbox_key_lock select unnest(fresh) order by 1 returning ctid as place)
   select array_agg(place) into places from locked;
   delete from outbox_key_lock where ctid = any (places);
 end
@@ -860,7 +867,7 @@ create table if not exists outbox_job_run (
   primary key (job, run_number)
 ) engine = InnoDB;
 
-create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key) engine = InnoDB`,
+create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key, keep_ms bigint) engine = InnoDB`,
   'outbox-12.postgres': `-- Scheduled jobs. \`state\` is JSON with the next tick and the runs that have not ended; see docs/formats.md.
 create table outbox_job (
   name text primary key,
@@ -885,7 +892,7 @@ create table outbox_job_run (
 );
 
 -- The inboxes whose old marks \`quorate()\` prunes, whichever replica uses them.
-create table outbox_retained_inbox (consumer text primary key)`,
+create table outbox_retained_inbox (consumer text primary key, keep_ms bigint)`,
   'outbox-12.sqlite': `-- See outbox-12.postgres.sql.
 create table outbox_job (
   name text primary key,
@@ -907,7 +914,7 @@ create table outbox_job_run (
   primary key (job, run_number)
 );
 
-create table outbox_retained_inbox (consumer text primary key)`,
+create table outbox_retained_inbox (consumer text primary key, keep_ms bigint)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.

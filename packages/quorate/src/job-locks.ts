@@ -66,7 +66,7 @@ export class JobLocks {
       lease.signal.throwIfAborted();
     } catch (cause) {
       const repeats = lease.signal.aborted && job.interrupted !== 'fail';
-      throw repeats ? new RetryAfterError(RETRY_MS, { cause, usesAttempt: false }) : cause;
+      throw repeats ? new RetryAfterError(RETRY_MS, { cause, usesAttempt: !signal.aborted }) : cause;
     } finally {
       ignore();
       this.#running.delete(lease);

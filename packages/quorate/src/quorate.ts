@@ -126,7 +126,7 @@ function join<Events extends object>(
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...own, ...shared, db, definitions: sagas }),
   );
-  const inboxes = new RetainedInboxes(db, runtime, report);
+  const inboxes = new RetainedInboxes(db, runtime, report, retention === false ? Infinity : ages.inboxMs);
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
@@ -207,6 +207,9 @@ function join<Events extends object>(
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       relay ??= relayOf(events);
       reminder?.cancel();
+      // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.
+      await jobs.prepare();
+      refuseWhenClosed();
       await relay?.start();
       refuseWhenClosed();
       await jobs.start();

@@ -1,27 +1,36 @@
+import { AsyncResource } from 'node:async_hooks';
 import { createInbox, type Inbox } from '@quorate/outbox-and-event-sync';
 import type { ErrorReporter, Runtime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
 
-const INSERT: Readonly<Record<Dialect, string>> = {
-  postgres: 'insert into outbox_retained_inbox (consumer) values ($1) on conflict do nothing',
-  mysql: 'insert ignore into outbox_retained_inbox (consumer) values (?)',
-  sqlite: 'insert into outbox_retained_inbox (consumer) values (?) on conflict do nothing',
+const INSERT = 'insert into outbox_retained_inbox (consumer, keep_ms) values';
+const UPSERT: Readonly<Record<Dialect, string>> = {
+  postgres: `${INSERT} ($1, $2) on conflict (consumer) do update set keep_ms = excluded.keep_ms`,
+  mysql: `${INSERT} (?, ?) on duplicate key update keep_ms = values(keep_ms)`,
+  sqlite: `${INSERT} (?, ?) on conflict (consumer) do update set keep_ms = excluded.keep_ms`,
 };
 const TIMEOUT_MS = 10_000;
 /** A name is written again after this long, in case the write failed or a fail-over lost it. */
 const REWRITE_MS = 600_000;
 
-/** The inboxes of a service. Their names are in a table, so that a replica also prunes those that only others use. */
+/**
+ * The inboxes of a service. Their names are in a table, so that a replica also prunes those that only others use.
+ * Each has its age there too, because services with another retention may share the tables.
+ */
 export class RetainedInboxes {
   readonly #db: SqlDatabase<Dialect>;
   readonly #runtime: Runtime;
   readonly #report: ErrorReporter;
   readonly #used = new Map<string, { readonly inbox: Inbox; writeAt: number }>();
+  readonly #keepMs: number | null;
+  /** `use` may be called inside a transaction, which the write must not be taken for a part of. */
+  readonly #outside = new AsyncResource('RetainedInboxes');
   #writes: Promise<unknown> = Promise.resolve();
 
-  constructor(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter) {
+  constructor(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter, keepMs: number) {
+    this.#keepMs = keepMs === Infinity ? null : keepMs;
     this.#db = boundedDatabase(db, { runtime, statementTimeoutMs: TIMEOUT_MS, idleTimeoutMs: TIMEOUT_MS });
     this.#runtime = runtime;
     this.#report = report;
@@ -33,8 +42,10 @@ export class RetainedInboxes {
     this.#used.set(consumer, used);
     if (used.writeAt <= this.#runtime.monotonic()) {
       used.writeAt = this.#runtime.monotonic() + REWRITE_MS;
+      const write = (): Promise<unknown> =>
+        this.#db.transaction((tx) => tx.query(UPSERT[tx.dialect], [consumer, this.#keepMs]));
       this.#writes = this.#writes
-        .then(() => this.#db.transaction((tx) => tx.query(INSERT[tx.dialect], [consumer])))
+        .then(() => this.#outside.runInAsyncScope(write))
         .catch((error: unknown) => {
           this.#report(error, `only this replica prunes the inbox ${JSON.stringify(consumer)} for now`);
         });
@@ -42,13 +53,14 @@ export class RetainedInboxes {
     return used.inbox;
   }
 
-  /** The inboxes of all replicas. */
-  async all(): Promise<Inbox[]> {
-    const { rows } = await this.#db.query<{ consumer: string | Uint8Array }>(
-      'select consumer from outbox_retained_inbox',
+  /** The inboxes of all replicas, each with the age at which its marks go. This replica's own have `ownMs`. */
+  async all(ownMs: number): Promise<{ readonly inbox: Inbox; readonly keepMs: number }[]> {
+    const { rows } = await this.#db.query<{ consumer: string | Uint8Array; keep_ms: unknown }>(
+      'select consumer, keep_ms from outbox_retained_inbox',
     );
-    const names = new Set([...this.#used.keys(), ...rows.map(({ consumer }) => textOf(consumer))]);
-    return [...names].map((consumer) => this.#create(consumer));
+    const ages = new Map(rows.map((row) => [textOf(row.consumer), Number(row.keep_ms ?? Infinity)]));
+    for (const consumer of this.#used.keys()) ages.set(consumer, ownMs);
+    return [...ages].map(([consumer, keepMs]) => ({ inbox: this.#create(consumer), keepMs }));
   }
 
   /** Waits up to `waitMs` for the names that are being written. */

@@ -70,8 +70,8 @@ export async function prune(
   const run = async (
     part: keyof Pruned,
     remove: (options: PruneOptions) => Promise<number>,
+    olderThanMs = ages[`${part}Ms`],
   ): Promise<void> => {
-    const olderThanMs = ages[`${part}Ms`];
     if (olderThanMs === Infinity) return;
     try {
       pruned[part] += await remove({ olderThanMs, ...(signal && { signal }) });
@@ -80,8 +80,9 @@ export async function prune(
     }
   };
   await run('sagas', (options) => coordinator.prune(options));
-  const retained = await inboxes.all().catch((error: unknown) => void errors.push(error));
-  for (const inbox of retained ?? []) await run('inbox', (options) => inbox.prune(db, options));
+  const retained = await inboxes.all(ages.inboxMs).catch((error: unknown) => void errors.push(error));
+  for (const { inbox, keepMs } of retained ?? [])
+    await run('inbox', (options) => inbox.prune(db, options), keepMs);
   if (db.dialect !== 'sqlite') await run('locks', (options) => pruneLeases(db as SqlDatabase, options));
   await run('barrier', (options) => pruneBarrier(db, options));
   if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors, 'pruning failed');

@@ -94,6 +94,22 @@ describe('the jobs of quorate', () => {
     expect((await other.db.query('select 1 from inbox_seen')).rows).toEqual([]);
   });
 
+  it.each([false, { inboxMs: DAY }] as const)(
+    'keep the inbox of a service whose retention is %j',
+    async (retention) => {
+      const { runtime, replica } = stage();
+      await using user = await replica({ retention, start: false });
+      await user.db.transaction((tx) => user.inbox('billing').once(tx, 'message-1', () => undefined));
+      await user.close();
+      await using other = await replica({ retention: { inboxMs: MINUTE }, start: false });
+      await other.drain();
+      await runtime.advance(61 * MINUTE);
+      await other.drain();
+      expect((await other.db.query('select 1 from outbox_retained_inbox')).rows).toHaveLength(1);
+      expect((await other.db.query('select 1 from inbox_seen')).rows).toHaveLength(1);
+    },
+  );
+
   it('follow cron and retry in testQuorate, and show a failure on the overview', async () => {
     const hours: number[] = [];
     await using q = await testQuorate({

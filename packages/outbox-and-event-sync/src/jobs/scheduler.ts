@@ -88,6 +88,8 @@ export interface Scheduler extends JobAdmin, AsyncDisposable, HealthSource {
    * error when it cannot be reached; it can then be called again. Afterwards failures go to `onError` or `logger`. Idempotent.
    */
   start(): Promise<void>;
+  /** Writes the jobs' rows without running any. `start` does this too; after `prepare`, it no longer waits for the database. */
+  prepare(): Promise<void>;
   /**
    * Runs the ticks and retries that are due, and resolves when those have ended. It needs no {@link Scheduler.start}, so a
    * platform's cron can call it. It rejects with errors of the database, and not with those of jobs.
@@ -109,6 +111,7 @@ export function createScheduler(options: SchedulerOptions): Scheduler {
   const scheduler = new JobScheduler(options);
   return {
     ...scheduler.admin,
+    prepare: () => scheduler.prepare(),
     start: () => scheduler.start(),
     drain: () => scheduler.drain(),
     nextDueMs: () => scheduler.nextDueMs(),
@@ -149,6 +152,7 @@ class JobScheduler {
   /** The database's clock less the monotonic one. */
   #clockOffset = 0;
   #loop: Loop | undefined;
+  #isPrepared = false;
   #closed: Promise<void> | undefined;
 
   constructor(options: SchedulerOptions) {
@@ -200,9 +204,14 @@ class JobScheduler {
     });
   }
 
-  async start(): Promise<void> {
+  async prepare(): Promise<void> {
     this.#refuseWhenClosed();
-    if (this.#jobs.length > 0 && this.#loop === undefined) await this.#survey();
+    if (this.#jobs.length > 0 && !this.#isPrepared) await this.#survey();
+    this.#isPrepared = true;
+  }
+
+  async start(): Promise<void> {
+    await this.prepare();
     if (this.#closed !== undefined) return;
     this.#life.succeeded();
     if (this.#jobs.length === 0) return;

@@ -10,8 +10,15 @@ set jit = off
 as $$
 declare
   places tid[];
+  -- Locking a hash again would visit all its earlier rows, so the latest ones are remembered.
+  recent integer[] := coalesce(nullif(current_setting('quorate.locked_rows', true), ''), '{}')::integer[];
+  fresh integer[] := array(select unnest(hashes) except select unnest(recent));
 begin
-  with locked as (insert into outbox_key_lock select distinct unnest(hashes) order by 1 returning ctid as place)
+  if cardinality(fresh) = 0 then
+    return;
+  end if;
+  perform set_config('quorate.locked_rows', ((fresh || recent)[1:64])::text, true);
+  with locked as (insert into outbox_key_lock select unnest(fresh) order by 1 returning ctid as place)
   select array_agg(place) into places from locked;
   delete from outbox_key_lock where ctid = any (places);
 end

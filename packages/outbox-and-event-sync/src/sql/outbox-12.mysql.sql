@@ -19,4 +19,4 @@ create table if not exists outbox_job_run (
   primary key (job, run_number)
 ) engine = InnoDB;
 
-create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key) engine = InnoDB
+create table if not exists outbox_retained_inbox (consumer varbinary(255) primary key, keep_ms bigint) engine = InnoDB

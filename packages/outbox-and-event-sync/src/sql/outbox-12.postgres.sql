@@ -22,4 +22,4 @@ create table outbox_job_run (
 );
 
 -- The inboxes whose old marks `quorate()` prunes, whichever replica uses them.
-create table outbox_retained_inbox (consumer text primary key)
+create table outbox_retained_inbox (consumer text primary key, keep_ms bigint)

@@ -19,4 +19,4 @@ create table outbox_job_run (
   primary key (job, run_number)
 );
 
-create table outbox_retained_inbox (consumer text primary key)
+create table outbox_retained_inbox (consumer text primary key, keep_ms bigint)

@@ -2,6 +2,7 @@
  * Makes tables equal to a load that is in temporary tables. It writes only the rows that differ, and deletes only those that the
  * load lacks, so rows of other tables that refer to the copy stay.
  */
+import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { isUniqueViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
 import type { Column } from './columns.js';
 import { uniqueConflict } from './merge-rows.js';
@@ -59,7 +60,7 @@ function differ(columns: readonly Column[]): string {
 
 /** One statement for all tables: foreign keys are checked and followed at its end, so no order of rows or tables is wrong. */
 async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]): Promise<Table[]> {
-  const steps: { readonly sql: string; readonly insertsInto?: Table }[] = [];
+  const steps: { readonly sql: string; readonly insertsInto?: Table; readonly unkeyed?: Table }[] = [];
   for (const { table, scratch, columns } of loaded) {
     const { scope, path } = table;
     const insert = `insert into ${path} (${listOf(columns)}) overriding system value select ${listOf(columns)}`;
@@ -73,6 +74,7 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
         sql: `delete from ${scope} where (tableoid, ctid) in (select sync_table, sync_row
           from ${numbered(scope, ', tableoid as sync_table, ctid as sync_row')} as t
           where not exists (select from ${numbered(scratch.path, '')} as s where ${same}))`,
+        unkeyed: table,
       });
       if (columns.length > 0)
         steps.push({
@@ -112,6 +114,16 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
     `with ${steps.map(({ sql }, index) => `sync_step${index} as (${sql} returning 1)`).join(', ')}
      ${steps.map((_, index) => `select ${index} as step from sync_step${index} having count(*) > 0`).join(' union all ')}`,
   );
+  // Without a key a changed row is deleted and inserted again, and the deletion would reach the rows that refer to it.
+  for (const { step } of rows) {
+    const table = steps[Number(step)]?.unkeyed;
+    if (table !== undefined && table.layout.referrers.length > 0)
+      throw new OutboxError(
+        'TABLE_REFERENCED',
+        `a new load has to replace rows of ${table.path}, which has no primary key, and other tables refer to it. ` +
+          'Give it a primary key in the source and in the copy, or drop the foreign keys until the load is done',
+      );
+  }
   return rows.flatMap(({ step }) => steps[Number(step)]?.insertsInto ?? []);
 }
 

@@ -131,9 +131,9 @@ function logSource(
         }
         const begins = batch.snapshot && batch.first;
         // A whole copy stays readable until the next one is whole. A first load is stored batch by batch.
-        if (begins)
-          isReload =
-            position !== undefined && (run?.reloads !== undefined || !position.includes(' copying '));
+        if (begins) isReload = position !== undefined && !position.includes(' copying ');
+        // A publication that leaves out deletions makes an archive, whose surplus rows a reload would remove.
+        const isMirror = (tables[0]?.published.unpublished ?? []).length === 0;
         yield {
           ...changesOf(batch, tables, form),
           // Rows of an earlier load may have been deleted since, and no change will say so.
@@ -148,6 +148,7 @@ function logSource(
           ...(outdated && { outdated }),
           ...(run?.reloads !== undefined &&
             stream.snapshot !== false &&
+            isMirror &&
             !batch.snapshot && { repairable: true }),
           position: (position = batch.checkpoint ?? ''),
         };

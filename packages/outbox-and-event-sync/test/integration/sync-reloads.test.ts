@@ -107,6 +107,20 @@ describe('the generator', () => {
   });
 });
 
+it('refuses to replace the rows of a table without a key to which other rows refer', async () => {
+  const { source, copy, catchUp } = await pair(
+    'create table tag (name text unique, weight int); alter table tag replica identity full',
+    `insert into tag values ('new', 1); create publication p for table tag`,
+  );
+  await catchUp();
+  await copy.sql(
+    `create table label (tag text references tag (name) on delete cascade); insert into label values ('new')`,
+  );
+  await source.sql('alter table tag alter weight type int using weight + 1');
+  await expect(catchUp()).rejects.toThrow(/TABLE_REFERENCED/);
+  expect(await rowsOf(copy, 'label')).toEqual(['new']);
+});
+
 describe.each([
   ['PostgreSQL', () => postgresOn(elsewhere)],
   ['MySQL', mysql],

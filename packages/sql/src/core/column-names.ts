@@ -17,7 +17,8 @@ export function snakeCase(name: string): string {
  */
 export function withOwnNames(rows: readonly unknown[]): readonly unknown[] {
   const [first] = rows;
-  if (rows.length === 0) return rows;
+  // MySQL answers CALL with the procedure's sets of rows, and then a header.
+  if (rows.length === 0 || (Array.isArray(first) && !Array.isArray(rows.at(-1)))) return rows;
   if (typeof first !== 'object' || first === null || Array.isArray(first))
     throw new SqlError(
       'UNEXPECTED_ROW',

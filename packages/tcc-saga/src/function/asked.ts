@@ -10,7 +10,7 @@ export class Asked implements Promise<unknown> {
   readonly request: Request;
   readonly answer: Deferred<unknown> = deferred();
   /** The asynchronous context in which the function asked. The step runs in it, and so sees the function's `AsyncLocalStorage`. */
-  readonly scope: AsyncResource = new AsyncResource('SagaStep', { requireManualDestroy: true });
+  readonly scope: AsyncResource = new AsyncResource('SagaStep');
   /** The number of awaits that wait for it, and of races that it has not lost. */
   watchers = 0;
   /** Whether anybody ever waited for it. */
