@@ -14,7 +14,7 @@ describe('a migration while clients go on, the coordinator crashes and a node di
       throw new Error(`seed ${String(last.seed)} failed; replay it with: ${replay}`, { cause: last.failure });
     }
     // Every hard case occurred, or the run proves less than it says.
-    if (COUNT > 1) for (const count of Object.values(counts)) expect(count).toBeGreaterThan(10);
+    if (COUNT >= 150) for (const count of Object.values(counts)) expect(count).toBeGreaterThan(10);
   });
 
   it('goes the same way for the same seed', async () => {

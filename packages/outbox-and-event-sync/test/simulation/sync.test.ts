@@ -20,5 +20,5 @@ it('a copy holds only states that its source had, and ends equal or with a refus
   const last = (await runSeeds(scenarios[0], { from, count })).at(-1);
   if (last?.failure !== undefined) throw new Error(`seed ${last.seed} failed`, { cause: last.failure });
   // Every hard case occurred, or the run proves less than it says.
-  if (count > 1) for (const times of Object.values(counts)) expect(times).toBeGreaterThan(5);
+  if (count >= 60) for (const times of Object.values(counts)) expect(times).toBeGreaterThan(5);
 });

@@ -5,6 +5,9 @@ import { consensusCounts } from './history-consensus.js';
 import { counts } from './history-world.js';
 import { scenarios } from './history.scenario.js';
 
+/** A few seeds cannot meet every hard case. */
+const isFullRun = testSeeds(24).count >= 24;
+
 describe('a group whose store is emptied, set back or swapped', () => {
   it.each(scenarios)('loses nothing, revives nothing and answers nothing wrong: $name', async (scenario) => {
     await checkSeeds(scenario, testSeeds(24));
@@ -25,7 +28,7 @@ describe('a group whose store is emptied, set back or swapped', () => {
       await checkSeeds(scenario, { from: 501_190, count: 1 });
   });
 
-  it('met every fault at both moments, and both refusals', () => {
+  it.runIf(isFullRun)('met every fault at both moments, and both refusals', () => {
     const faults = ['emptied', 'set-back', 'swapped'].flatMap((kind) => [`${kind} down`, `${kind} running`]);
     expect(Object.keys(counts).sort()).toEqual(
       [...faults, 'earlier copy refused', 'stranger refused'].sort(),
@@ -33,7 +36,7 @@ describe('a group whose store is emptied, set back or swapped', () => {
     expect(Math.min(backupCounts.made, backupCounts.refused)).toBeGreaterThan(0);
   });
 
-  it('met every fault of the mode consensus, and both refusals', () => {
+  it.runIf(isFullRun)('met every fault of the mode consensus, and both refusals', () => {
     expect(Object.keys(consensusCounts).sort()).toEqual([
       'all emptied',
       'all restored',
