@@ -46,7 +46,7 @@ const EVICTION = {
  * taken, by another row or by a key of ours such as `product:rows`, is `product:#["rows"]`: its key as JSON.
  *
  * The changes of a batch and the position in PostgreSQL's log are written in one atomic step. The position is in
- * `<prefix>postgres:position`. While a copy is made anew, the old rows stay until they are replaced. If Redis has
+ * `<prefix>postgres:position`; it does not cover a table that waits for its reload. While a copy is made anew, the old rows stay until they are replaced. If Redis has
  * lost its data or gone back in time, the next batch rejects with `COPY_LOST`, and `followPostgres` makes a new copy.
  *
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
