@@ -52,7 +52,7 @@ const relayTopics = (dialect: Dialect): Store => ({
     const { kit, db } = await openOutbox(site, dialect);
     const status = () => kit.createOutbox().status(db);
     const sent: Record<string, Record<string, unknown[]>> = { mail: {}, bill: {}, audit: {} };
-    const start = async ([topic, byKey]: [string, Record<string, unknown[]>]): Promise<void> => {
+    const start = async ([topic, byKey]: [string, Partial<Record<string, unknown[]>>]): Promise<void> => {
       const relay = kit.createRelay({
         db,
         pollMs: 10,

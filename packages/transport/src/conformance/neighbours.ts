@@ -39,7 +39,7 @@ export const neighbourChecks: readonly Check[] = [
     extra: 'namesake',
     async run(check) {
       const [a, b] = [check.node(0), check.node(1)];
-      assert.ok(check.network.namesake, 'setup must offer namesake');
+      assert.ok(check.network.namesake !== undefined, 'setup must offer namesake');
       const second = await check.network.namesake(1);
       b.respond('who', () => numbered(1));
       second.transport.respond('who', () => numbered(2));
@@ -59,7 +59,7 @@ export const neighbourChecks: readonly Check[] = [
     nodes: 1,
     extra: 'lockedOut',
     async run(check) {
-      assert.ok(check.network.lockedOut, 'setup must offer lockedOut');
+      assert.ok(check.network.lockedOut !== undefined, 'setup must offer lockedOut');
       const { transport, reason } = await check.network.lockedOut(0);
       const refusal = await transport.start().catch((error: unknown) => describeError(error));
       if (refusal !== undefined) {
@@ -82,7 +82,7 @@ export const neighbourChecks: readonly Check[] = [
     nodes: 1,
     extra: 'onSameClient',
     async run(check) {
-      assert.ok(check.network.onSameClient, 'setup must offer onSameClient');
+      assert.ok(check.network.onSameClient !== undefined, 'setup must offer onSameClient');
       const { staying, leaving, noticedWithinMs } = await check.network.onSameClient();
       await check.start([check.node(), staying, leaving]);
       await leaving.close();

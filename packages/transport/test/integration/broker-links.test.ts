@@ -159,7 +159,9 @@ async function network(name: BrokerName | MeshName, count: number): Promise<Conf
       let isDead = false;
       const mortal = {
         ...filtered(bus, () => isDead),
-        publish: (subject: string, message: Uint8Array) => void (isDead || bus.publish(subject, message)),
+        publish: (subject: string, message: Uint8Array) => {
+          if (!isDead) bus.publish(subject, message);
+        },
       };
       return {
         transport: further(`n${String(node)}`, mortal),
