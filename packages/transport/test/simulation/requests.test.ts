@@ -1,6 +1,5 @@
 import { seededRandom } from '@quorate/runtime';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import { testSeeds } from '@quorate/simulator';
 import {
   createMemoryNetwork,
   createTransport,
@@ -11,7 +10,9 @@ import {
 } from '@quorate/transport';
 import { describe, expect, it } from 'vitest';
 
-const { from: FIRST, count: SEEDS } = testSeeds(100);
+// `testSeeds` is out of reach, because the simulator depends on this package.
+const USUAL_SEEDS = 100;
+const SEEDS = Number(process.env['SEEDS']) || USUAL_SEEDS;
 const NODES = 4;
 const STEPS = 120;
 
@@ -167,7 +168,7 @@ describe.each(kinds)('requests %s', (_, decorate) => {
   it(`settle once and say truly whether the handler ran, over ${String(SEEDS)} seeds`, async () => {
     let answered = 0;
     const codes = new Map<string, number>();
-    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+    for (let seed = 1; seed <= SEEDS; seed++) {
       const { asked, handled, violations, drained } = await run(seed, decorate);
       expect(violations, `seed ${String(seed)}`).toEqual([]);
       expect(drained, `seed ${String(seed)}: something is pending`).toBe(NODES);
@@ -188,7 +189,7 @@ describe.each(kinds)('requests %s', (_, decorate) => {
       }
     }
     // A full run is only meaningful if every outcome occurred.
-    if (SEEDS < 100) return;
+    if (SEEDS < USUAL_SEEDS) return;
     expect(answered).toBeGreaterThan(SEEDS);
     for (const code of ['TIMEOUT', 'ABORTED', 'PEER_DOWN', 'NO_HANDLER', 'HANDLER_ERROR']) {
       expect(codes.get(code) ?? 0, code).toBeGreaterThan(10);
