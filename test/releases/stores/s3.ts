@@ -43,8 +43,8 @@ const backups: Store = {
     await values.write('late', 1);
     let puts = 0;
     const put = storage.put.bind(storage);
-    const interrupted: typeof put = (...args) =>
-      ++puts > 1 ? Promise.reject(new Error('interrupted')) : put(...args);
+    const interrupted: typeof put = (name, ...rest) =>
+      !name.startsWith('lock/') && ++puts > 1 ? Promise.reject(new Error('interrupted')) : put(name, ...rest);
     await assert.rejects(backup(store, Object.assign(storage, { put: interrupted })));
     assert.equal(puts, 2);
     await values.close();
