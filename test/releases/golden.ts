@@ -8,8 +8,11 @@ import { byteStores } from './stores/bytes.js';
 import { commitStores } from './stores/commits.js';
 import { configStores } from './stores/config.js';
 import { copyStores } from './stores/copies.js';
+import { crashNoteStores } from './stores/crash-notes.js';
 import { functionStores } from './stores/function-sagas.js';
+import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
+import { jobStores } from './stores/jobs.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
 import { outboxStores } from './stores/outbox.js';
@@ -25,8 +28,11 @@ const STORES = [
   commitStores,
   configStores,
   copyStores,
+  crashNoteStores,
   functionStores,
+  groupBackupStores,
   groupStores,
+  jobStores,
   lockStores,
   logStores,
   outboxStores,

@@ -10,7 +10,7 @@ import { openConsensus, openStore } from './replicas.js';
 type Mode = 'primary' | 'quorum' | 'multi-primary' | 'causal';
 
 /** Returns a function that starts the nodes of one group. Their option `members` never changes. */
-async function openGroup(site: Site, mode: Mode, members: readonly string[]) {
+export async function openGroup(site: Site, mode: Mode, members: readonly string[]) {
   const { replicate } = await import('@quorate/replication-adapters');
   const { runtime } = site;
   const network = createMemoryNetwork({ runtime });

@@ -60,7 +60,7 @@ export async function check(values: Values): Promise<void> {
   assert.equal(await valueOf('changed'), 3);
 }
 
-async function openBackup(site: Site) {
+export async function openBackup(site: Site) {
   const kit = await import('@quorate/replication-adapters/backup');
   return { ...kit, storage: kit.folderStorage(join(site.folder, 'backup')) };
 }

@@ -1,0 +1,103 @@
+// Scheduled jobs. They are saved while one of them runs, as if its process had been killed.
+import assert from 'node:assert/strict';
+import type { JobRun, ScheduledJob, Tick } from '@quorate/outbox-and-event-sync';
+import { sleep } from '@quorate/runtime';
+import type { Dialect } from '@quorate/sql';
+import type { Site } from '../site.js';
+import { DIALECTS, HOUR_MS, ORDER, type Store, until } from '../store.js';
+import { openOutbox } from './outbox.js';
+
+/** A reader waits this long for the lease of the killed process. */
+const LEASE_MS = 3_000;
+/** The first tick of this interval is in 2069, so such a job runs only by hand. */
+const CENTURY_MS = 100 * 365 * 24 * HOUR_MS;
+
+interface Note {
+  readonly inFlight: Tick;
+  readonly firstPausedAt: number;
+  readonly history: readonly JobRun[];
+}
+
+async function openScheduler(site: Site, dialect: Dialect, run: ScheduledJob['run'], leaseMs: number) {
+  const { kit, db } = await openOutbox(site, dialect);
+  const scheduler = kit.createScheduler({
+    db,
+    leaseMs,
+    onError: () => undefined,
+    jobs: {
+      busy: { everyMs: 1_000, missed: 'all', run },
+      failing: { everyMs: CENTURY_MS, run },
+      paused: { cron: '* * * * * *', timeZone: 'Europe/Berlin', run },
+    },
+  });
+  site.atEnd(() => scheduler.close({ drainMs: 0 }));
+  return { scheduler, admin: kit.jobAdmin(db) };
+}
+
+/** A job with a run in flight, a paused one, and one that has succeeded and then failed. */
+const jobs = (dialect: Dialect): Store<Note> => ({
+  name: `jobs-${dialect}`,
+  since: 4,
+  serverTimes: true,
+  goldenOnly: dialect !== 'sqlite',
+  async write(site) {
+    let inFlight: Tick | undefined;
+    let runsByHand = 0;
+    const run: ScheduledJob['run'] = async (signal, tick) => {
+      if (tick.manual && ++runsByHand > 1) throw new Error(`no such customer: ${ORDER.customer}`);
+      if (tick.job !== 'busy') return;
+      inFlight = tick;
+      await sleep(site.runtime, HOUR_MS, { signal });
+    };
+    const { scheduler } = await openScheduler(site, dialect, run, LEASE_MS);
+    await scheduler.pause('paused');
+    await scheduler.start();
+    for (const count of [1, 2]) {
+      await scheduler.runNow('failing');
+      await until('the run by hand', async () => (await scheduler.runs('failing')).length === count);
+    }
+    await until('the first tick', () => inFlight !== undefined);
+    const firstPausedAt = (await scheduler.list()).find(({ name }) => name === 'paused')?.nextTickAt;
+    return { inFlight, firstPausedAt, history: await scheduler.runs('failing') };
+  },
+  async read(site, { inFlight, firstPausedAt, history }) {
+    const ticks: Tick[] = [];
+    const ticksOf = (name: string): Tick[] => ticks.filter(({ job }) => job === name);
+    const { scheduler, admin } = await openScheduler(site, dialect, (_, tick) => ticks.push(tick), 120_000);
+    const [busy, failing, paused] = await admin.list();
+    assert.equal(busy?.nextTickAt, inFlight.at + 1_000);
+    assert.deepEqual(
+      [paused?.state, paused?.schedule, paused?.nextTickAt],
+      ['paused', '* * * * * * in Europe/Berlin', firstPausedAt],
+    );
+    assert.deepEqual([failing?.nextTickAt, failing?.lastRun], [CENTURY_MS, history[0]]);
+    assert.ok(failing?.problem?.includes(ORDER.customer), 'the failure is kept');
+    assert.deepEqual(await admin.runs('failing'), history);
+
+    await scheduler.start();
+    await until('the interrupted run and the next', () => ticksOf('busy').length >= 2);
+    const [again, next] = ticksOf('busy');
+    assert.deepEqual([again?.id, again?.at], [inFlight.id, inFlight.at]);
+    assert.ok(Number(again?.attempt) > inFlight.attempt, 'the interrupted attempt counts');
+    assert.deepEqual([next?.at, next?.attempt], [inFlight.at + 1_000, 1]);
+
+    assert.deepEqual(ticksOf('paused'), []);
+    await scheduler.resume('paused');
+    await until('a tick after the pause', () => ticksOf('paused').length > 0);
+    const skipped = (await admin.runs('paused', { limit: 100 })).at(-1);
+    assert.deepEqual(
+      [skipped?.outcome, skipped?.reason, skipped?.tickAt],
+      ['skipped', 'paused', firstPausedAt],
+    );
+
+    await scheduler.runNow('failing');
+    await until('the run by hand', async () => (await admin.runs('failing')).length === 3);
+    assert.deepEqual(
+      (await admin.runs('failing')).map(({ number, outcome }) => `${number} ${outcome}`),
+      ['3 succeeded', '2 failed', '1 succeeded'],
+    );
+    assert.equal((await admin.list())[1]?.problem, null);
+  },
+});
+
+export const jobStores: Store[] = DIALECTS.map(jobs);
