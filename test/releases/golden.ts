@@ -21,6 +21,7 @@ import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
+import { steeredSagaStores } from './stores/steered-sagas.js';
 
 const STORES = [
   answerStores,
@@ -41,6 +42,7 @@ const STORES = [
   s3Stores,
   sagaStores,
   schemaStores,
+  steeredSagaStores,
 ].flat();
 
 export const GOLDEN = join(import.meta.dirname, 'golden');

@@ -86,7 +86,7 @@ async function openFunctions(site: Site, dialect: Dialect, release: Release) {
 }
 
 /** Waits until a saga has stored that it is at a step, and no process holds it. */
-const rests = (coordinator: Coordinator, id: string, step: string): Promise<void> =>
+export const rests = (coordinator: Coordinator, id: string, step: string): Promise<void> =>
   until(`${id} at ${step}`, async () => {
     const instance = await coordinator.status(id);
     return instance?.steps[step] !== undefined && instance.owner === undefined;
