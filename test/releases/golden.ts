@@ -8,8 +8,11 @@ import { byteStores } from './stores/bytes.js';
 import { commitStores } from './stores/commits.js';
 import { configStores } from './stores/config.js';
 import { copyStores } from './stores/copies.js';
+import { crashNoteStores } from './stores/crash-notes.js';
 import { functionStores } from './stores/function-sagas.js';
+import { groupBackupStores } from './stores/group-backups.js';
 import { groupStores } from './stores/groups.js';
+import { jobStores } from './stores/jobs.js';
 import { lockStores } from './stores/locks.js';
 import { logStores } from './stores/logs.js';
 import { outboxStores } from './stores/outbox.js';
@@ -18,6 +21,7 @@ import { replicaStores } from './stores/replicas.js';
 import { s3Stores } from './stores/s3.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
+import { steeredSagaStores } from './stores/steered-sagas.js';
 
 const STORES = [
   answerStores,
@@ -25,8 +29,11 @@ const STORES = [
   commitStores,
   configStores,
   copyStores,
+  crashNoteStores,
   functionStores,
+  groupBackupStores,
   groupStores,
+  jobStores,
   lockStores,
   logStores,
   outboxStores,
@@ -35,6 +42,7 @@ const STORES = [
   s3Stores,
   sagaStores,
   schemaStores,
+  steeredSagaStores,
 ].flat();
 
 export const GOLDEN = join(import.meta.dirname, 'golden');
