@@ -53,11 +53,13 @@ export default defineConfig({
   // Subpaths import the package's own classes by its name. Left external, each class exists once per module
   // system, however many subpaths a service loads.
   external: [manifest.name, ...Object.keys(imports)],
-  esbuildOptions(options) {
+  esbuildOptions(options, { format }) {
     // Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used.
     options.supported = { 'regexp-unicode-property-escapes': true };
     // The maps point to `src`, which is published too: they need no copies of it.
     options.sourcesContent = false;
+    // Makes installs smaller, and keeps all names. ESM stays as it is, because bundlers need its comments to drop unused code.
+    if (format === 'cjs') Object.assign(options, { minifyWhitespace: true, lineLimit: 160 });
   },
   sourcemap: true,
   esbuildPlugins: [lineMaps],

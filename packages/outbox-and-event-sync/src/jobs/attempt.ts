@@ -15,7 +15,7 @@ import type { JobSettings, Tick } from './job-options.js';
 import type { Claim, Outcome } from './job-state.js';
 import type { JobStore } from './job-store.js';
 
-/** What an attempt needs of its scheduler. */
+/** The parts of its scheduler that an attempt uses. */
 export interface AttemptContext {
   readonly runtime: Runtime;
   readonly store: JobStore;

@@ -277,7 +277,7 @@ export interface Trouble {
   readonly text: string;
 }
 
-/** What is wrong with a job, if anything. A paused job owes no work. */
+/** The problem of a job, if it has one. A paused job owes no work. */
 export function troubleOf({ paused, runs, failure }: JobState, now: number): Trouble | undefined {
   for (const { claim, waitsFor, busySince } of runs) {
     if (claim !== null && claim.hangsAt <= now) {

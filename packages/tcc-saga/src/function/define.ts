@@ -23,7 +23,7 @@ export function defineSaga<Input = unknown, Result = unknown, Signals extends ob
   name: string,
   body: (s: SagaContext<Input, Signals>, input: Input) => Promise<Result>,
   options: FunctionSagaOptions<NoInfer<Input>, NoInfer<Exclude<Result, Continuation>>> = {},
-): FunctionSaga<Input, Exclude<Result, Continuation>, NoInfer<Signals>> {
+): FunctionSaga<Input, Exclude<Result, Continuation>, Omit<Signals, never>> {
   const { limit, onCompleted, onCompensated, ...common } = optionNames('options', options, {
     version: true,
     deadlineMs: true,

@@ -257,7 +257,7 @@ export interface Store {
   reopen(held: Pick<HeldInstance, 'id' | 'fence'>, owner: string, graceMs: number): Promise<boolean>;
   /**
    * Adds a message to an instance that has not ended, and makes it due if nobody works on it; false if there is none, or it has
-   * `limit` messages already, by default {@link MAX_MESSAGES}.
+   * `limit` messages already, by default `MAX_MESSAGES`.
    */
   post(
     connection: SqlConnection<Dialect> | undefined,
