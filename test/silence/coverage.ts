@@ -10,10 +10,8 @@ const TYPE = /^export (?:abstract )?(?:type|interface|class) (\w+)[^\n]*\{\n((?:
 
 /** Types that need no row, by the reason. */
 const EXEMPT = {
-  'the parts that use them have the rows: a spare pool serves renewals, and the lease keeper is that of locks on a log': [
-    'LeaseKeeper',
-    'SparePool',
-  ],
+  'the parts that use them have the rows: a spare pool serves renewals, and the lease keeper is that of locks on a log':
+    ['LeaseKeeper', 'SparePool'],
   'they wait for no other process': [
     'CausalReceiver',
     'FileHandle',
