@@ -221,7 +221,9 @@ describe.each(Object.entries(stores).filter(([name]) => name !== 'memory'))('in 
     await after.reached;
     const ended = db.dialect === 'postgres' ? 'ended_at' : 'ended_ms';
     // Under another definition, so that the coordinator cannot end the child again before the parent writes.
-    await db.query(`update saga_instance set status = 'running', ${ended} = null, definition = 'parked' where definition = 'child'`);
+    await db.query(
+      `update saga_instance set status = 'running', ${ended} = null, definition = 'parked' where definition = 'child'`,
+    );
     after.open();
     await expect.poll(() => reported).toContain('SAGA_HISTORY_LOST');
   });
