@@ -9,9 +9,9 @@ import { join, sep } from 'node:path';
 export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 
 const SLOW: readonly RegExp[] = [
-  // Whole programs: the examples, but for one run of the demo, and the manual's snippets.
+  // Whole programs: the examples, but for one run of the demo, and the manual's snippets, and the data of all releases.
   /^examples\/.*\/integration\/(?!demo-run\.)/,
-  /^test\/integration\/(snippets|silence|chaos|bench|portable|schemas|schema-option|lint)\./,
+  /^test\/integration\/(snippets|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
   /\/integration\/(browser|system)\./,
   // Kills, outages and clusters.
@@ -19,7 +19,7 @@ const SLOW: readonly RegExp[] = [
   // Further clients and servers, beside the run of a conformance kit on each backend.
   /\/integration\/(redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target)\./,
   // Large amounts of data, and waits in real time.
-  /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower)\./,
+  /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,

@@ -14,6 +14,7 @@ import type {
 } from './contract.js';
 import { withOwnNames } from './core/column-names.js';
 import { driverCallOf } from './drivers/driver-call.js';
+import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
 import { runSession, runStatement } from './run-session.js';
@@ -24,16 +25,7 @@ import { UrgentSource } from './spare-connections.js';
 import { limitOption, StatementLimit, type Watchdog } from './statement-limit.js';
 import { runTransaction } from './transaction.js';
 
-/** The result of one statement, as a driver gives it. */
-export interface StatementResult {
-  readonly rows: readonly unknown[];
-  /**
-   * Rows returned, inserted, updated or deleted; null after a statement that has no such number. Without it the number of
-   * `rows` counts, and where there are none, code that needs the number gets a {@link MissingRowCountError}.
-   */
-  readonly rowCount?: number | null | undefined;
-  readonly command?: string | undefined;
-}
+export type { StatementResult };
 
 /** Runs one statement and says what came of it. Where one text has several, the last of several results counts. */
 export type RunStatement = (

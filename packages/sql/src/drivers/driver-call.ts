@@ -3,7 +3,7 @@
  * values, so every layer down to the driver treats it like any other statement: turns, deadlines and failures included.
  */
 
-import type { StatementResult } from '../database.js';
+import type { StatementResult } from '../statement-result.js';
 
 /** Runs the statement on the driver's own connection. */
 export type DriverCall = (client: never) => Promise<StatementResult | readonly StatementResult[]>;
