@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { describeError, errorCode } from './thrown-values.js';
+import { describeError, errorCode } from './errors/thrown-values.js';
 
 /** One option of a command. */
 export interface CliOption {

@@ -6,20 +6,31 @@ export {
   linkSignals,
   onAbort,
   sleep,
-} from './abort.js';
-export { type Backoff, backoff, type BackoffOptions, retry, type RetryOptions } from './backoff.js';
-export { type Deferred, deferred } from './deferred.js';
+} from './scheduling/abort.js';
+export {
+  type Backoff,
+  backoff,
+  type BackoffOptions,
+  retry,
+  type RetryOptions,
+} from './scheduling/backoff.js';
+export { type Deferred, deferred } from './scheduling/deferred.js';
 export {
   type ErrorLogger,
   type ErrorReporter,
   errorReporter,
   type ErrorReportOptions,
-} from './error-reporter.js';
-export { DeadlineError, InvalidOptionError, QuorateError, type QuorateErrorOptions } from './errors.js';
-export { type EventChannel, eventChannel, subscribeToAllEvents } from './events.js';
-export type { Health, HealthSource, HealthStatus } from './health.js';
-export { type HealthHandler, healthHandler, type HealthHandlerOptions } from './health-handler.js';
-export { type ClockDrift, validUntilMs } from './lease.js';
+} from './errors/error-reporter.js';
+export {
+  DeadlineError,
+  InvalidOptionError,
+  QuorateError,
+  type QuorateErrorOptions,
+} from './errors/errors.js';
+export { type EventChannel, eventChannel, subscribeToAllEvents } from './telemetry/events.js';
+export type { Health, HealthSource, HealthStatus } from './health/health.js';
+export { type HealthHandler, healthHandler, type HealthHandlerOptions } from './health/health-handler.js';
+export { type ClockDrift, validUntilMs } from './leases/lease.js';
 export {
   booleanOption,
   choiceOption,
@@ -29,11 +40,11 @@ export {
   type NumberBounds,
   numberOption,
   optionNames,
-} from './options.js';
+} from './values/options.js';
 export { randomId, SeededRandom, seededRandom } from './random.js';
 export type { Runtime, Timer, TimerOptions } from './runtime.js';
 export { systemRuntime } from './system.js';
-export { asError, describeError, errorCode } from './thrown-values.js';
+export { asError, describeError, errorCode } from './errors/thrown-values.js';
 export {
   setTracer,
   type SpanKind,
@@ -42,5 +53,5 @@ export {
   type TraceHeaders,
   type Tracer,
   withSpan,
-} from './tracing.js';
+} from './telemetry/tracing.js';
 export * from './deprecated.js';

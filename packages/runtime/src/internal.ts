@@ -1,9 +1,9 @@
 // Shared by the packages of this toolkit alone. Anything here may change in any release.
 export * from './plumbing.js';
-export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
-export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
-export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';
-export { popHeap, pushHeap } from './heap.js';
+export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
+export { FairShare, type FairShareOptions, type Slot } from './scheduling/fair-share.js';
+export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health/health.js';
+export { popHeap, pushHeap } from './collections/heap.js';
 export {
   type HeldLease,
   holdLease,
@@ -11,18 +11,18 @@ export {
   Lease,
   type LeaseOptions,
   renewalSchedule,
-} from './held-lease.js';
-export { editDistance } from './options.js';
-export { type Loop, type LoopOptions, startLoop, type Turn } from './loop.js';
-export { TimeSlice } from './time-slice.js';
-export { SortedKeys } from './sorted-keys.js';
+} from './leases/held-lease.js';
+export { editDistance } from './values/options.js';
+export { type Loop, type LoopOptions, startLoop, type Turn } from './scheduling/loop.js';
+export { TimeSlice } from './scheduling/time-slice.js';
+export { SortedKeys } from './collections/sorted-keys.js';
 export {
   describeIssues,
   type StandardSchemaV1,
   validate,
   type Validated,
   type Validator,
-} from './standard-schema.js';
-export { type EncodedValue, UnstorableValueError, ValueCodec } from './value-codec.js';
-export { compareUtf8, countBelow, SortedSet } from './sorted-set.js';
-export { isOutage } from './outage.js';
+} from './values/standard-schema.js';
+export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/value-codec.js';
+export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
+export { isOutage } from './errors/outage.js';

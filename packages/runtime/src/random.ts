@@ -1,5 +1,5 @@
 import { platform } from '#platform';
-import { integerOption } from './options.js';
+import { integerOption } from './values/options.js';
 import type { Runtime } from './runtime.js';
 
 /**

@@ -1,6 +1,6 @@
 import { platform } from '#platform';
 import type { Runtime, Timer } from './runtime.js';
-import { numberOption } from './options.js';
+import { numberOption } from './values/options.js';
 
 /** The time that fake timers, such as those of Jest and Vitest, have skipped. It is 0 outside of tests. */
 let skippedMs = 0;

@@ -1,6 +1,6 @@
 import { platform } from '#platform';
 import { numberOption, type Runtime, seededRandom, type Timer } from '@quorate/runtime';
-import { popHeap, pushHeap } from './heap.js';
+import { popHeap, pushHeap } from './collections/heap.js';
 
 /** The starting point of a {@link VirtualRuntime}. */
 export interface VirtualRuntimeOptions {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SortedKeys } from '../src/sorted-keys.js';
+import { SortedKeys } from '../src/collections/sorted-keys.js';
 
 it('lists what a filter of all keys would, while runs split and vanish', () => {
   const keys = Array.from(

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { seededRandom } from '../src/index.js';
-import { compareUtf8, SortedSet } from '../src/sorted-set.js';
+import { compareUtf8, SortedSet } from '../src/collections/sorted-set.js';
 
 it('agrees with a sorted list through additions and removals', () => {
   const random = seededRandom(1);

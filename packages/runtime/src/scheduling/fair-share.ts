@@ -1,5 +1,5 @@
 import { Deadlines } from './deadlines.js';
-import type { Runtime } from './runtime.js';
+import type { Runtime } from '../runtime.js';
 
 /** Options of {@link FairShare}. */
 export interface FairShareOptions {

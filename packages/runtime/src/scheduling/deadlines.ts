@@ -1,6 +1,6 @@
 import { platform } from '#platform';
-import { popHeap, pushHeap } from './heap.js';
-import type { Runtime, Timer } from './runtime.js';
+import { popHeap, pushHeap } from '../collections/heap.js';
+import type { Runtime, Timer } from '../runtime.js';
 
 interface Bucket {
   /** Monotonic milliseconds, an integer. */

@@ -1,10 +1,10 @@
-import { InvalidOptionError } from './errors.js';
+import { InvalidOptionError } from '../errors/errors.js';
 import type { Health, HealthSource } from './health.js';
-import { numberOption, optionNames } from './options.js';
-import { isOutage } from './outage.js';
-import type { Runtime } from './runtime.js';
-import { systemRuntime } from './system.js';
-import { errorCode } from './thrown-values.js';
+import { numberOption, optionNames } from '../values/options.js';
+import { isOutage } from '../errors/outage.js';
+import type { Runtime } from '../runtime.js';
+import { systemRuntime } from '../system.js';
+import { errorCode } from '../errors/thrown-values.js';
 
 /** Options of {@link healthHandler}. */
 export interface HealthHandlerOptions {

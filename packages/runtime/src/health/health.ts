@@ -1,5 +1,5 @@
-import type { Runtime } from './runtime.js';
-import { asError } from './thrown-values.js';
+import type { Runtime } from '../runtime.js';
+import { asError } from '../errors/thrown-values.js';
 
 /**
  * The condition of a long-running part.

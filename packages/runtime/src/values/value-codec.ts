@@ -8,8 +8,8 @@
  *
  * superjson writes and applies the notes. It is passed in, so that only packages that store values install it.
  */
-import { InvalidOptionError } from './errors.js';
-import { describeError } from './thrown-values.js';
+import { InvalidOptionError } from '../errors/errors.js';
+import { describeError } from '../errors/thrown-values.js';
 
 /** A value that cannot be stored, now or at a later attempt. Code `INVALID_OPTION`. */
 export class UnstorableValueError extends InvalidOptionError {

@@ -1,5 +1,5 @@
 import { type Deferred, deferred } from './deferred.js';
-import type { Runtime, Timer } from './runtime.js';
+import type { Runtime, Timer } from '../runtime.js';
 
 /** How long work may keep the event loop to itself, in milliseconds. */
 const SLICE_MS = 10;

@@ -1,8 +1,8 @@
-import { QuorateError } from './errors.js';
-import type { Health, HealthSource } from './health.js';
+import { QuorateError } from '../errors/errors.js';
+import type { Health, HealthSource } from '../health/health.js';
 import { validUntilMs } from './lease.js';
-import { type Loop, type LoopOptions, startLoop } from './loop.js';
-import type { Runtime, Timer } from './runtime.js';
+import { type Loop, type LoopOptions, startLoop } from '../scheduling/loop.js';
+import type { Runtime, Timer } from '../runtime.js';
 
 /** A lease as its holder sees it. */
 export interface LeaseOptions {

@@ -1,5 +1,5 @@
 import { platform } from '#platform';
-import { describeValue, InvalidOptionError } from './errors.js';
+import { describeValue, InvalidOptionError } from '../errors/errors.js';
 
 /** The inclusive bounds of a number. */
 export interface NumberBounds {

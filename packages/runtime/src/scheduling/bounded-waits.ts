@@ -1,5 +1,5 @@
 import { abortable, deadline } from './abort.js';
-import type { Runtime } from './runtime.js';
+import type { Runtime } from '../runtime.js';
 
 /**
  * Runs `work` with a signal that aborts after `timeoutMs`, or with `signal`. Rejects at that moment with the signal's

@@ -1,5 +1,5 @@
 import { type Deferred, deferred } from './deferred.js';
-import type { Runtime, Timer } from './runtime.js';
+import type { Runtime, Timer } from '../runtime.js';
 
 /**
  * Lets a loop sleep until its next turn is due, or until somebody rings. A ring that comes while nobody waits ends the

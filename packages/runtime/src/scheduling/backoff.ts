@@ -1,6 +1,6 @@
 import { sleep } from './abort.js';
-import { choiceOption, functionOption, integerOption, numberOption } from './options.js';
-import type { Runtime } from './runtime.js';
+import { choiceOption, functionOption, integerOption, numberOption } from '../values/options.js';
+import type { Runtime } from '../runtime.js';
 
 /** The growth of the delays between attempts. */
 export interface BackoffOptions {

@@ -1,8 +1,8 @@
 import { platform } from '#platform';
 import { InvalidOptionError, QuorateError } from './errors.js';
-import { functionOption } from './options.js';
+import { functionOption } from '../values/options.js';
 import { withoutRepeats } from './repeats.js';
-import type { Runtime } from './runtime.js';
+import type { Runtime } from '../runtime.js';
 import { describeError } from './thrown-values.js';
 
 /** A logger such as `console`, or one of pino, winston, Fastify or NestJS: all of them take an error alone. */

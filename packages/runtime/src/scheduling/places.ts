@@ -1,5 +1,5 @@
 import { DeadlineEntry, Deadlines } from './deadlines.js';
-import type { Runtime } from './runtime.js';
+import type { Runtime } from '../runtime.js';
 
 /** Options of {@link Places}. */
 export interface PlacesOptions {

@@ -8,9 +8,14 @@ import { abortable, sleep } from './abort.js';
 import { Alarm } from './alarm.js';
 import { type Backoff, backoff, type BackoffOptions } from './backoff.js';
 import { settleWithin } from './bounded-waits.js';
-import { DeadlineError, QuorateError } from './errors.js';
-import { type Health, type HealthSource, HealthTracker, type HealthTrackerOptions } from './health.js';
-import type { Runtime, Timer } from './runtime.js';
+import { DeadlineError, QuorateError } from '../errors/errors.js';
+import {
+  type Health,
+  type HealthSource,
+  HealthTracker,
+  type HealthTrackerOptions,
+} from '../health/health.js';
+import type { Runtime, Timer } from '../runtime.js';
 import { TimeSlice } from './time-slice.js';
 
 /** One turn of a loop. */

@@ -1,6 +1,6 @@
 import { platform } from '#platform';
-import { InvalidOptionError } from './errors.js';
-import type { Channel } from './platform/contract.js';
+import { InvalidOptionError } from '../errors/errors.js';
+import type { Channel } from '../platform/contract.js';
 
 /**
  * A typed event channel on `node:diagnostics_channel`, so that any tool of the process can listen without the

@@ -1,8 +1,8 @@
 import { deferred } from './deferred.js';
-import { DeadlineError } from './errors.js';
-import { numberOption } from './options.js';
-import type { Runtime, Timer } from './runtime.js';
-import { asError } from './thrown-values.js';
+import { DeadlineError } from '../errors/errors.js';
+import { numberOption } from '../values/options.js';
+import type { Runtime, Timer } from '../runtime.js';
+import { asError } from '../errors/thrown-values.js';
 
 /** The callbacks of each signal, in order. */
 const listeners = new WeakMap<AbortSignal, { readonly calls: Set<() => void>; readonly hear: () => void }>();

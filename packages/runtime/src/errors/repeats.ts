@@ -1,6 +1,6 @@
 /** Keeps an outage from flooding a log: a failure is written once, and then counted. */
 import { QuorateError } from './errors.js';
-import type { Runtime } from './runtime.js';
+import type { Runtime } from '../runtime.js';
 
 const WINDOW_MS = 60_000;
 /** Of failures that differ only in names and numbers, this many are written in each window. */
