@@ -9,7 +9,7 @@ import {
 import type { SqlDatabase } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { endByHand, endForgotten, listPrepared } from './forgotten.js';
+import { endByHand, endForgotten, listPrepared } from './recovery/forgotten.js';
 
 const databases: CliOption = {
   value: 'URLS',

@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert';
 import type { Branch, Participant } from '@quorate/atomic-commit';
 import { retry, systemRuntime } from '@quorate/runtime';
 
-export { decisionConformance, type DecisionConformanceOptions } from './decision-conformance.js';
+export { decisionConformance, type DecisionConformanceOptions } from './decisions/decision-conformance.js';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {

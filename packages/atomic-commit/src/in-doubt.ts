@@ -6,7 +6,7 @@
 import { type Outcome, sqlDecisions } from '@quorate/atomic-commit';
 import { errorCode, InvalidOptionError } from '@quorate/runtime';
 import { isUndefinedTable, type SqlDatabase } from '@quorate/sql';
-import { endByHand, listPrepared } from './forgotten.js';
+import { endByHand, listPrepared } from './recovery/forgotten.js';
 
 /** A prepared transaction, of whatever tool. */
 export interface TransactionInDoubt {

@@ -27,10 +27,10 @@ export {
   type TransactionPoint,
   type TransactionStepEvent,
 } from './events.js';
-export type { BranchInDoubt, RecoveryReport } from './recovery.js';
+export type { BranchInDoubt, RecoveryReport } from './recovery/recovery.js';
 export { decisionSchema } from './schemas.js';
-export { type SqlDecisions, sqlDecisions, type SqlDecisionsOptions } from './sql-decisions.js';
-export { sqlParticipant, type SqlParticipantOptions } from './sql-participant.js';
+export { type SqlDecisions, sqlDecisions, type SqlDecisionsOptions } from './decisions/sql-decisions.js';
+export { sqlParticipant, type SqlParticipantOptions } from './participants/sql-participant.js';
 export {
   type AtomicContext,
   type AtomicOptions,
@@ -38,4 +38,4 @@ export {
   type TransactionManager,
   type TransactionManagerOptions,
   type TransactionsOf,
-} from './transaction-manager.js';
+} from './manager/transaction-manager.js';

@@ -9,7 +9,12 @@ export {
   type LogTransactions,
   type LogTransactionsOptions,
   type LogTransactOptions,
-} from './log-transactions.js';
-export { followLog, type FollowOptions, type LogFollower, type RowChange } from './log-follower.js';
+} from './ordered-log/log-transactions.js';
+export {
+  followLog,
+  type FollowOptions,
+  type LogFollower,
+  type RowChange,
+} from './ordered-log/log-follower.js';
 export { followerSchema } from './schemas.js';
-export { type LogAnswer, type LogCommit, LogMachine, type LogQuery } from './log-machine.js';
+export { type LogAnswer, type LogCommit, LogMachine, type LogQuery } from './ordered-log/log-machine.js';

@@ -3,11 +3,15 @@
  * service offers, inside of the branch, and never sees its tables.
  */
 
-export { type RemoteOptions, remoteParticipant, type RemoteTransaction } from './remote-participant.js';
+export {
+  type RemoteOptions,
+  remoteParticipant,
+  type RemoteTransaction,
+} from './remote/remote-participant.js';
 export {
   type Operation,
   type Operations,
   type ServedParticipant,
   type ServeOptions,
   serveParticipant,
-} from './served-participant.js';
+} from './remote/served-participant.js';

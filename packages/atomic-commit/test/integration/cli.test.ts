@@ -3,7 +3,7 @@ import { main } from '@quorate/atomic-commit/cli';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { createPool } from 'mysql2/promise';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { listPrepared } from '../../src/forgotten.js';
+import { listPrepared } from '../../src/recovery/forgotten.js';
 import { type Bank, newBank, transfer, uniqueName } from './bank.fixture.js';
 
 let bank: Bank;

@@ -18,13 +18,13 @@ import {
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, drainOption, settleWithin } from '@quorate/runtime/internal';
 import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
-import type { DecisionLog, Participant } from './contract.js';
+import type { DecisionLog, Participant } from '../contract.js';
 import { Coordinator } from './coordinator.js';
-import { coordinatorName, participantName, prefixOf } from './core/names.js';
-import type { Outcome } from './core/two-phase.js';
-import { IsolationError, ManagerClosedError, OutcomeUnknownError } from './errors.js';
+import { coordinatorName, participantName, prefixOf } from '../core/names.js';
+import type { Outcome } from '../core/two-phase.js';
+import { IsolationError, ManagerClosedError, OutcomeUnknownError } from '../errors.js';
 import { GlobalTransaction } from './global-transaction.js';
-import { Recovery, type RecoveryReport } from './recovery.js';
+import { Recovery, type RecoveryReport } from '../recovery/recovery.js';
 
 /** Options of {@link createTransactionManager}. */
 export interface TransactionManagerOptions extends ErrorReportOptions {

@@ -2,7 +2,7 @@
 
 import type { SqlTransaction } from '@quorate/sql';
 import { ours, textOf, withPlaceholders, withSchema } from '@quorate/sql/internal';
-import type { LogMark } from './core/log-state.js';
+import type { LogMark } from '../core/log-state.js';
 
 /** A database holds the effects of all entries up to `index`. */
 export interface LogPosition {

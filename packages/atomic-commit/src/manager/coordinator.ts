@@ -8,10 +8,10 @@
 
 import { abortable, type ErrorReporter, linkSignals, randomId, type Runtime } from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
-import type { CallOptions, DecisionLog, Participant } from './contract.js';
-import { epochOf, epochPrefix, epochRecord, processPrefix } from './core/names.js';
-import { HeuristicOutcomeError, ManagerClosedError } from './errors.js';
-import { atomicCommitEvents } from './events.js';
+import type { CallOptions, DecisionLog, Participant } from '../contract.js';
+import { epochOf, epochPrefix, epochRecord, processPrefix } from '../core/names.js';
+import { HeuristicOutcomeError, ManagerClosedError } from '../errors.js';
+import { atomicCommitEvents } from '../events.js';
 
 /** The checked options of a transaction manager. */
 export interface CoordinatorOptions {

@@ -6,12 +6,12 @@
 
 import type { Health } from '@quorate/runtime';
 import { type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
-import type { Participant } from './contract.js';
-import type { Coordinator } from './coordinator.js';
-import { type Outcome, recover } from './core/two-phase.js';
+import type { Participant } from '../contract.js';
+import type { Coordinator } from '../manager/coordinator.js';
+import { type Outcome, recover } from '../core/two-phase.js';
 import { DecisionRecords } from './decision-records.js';
-import { ForeignBranchError } from './errors.js';
-import { atomicCommitEvents } from './events.js';
+import { ForeignBranchError } from '../errors.js';
+import { atomicCommitEvents } from '../events.js';
 
 /** A prepared branch: `participant` still waits for the outcome of transaction `id`. */
 export interface BranchInDoubt {

@@ -7,12 +7,19 @@
 
 import { abortable, asError, type Deadline, deadline, retry } from '@quorate/runtime';
 import { UnknownOutcomeError } from '@quorate/sql';
-import type { Branch, BranchEnd, BranchOptions, Decision, Participant } from './contract.js';
+import type { Branch, BranchEnd, BranchOptions, Decision, Participant } from '../contract.js';
 import type { Coordinator } from './coordinator.js';
-import { afterDecision, afterVotes, begin, type Outcome, type Vote, type Writers } from './core/two-phase.js';
-import type { DecisionRecords } from './decision-records.js';
-import { AbandonedError, HeuristicOutcomeError, OutcomeUnknownError, VotedNoError } from './errors.js';
-import { atomicCommitEvents, type TransactionPoint } from './events.js';
+import {
+  afterDecision,
+  afterVotes,
+  begin,
+  type Outcome,
+  type Vote,
+  type Writers,
+} from '../core/two-phase.js';
+import type { DecisionRecords } from '../recovery/decision-records.js';
+import { AbandonedError, HeuristicOutcomeError, OutcomeUnknownError, VotedNoError } from '../errors.js';
+import { atomicCommitEvents, type TransactionPoint } from '../events.js';
 
 type Settings = Pick<BranchOptions, 'isolation' | 'timeoutMs'>;
 

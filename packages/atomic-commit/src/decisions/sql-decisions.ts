@@ -1,9 +1,9 @@
 import { optionNames } from '@quorate/runtime';
 import type { PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption, ours, pruneInBatches, withPlaceholders, withSchema } from '@quorate/sql/internal';
-import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from './contract.js';
-import type { Outcome } from './core/two-phase.js';
-import { sql } from './sql.gen.js';
+import type { CallOptions, Decision, DecisionLog, LastResource, Participant } from '../contract.js';
+import type { Outcome } from '../core/two-phase.js';
+import { sql } from '../sql.gen.js';
 
 interface DecisionRow {
   readonly id: string | Uint8Array;

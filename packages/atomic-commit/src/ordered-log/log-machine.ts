@@ -1,7 +1,7 @@
 import type { AppliedCommand, ResultCodec, StateMachine } from '@quorate/replicated-log';
 import { type Deferred, deferred } from '@quorate/runtime';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
-import { decodeIntention, decodeState, encodeState } from './core/log-format.js';
+import { decodeIntention, decodeState, encodeState } from '../core/log-format.js';
 import {
   type Intention,
   type LogChanges,
@@ -9,7 +9,7 @@ import {
   type LogMark,
   LogState,
   markKey,
-} from './core/log-state.js';
+} from '../core/log-state.js';
 
 /** The outcome of an intention. */
 export interface LogCommit {

@@ -20,10 +20,10 @@ import {
   UnknownOutcomeError,
 } from '@quorate/sql';
 import { BranchWork } from './branch-work.js';
-import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from './contract.js';
-import { idleLimitMs } from './core/idle-limit.js';
-import type { Outcome } from './core/two-phase.js';
-import { AtomicCommitError, ParticipantSetupError } from './errors.js';
+import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from '../contract.js';
+import { idleLimitMs } from '../core/idle-limit.js';
+import type { Outcome } from '../core/two-phase.js';
+import { AtomicCommitError, ParticipantSetupError } from '../errors.js';
 import type { HeldSession, SessionQueue } from './held-session.js';
 
 /** There is no such branch, or a connection that is open holds it. */

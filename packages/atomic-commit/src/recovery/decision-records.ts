@@ -6,9 +6,9 @@
  * process does not know is left to a process that knows it.
  */
 
-import type { Decision } from './contract.js';
-import type { Coordinator } from './coordinator.js';
-import { epochOf, epochRecord, epochStartMs, isEpochRecord } from './core/names.js';
+import type { Decision } from '../contract.js';
+import type { Coordinator } from '../manager/coordinator.js';
+import { epochOf, epochRecord, epochStartMs, isEpochRecord } from '../core/names.js';
 
 interface OpenRecord extends Decision {
   /** The tick at which it was first known. */

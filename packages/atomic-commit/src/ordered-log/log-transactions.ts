@@ -11,8 +11,8 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { drainOption, settleWithin } from '@quorate/runtime/internal';
-import { encodeIntention, MAX_KEY_BYTES } from './core/log-format.js';
-import { markKey } from './core/log-state.js';
+import { encodeIntention, MAX_KEY_BYTES } from '../core/log-format.js';
+import { markKey } from '../core/log-state.js';
 import type { LogAnswer, LogCommit, LogQuery } from './log-machine.js';
 
 /** Options of {@link createLogTransactions}. */

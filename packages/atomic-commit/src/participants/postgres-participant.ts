@@ -21,12 +21,12 @@ import {
 } from '@quorate/sql';
 import { beginStatements, checkOwnSession } from '@quorate/sql/internal';
 import { BranchWork } from './branch-work.js';
-import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from './contract.js';
-import { idleLimitMs } from './core/idle-limit.js';
-import type { Outcome } from './core/two-phase.js';
-import { ParticipantSetupError } from './errors.js';
+import type { Branch, BranchEnd, BranchOptions, CallOptions, Participant } from '../contract.js';
+import { idleLimitMs } from '../core/idle-limit.js';
+import type { Outcome } from '../core/two-phase.js';
+import { ParticipantSetupError } from '../errors.js';
 import type { HeldSession, SessionQueue } from './held-session.js';
-import { sql } from './sql.gen.js';
+import { sql } from '../sql.gen.js';
 
 const UNDEFINED_OBJECT = '42704';
 const FEATURE_NOT_SUPPORTED = '0A000';

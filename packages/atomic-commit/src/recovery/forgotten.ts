@@ -3,8 +3,8 @@
 import { type Outcome, sqlDecisions, sqlParticipant } from '@quorate/atomic-commit';
 import { InvalidOptionError } from '@quorate/runtime';
 import { mysqlErrorNumber, type SqlDatabase } from '@quorate/sql';
-import { coordinatorName, epochOf, prefixOf } from './core/names.js';
-import { sql } from './sql.gen.js';
+import { coordinatorName, epochOf, prefixOf } from '../core/names.js';
+import { sql } from '../sql.gen.js';
 
 /** A prepared transaction, of whatever tool. */
 export interface PreparedTransaction {

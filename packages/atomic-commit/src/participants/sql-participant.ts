@@ -1,8 +1,8 @@
 import { optionNames } from '@quorate/runtime';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption } from '@quorate/sql/internal';
-import type { Participant } from './contract.js';
-import { participantName } from './core/names.js';
+import type { Participant } from '../contract.js';
+import { participantName } from '../core/names.js';
 import { SessionQueue } from './held-session.js';
 import { PostgresParticipant } from './postgres-participant.js';
 import { XaParticipant } from './xa-participant.js';
