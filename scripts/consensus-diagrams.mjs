@@ -1,4 +1,4 @@
-// Draws the message sequences in docs/consensus.md from runs of the cores, so that they cannot go stale:
+// Draws the message sequences in docs/guides/consensus.md from runs of the cores, so that they cannot go stale:
 // `npm run generate:diagrams` writes them, and test/consensus-diagrams.test.ts fails if the page has other ones.
 import { CoreNet } from '@quorate/replicated-log/conformance';
 import { createPaxos } from '@quorate/paxos-core';
@@ -7,7 +7,7 @@ import { createZab } from '@quorate/zab-core';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-export const PAGE = join(import.meta.dirname, '..', 'docs', 'consensus.md');
+export const PAGE = join(import.meta.dirname, '..', 'docs/guides/consensus.md');
 const CORES = { raft: createRaft, paxos: createPaxos, zab: createZab };
 const VOTERS = ['a', 'b', 'c'];
 

@@ -26,7 +26,7 @@ await drawTraces(generated);
 await build(docs);
 const problems = [...(await api), ...(await beside('bench/page.mjs', '--check'))];
 renameSync(join(generated, 'api'), join(site, 'api'));
-cpSync(join(docs, 'three-phase-commit.html'), join(site, 'docs/three-phase-commit.html'));
+cpSync(join(docs, 'internals/three-phase-commit.html'), join(site, 'docs/internals/three-phase-commit.html'));
 problems.push(...linkProblems(site), ...(await browserProblems(docs)), ...(await blocks));
 console.log(problems.join('\n') || 'The site is in docs/.vitepress/dist: `npm run docs:preview` serves it.');
 process.exitCode = problems.length > 0 ? 1 : 0;

@@ -1,4 +1,4 @@
-// Writes the index in docs/errors.md from the calls that create errors and from the comments on their codes. `npm run generate:docs` runs it.
+// Writes the index in docs/reference/errors.md from the calls that create errors and from the comments on their codes. `npm run generate:docs` runs it.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
@@ -18,14 +18,14 @@ const rows = readdirSync(join(root, 'packages'))
   .filter((name) => !JSON.parse(read(`packages/${name}/package.json`)).private)
   .flatMap((name) =>
     [...codesOf(name)].map(([code, { file, meaning, message }]) => [
-      `[\`${code}\`](../${file})`,
+      `[\`${code}\`](../../${file})`,
       `\`${name}\``,
       cell(meaning ?? (message ? `“${message}”` : (CURES[code] ?? 'see the source'))),
     ]),
   )
   .sort(([a], [b]) => a.split('`')[1].localeCompare(b.split('`')[1], 'en'));
 await writeTable(
-  join(root, 'docs/errors.md'),
+  join(root, 'docs/reference/errors.md'),
   'codes',
   ['Code', 'Package', 'Meaning'],
   rows,

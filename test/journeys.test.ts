@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
 
-const docs = join(import.meta.dirname, '../docs');
+const docs = join(import.meta.dirname, '../docs/internals');
 const journeys = readFileSync(join(docs, 'journeys.md'), 'utf8')
   .split(/^## /m)
   .slice(1)
@@ -22,7 +22,7 @@ function declared(file: string): ReadonlySet<string> {
   return names;
 }
 
-describe('docs/journeys.md', () => {
+describe('docs/internals/journeys.md', () => {
   it('follows the main operations', () => {
     expect(journeys.map(({ title }) => title)).toEqual([
       'A lock',

@@ -1,42 +1,71 @@
 // The site: its navigation, and what makes GitHub's Markdown work in VitePress.
 import { readFileSync } from 'node:fs';
 import { defineConfig } from 'vitepress';
-import { base, manuals, pages, REPOSITORY, root, routeOf, translate } from './pages.mjs';
+import { base, pages, REPOSITORY, root, routeOf, translate } from './pages.mjs';
 
 const read = (path) => readFileSync(root + path, 'utf8');
 const docs = (...names) => names.map((name) => `docs/${name}.md`);
 const below = (folder) => pages.filter((page) => page.startsWith(folder));
-const isPublished = (page) => !JSON.parse(read(page.replace('README.md', 'package.json'))).private;
 
-const sections = {
-  Start: ['README.md', ...docs('start', 'which-guarantee', 'playground', 'comparison', 'limits')],
-  Packages: below('packages/').filter(isPublished),
-  ...Object.fromEntries(manuals.map((folder) => [folder.slice('docs/'.length), below(`${folder}/`)])),
-  Protocols: [...docs('consensus'), ...below('docs/protocols/'), ...docs('choosing-a-placement')],
-  Benchmarks: ['BENCHMARKS.md'],
-  'Extend it': [...below('docs/tutorials/'), ...below('docs/guides/')],
-  'Run it': [
-    ...docs('operations', 'chaos', 'costs', 'errors', 'positions', 'tables', 'upgrading'),
-    'SECURITY.md',
-  ],
-  Examples: below('examples/'),
-};
-sections.Inside = pages.filter((page) => !Object.values(sections).flat().includes(page));
-const sidebar = Object.entries(sections).map(([text, members]) => ({
-  text,
-  collapsed: text !== 'Start',
-  items: members.map((page) => ({
-    text: /^# (?:@quorate\/)?(.*)/m.exec(read(page))?.[1] ?? page,
-    link: routeOf(page),
-  })),
-}));
-sidebar
-  .find(({ text }) => text === 'Protocols')
-  .items.push({
-    text: 'Two- and three-phase commit',
-    link: '/docs/three-phase-commit.html',
-    target: '_self',
-  });
+const titleOf = (page) => /^# (?:@quorate\/)?(.*)/m.exec(read(page))?.[1] ?? page;
+const listed = new Set();
+
+/** Entries of the sidebar for those of the pages that have none yet. */
+function entries(...members) {
+  const fresh = [...new Set(members)].filter((page) => !listed.has(page));
+  for (const page of fresh) listed.add(page);
+  return fresh.map((page) => ({ text: titleOf(page), link: routeOf(page) }));
+}
+
+const group = (text, ...members) => ({ text, collapsed: true, items: entries(...members) });
+/** A task's pages: the README and the manual of each of its packages. */
+const task = (text, ...names) =>
+  group(text, ...names.flatMap((name) => [`packages/${name}/README.md`, ...below(`docs/${name}/`)]));
+
+const sidebar = [
+  { text: 'Start', items: entries('README.md', ...docs('start', 'which-guarantee')) },
+  {
+    text: 'Guides by task',
+    items: [
+      task('Set up a service', 'quorate', 'nestjs'),
+      task('Send events and run jobs', 'outbox-and-event-sync'),
+      task('Run sagas', 'tcc-saga'),
+      task('Take locks', 'distributed-lock'),
+      task('Work with SQL', 'sql'),
+      task('Commit in several databases', 'atomic-commit'),
+      task('Replicate data', 'replication-adapters'),
+      group('Choose a protocol or placement', ...docs('guides/consensus', 'guides/choosing-a-placement')),
+      task('Run a consensus cluster', 'replicated-log', 'raft-core', 'paxos-core', 'zab-core', 'durable-log'),
+      task('Share configuration', 'config-and-naming'),
+      task('Connect processes', 'transport'),
+      task('Place keys and order events', 'hash-ring', 'logical-clocks'),
+      task('Test with faults', 'simulator', 'runtime'),
+      task('Watch and debug', 'inspector', 'opentelemetry', 'flight-recorder'),
+      group('Operate', ...below('docs/guides/')),
+      group('Examples', ...below('examples/')),
+    ],
+  },
+  {
+    text: 'Reference',
+    collapsed: true,
+    items: entries(...below('docs/reference/'), ...docs('upgrading'), 'BENCHMARKS.md', 'SECURITY.md'),
+  },
+  {
+    text: 'Internals',
+    collapsed: true,
+    items: [
+      ...entries(...docs('architecture'), ...below('docs/internals/')),
+      {
+        text: 'Two- and three-phase commit',
+        link: '/docs/internals/three-phase-commit.html',
+        target: '_self',
+      },
+      group('Write an adapter', ...below('docs/extending/')),
+      // Every other page, so that none is missing from the navigation.
+      group('Contribute', ...pages),
+    ],
+  },
+];
 
 function fromGitHub(markdown) {
   markdown.core.ruler.push('links', ({ tokens, env }) => {
@@ -99,7 +128,7 @@ export default defineConfig({
     nav: [
       { text: 'Start', link: '/docs/start' },
       { text: 'Which guarantee?', link: '/docs/which-guarantee' },
-      { text: 'Playground', link: '/docs/playground' },
+      { text: 'Playground', link: '/docs/internals/playground' },
       { text: 'API', link: '/api/', target: '_self' },
       { text: 'GitHub', link: REPOSITORY },
     ],

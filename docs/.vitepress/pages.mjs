@@ -11,13 +11,15 @@ export const REPOSITORY = 'https://github.com/quorate/quorate';
 const filesIn = (folder) => readdirSync(root + folder).map((name) => posix.join(folder, name));
 
 /** The folders with the manuals of packages. */
-export const manuals = readdirSync(`${root}packages`)
+const manuals = readdirSync(`${root}packages`)
   .map((name) => `docs/${name}`)
   .filter((folder) => existsSync(root + folder));
 
 /** Paths from the root. */
 export const pages = [
-  ...['', 'docs', 'docs/guides', 'docs/protocols', 'docs/tutorials', ...manuals].flatMap(filesIn),
+  ...['', 'docs', 'docs/guides', 'docs/reference', 'docs/internals', 'docs/extending', ...manuals].flatMap(
+    filesIn,
+  ),
   ...[...filesIn('packages'), ...filesIn('examples')].map((folder) => `${folder}/README.md`),
 ].filter((path) => path.endsWith('.md') && existsSync(root + path));
 

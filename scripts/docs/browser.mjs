@@ -36,7 +36,7 @@ export async function browserProblems(docs) {
     await play(tab);
     await tab.getByRole('link', { name: 'API', exact: true }).click();
     await tab.locator('.col-content').getByText('@quorate/runtime', { exact: true }).waitFor();
-    await tab.goto('docs/three-phase-commit.html');
+    await tab.goto('docs/internals/three-phase-commit.html');
   } catch (error) {
     complain(error.stack);
   }
@@ -47,7 +47,7 @@ export async function browserProblems(docs) {
 
 async function play(tab) {
   const story = () => tab.locator('[role=log] div').allTextContents();
-  await tab.goto('docs/playground.html?run=nonsense');
+  await tab.goto('docs/internals/playground.html?run=nonsense');
   await tab.getByRole('alert').waitFor();
   for (const protocol of ['paxos', 'zab', 'raft']) {
     await tab.getByLabel('Protocol', { exact: true }).selectOption(protocol);

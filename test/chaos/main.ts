@@ -1,4 +1,4 @@
-// The command `npm run chaos`. docs/chaos.md describes it.
+// The command `npm run chaos`. docs/internals/chaos.md describes it.
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
 import { systemRuntime } from '@quorate/runtime';

@@ -1,4 +1,4 @@
-// The costs that docs/costs.md states, as counts.
+// The costs that docs/reference/limits.md states, as counts.
 import { existsSync } from 'node:fs';
 import { countedRedis, elementsVisited, service } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

@@ -23,7 +23,7 @@ export interface Row {
    * work. With `after`, the first gets work and vanishes once it has sent matching bytes: choose them inside a transaction.
    */
   readonly takeover?: { readonly after?: RegExp };
-  /** Bounds for a part that cannot meet those of the matrix; docs/operations.md must give the reason. */
+  /** Bounds for a part that cannot meet those of the matrix; docs/guides/operations.md must give the reason. */
   readonly toldWithinMs?: number;
   readonly backWithinMs?: number;
   /** Runs only in `npm run test:silent-servers`. For rows that take more than 40 s or a lot of CPU. */

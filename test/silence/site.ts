@@ -59,7 +59,7 @@ async function startServer(server: Row['server'], defer: Site['defer']) {
   return database.url;
 }
 
-/** A pool as docs/operations.md sets it up. `lent` counts the connections that are in use or being opened. */
+/** A pool as docs/guides/operations.md sets it up. `lent` counts the connections that are in use or being opened. */
 function openPool(url: string, defer: Site['defer']) {
   if (url.startsWith('mysql')) {
     const pool = createPool({ uri: url, connectTimeout: 2 * TIMEOUT_MS });

@@ -1,4 +1,4 @@
-// Writes docs/three-phase-commit.html, a page to step through two runs of the core: `npm run generate:diagrams`.
+// Writes docs/internals/three-phase-commit.html, a page to step through two runs of the core: `npm run generate:diagrams`.
 // three-phase-page.test.ts fails if the page shows something else than the core does now.
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import {
   terminate,
 } from '../src/core/three-phase.js';
 
-export const PAGE = join(import.meta.dirname, '../../../docs/three-phase-commit.html');
+export const PAGE = join(import.meta.dirname, '../../../docs/internals/three-phase-commit.html');
 
 const MEMBERS = ['shop', 'orders', 'stock'] as const;
 type Name = (typeof MEMBERS)[number];

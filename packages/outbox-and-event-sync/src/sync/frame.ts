@@ -1,4 +1,4 @@
-/** The bytes of a transfer: a version byte, then JSON under gzip. See `docs/formats.md`. */
+/** The bytes of a transfer: a version byte, then JSON under gzip. See `docs/reference/formats.md`. */
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { OutboxError } from '@quorate/outbox-and-event-sync';
