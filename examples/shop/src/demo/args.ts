@@ -39,7 +39,7 @@ export const USAGE = `Places orders through four services, kills the services wh
   --infra real      use PostgreSQL, MariaDB, Redis and RabbitMQ: those of "docker compose up --wait", or those in
                     DATABASE_URL, MYSQL_URL, REDIS_URL and AMQP_URL (default: embedded)
   --seconds S       spread the orders over this time, to play with the inspector (default: four SIGKILLs long)
-  --record FOLDER   keep a flight recording of each service's Raft node there, for quorate-replay
+  --record FOLDER   keep a flight recording of each service's Raft node there, for quorate replay
   --keep            leave everything running after the audit, until Ctrl-C
   --simulate        break a copy of the shop with planted mistakes instead, in virtual time, and show how
   --help            print this

@@ -106,7 +106,7 @@ export async function runDemo(
     progress.say('');
     for (const line of await pictureOfAnOrder(databases.urls.order)) progress.say(`  ${line}`.trimEnd());
     if (options.record !== undefined)
-      progress.say(`\nReplay a node: npx quorate-replay ${options.record}/order.flight`);
+      progress.say(`\nReplay a node: npx quorate replay ${options.record}/order.flight`);
     if (options.keep) {
       for (const line of playground(shop.addresses, databases)) progress.say(line);
       await abortable(new Promise<never>(() => {}), signal).catch(() => {});
