@@ -1,12 +1,9 @@
-import type { Runtime } from './runtime.js';
-import { asError } from './thrown-values.js';
-
 /**
  * The condition of a long-running part.
  *
- * - `working`: its last attempt succeeded
- * - `degraded`: something failed, and it tries again
- * - `stalled`: nothing has succeeded for a while (30 seconds, unless the part states another time), or it does not run
+ * - `working`: the work that it owes makes progress, and it has what it needs to take more
+ * - `degraded`: some work fails or is overdue, or something that it needs is missing; it keeps trying
+ * - `stalled`: it has been unable to work for a while (30 seconds, unless the part states another time), or it does not run
  */
 export type HealthStatus = 'working' | 'degraded' | 'stalled';
 
@@ -23,62 +20,6 @@ export interface Health {
 export interface HealthSource {
   /** Its condition at the moment. Asks no server, and never throws. */
   health(): Health;
-}
-
-/** Options of {@link HealthTracker}. */
-export interface HealthTrackerOptions {
-  /**
-   * Failures without a success for this many milliseconds count as a stall.
-   * @defaultValue 30_000
-   */
-  readonly stalledAfterMs?: number | undefined;
-}
-
-/** Turns the outcomes of a part's attempts into its {@link Health}. Begins as `working`. */
-export class HealthTracker implements HealthSource {
-  readonly #runtime: Runtime;
-  readonly #stalledAfterMs: number;
-  #status: HealthStatus = 'working';
-  #sinceMs: number;
-  /** The first of the failures in a row, on the monotonic clock. */
-  #firstFailedAt = 0;
-  #lastError: Error | undefined;
-
-  constructor(runtime: Runtime, { stalledAfterMs = 30_000 }: HealthTrackerOptions = {}) {
-    this.#runtime = runtime;
-    this.#stalledAfterMs = stalledAfterMs;
-    this.#sinceMs = runtime.now();
-  }
-
-  succeeded(): void {
-    if (this.#status !== 'working') this.#enter('working');
-  }
-
-  failed(error: unknown): void {
-    this.#lastError = asError(error);
-    if (this.#status !== 'working') return;
-    this.#firstFailedAt = this.#runtime.monotonic();
-    this.#enter('degraded');
-  }
-
-  /** The part does not run: it was not started, was closed, or gave up because of `error`. */
-  stopped(error?: unknown): void {
-    if (error !== undefined) this.#lastError = asError(error);
-    if (this.#status !== 'stalled') this.#enter('stalled');
-  }
-
-  health(): Health {
-    const lastError = this.#lastError;
-    const failingMs = this.#runtime.monotonic() - this.#firstFailedAt;
-    return this.#status === 'degraded' && failingMs >= this.#stalledAfterMs
-      ? { status: 'stalled', sinceMs: this.#sinceMs + this.#stalledAfterMs, lastError }
-      : { status: this.#status, sinceMs: this.#sinceMs, lastError };
-  }
-
-  #enter(status: HealthStatus): void {
-    this.#status = status;
-    this.#sinceMs = this.#runtime.now();
-  }
 }
 
 const SEVERITY: Readonly<Record<HealthStatus, number>> = { working: 0, degraded: 1, stalled: 2 };

@@ -2,7 +2,8 @@
 export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './fair-share.js';
-export { HealthTracker, type HealthTrackerOptions, worstHealth } from './health.js';
+export { worstHealth } from './health.js';
+export { type Debt, HealthTracker, type HealthTrackerOptions, OVERDUE_MS } from './health-tracker.js';
 export { popHeap, pushHeap } from './heap.js';
 export {
   type HeldLease,

@@ -9,7 +9,8 @@ import { Alarm } from './alarm.js';
 import { type Backoff, backoff, type BackoffOptions } from './backoff.js';
 import { settleWithin } from './bounded-waits.js';
 import { DeadlineError, QuorateError } from './errors.js';
-import { type Health, type HealthSource, HealthTracker, type HealthTrackerOptions } from './health.js';
+import type { Health, HealthSource } from './health.js';
+import { HealthTracker, type HealthTrackerOptions } from './health-tracker.js';
 import type { Runtime, Timer } from './runtime.js';
 import { TimeSlice } from './time-slice.js';
 
@@ -27,7 +28,7 @@ export interface Turn {
 }
 
 /** Options of {@link startLoop}. */
-export interface LoopOptions extends HealthTrackerOptions {
+export interface LoopOptions extends Pick<HealthTrackerOptions, 'stalledAfterMs'> {
   readonly runtime: Runtime;
   /** The subject of errors, such as `fetching messages`. */
   readonly what: string;
@@ -90,7 +91,7 @@ class BackgroundLoop implements Loop {
     this.#alarm = new Alarm(runtime, { keepAlive: options.keepAlive });
     this.#slice = new TimeSlice(runtime, { keepAlive: options.keepAlive });
     this.#pauses = backoff(runtime, options.backoff ?? { minMs: 50, maxMs: 2_000 });
-    this.#health = new HealthTracker(runtime, options);
+    this.#health = new HealthTracker(runtime, { stalledAfterMs: options.stalledAfterMs });
     this.#finished = this.#run();
   }
 
