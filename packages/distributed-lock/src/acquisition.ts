@@ -1,4 +1,4 @@
-import { abortable, deadline, onAbort, validUntilMs } from '@quorate/runtime';
+import { abortable, deadline, DeadlineError, onAbort, validUntilMs } from '@quorate/runtime';
 import { backoffDelayMs, describeValue } from '@quorate/runtime/internal';
 import { adviceOf, attemptLimitMs, callBackend, type CallOptions, type Shared } from './backend-call.js';
 import { Cancellation } from './cancellation.js';
@@ -12,12 +12,15 @@ import {
   LockLostError,
   LockTimeoutError,
 } from './errors.js';
+import type { Waiter } from './wait-health.js';
 
 /** Limits on the wait for a lock. */
 export interface WaitOptions {
   /** In milliseconds; zero asks once. */
   readonly waitMs: number;
   readonly signal: AbortSignal | undefined;
+  /** By default that of the settings. */
+  readonly overdueMs?: number;
 }
 
 /** A request for a lock: a new claim, or the conversion of a lock that is held. */
@@ -79,6 +82,7 @@ export async function acquire(
    */
   let trustsNews = claim.whileHeld === undefined;
   let granted: Granted | undefined;
+  let waiter: Waiter | undefined;
   try {
     for (let polls = 1; ; polls++) {
       const previousMs = sentAtMs;
@@ -94,6 +98,7 @@ export async function acquire(
       mayExistOnServer = answer.state === 'waiting' || unanswered.size > 0;
       if (options.waitMs === 0) return undefined;
 
+      waiter ??= shared.waits.join(claim.request.key, options.overdueMs ?? shared.settings.overdueMs);
       trustsNews &&= stillValid(shared, claim, previousMs);
       const announced = await claim.news.next(pollDelayMs(shared, claim, answer.state, polls), stop);
       if (announced === undefined || !trustsNews) continue;
@@ -102,6 +107,7 @@ export async function acquire(
     }
   } finally {
     stopListening();
+    waiter?.leave(granted !== undefined);
     if (granted === undefined && mayExistOnServer)
       shared.track(takeBack(shared, claim, unanswered, hasAnswered));
   }
@@ -146,8 +152,10 @@ function listen(
   const timeOut = (): void => {
     const isSilent = waitMs >= MIN_SILENCE_MS && !hasAnswered();
     const silence = `${describeValue(backend.name)} did not answer within ${String(waitMs)} ms${adviceOf(backend)}`;
-    const error = isSilent ? new LockBackendError(key, silence) : new LockTimeoutError(key, waitMs);
-    if (isSilent) health.failed(error);
+    const error = isSilent
+      ? new LockBackendError(key, silence, { cause: new DeadlineError(waitMs, 'claim') })
+      : new LockTimeoutError(key, waitMs);
+    if (isSilent) health.failed('claim', error);
     stop.cancel(error);
   };
   const timer = isTimed ? settings.runtime.setTimer(waitMs, timeOut, { keepAlive: true }) : undefined;

@@ -6,6 +6,7 @@ import type { BackendCall, ClaimId, LockBackend, ReleaseResult } from './contrac
 import { LockBackendError, LockError } from './errors.js';
 import { type BackendFailedEvent, lockEvents } from './events.js';
 import type { Settings } from './options.js';
+import type { WaitHealth } from './wait-health.js';
 
 /** State shared by all locks of one `createLocks`. */
 export interface Shared {
@@ -14,6 +15,7 @@ export interface Shared {
   /** The time limits of calls and leases. Most are cancelled soon, and timers of their own cost a tenth of the rate. */
   readonly deadlines: Deadlines;
   readonly health: BackendHealth;
+  readonly waits: WaitHealth;
   /** Cancelled when the locks are closed. */
   readonly closing: Cancellation;
   /** Makes `close` wait for this work before it closes the backend. */
@@ -59,14 +61,14 @@ export async function callBackend<T>(
     try {
       const answer = await answerOf(shared, name, claim, call, options);
       // A backend whose session has ended knows of a loss without asking its server.
-      if (answer !== 'lost') shared.health.succeeded();
+      if (answer !== 'lost') shared.health.succeeded(name);
       return answer;
     } catch (error) {
       options.stop?.throwIfCancelled();
       publishFailure(shared, name, claim, error);
       const isFinal = error instanceof InvalidOptionError || error instanceof LockError;
       const failure = isFinal ? error : backendError(shared, name, claim, error);
-      shared.health.failed(failure);
+      shared.health.failed(name, failure);
       if (isFinal || attempt >= (options.attempts ?? 1)) throw failure;
     }
     await pause(shared.settings, attempt, options.stop);

@@ -1,9 +1,18 @@
 import { type Health, InvalidOptionError, type Runtime, type Timer } from '@quorate/runtime';
-import { HealthTracker } from '@quorate/runtime/internal';
+import { HealthTracker, isOutage } from '@quorate/runtime/internal';
 import { DeadlockError, LockClosedError } from './errors.js';
+import type { BackendFailedEvent } from './events.js';
 
 /** The pause between probes of a backend that has failed. */
 const PROBE_MS = 1_000;
+
+/** Calls whose outcomes are recorded like those of any other. */
+interface Probes {
+  /** Shows whether the backend answers. */
+  readonly reach: (() => Promise<unknown>) | undefined;
+  /** Shows whether it grants locks. A server that is full, read-only or lacks a grant answers all the same. */
+  readonly claim: () => Promise<unknown>;
+}
 
 /**
  * The health of a backend, from the outcomes of its calls. Locks make no calls while they are idle, and a service that is not
@@ -12,27 +21,26 @@ const PROBE_MS = 1_000;
 export class BackendHealth {
   readonly #tracker: HealthTracker;
   readonly #runtime: Runtime;
-  readonly #probe: (() => Promise<unknown>) | undefined;
-  #isFailing = false;
+  readonly #probes: Probes;
+  /** Whether the backend answered the last claim with an error. Only another claim shows that this is over. */
+  #refusesClaims = false;
   #isWatched = false;
-  #isClosed = false;
   /** Set from the pause before a probe until its end. */
   #timer: Timer | undefined;
 
-  /** `probe` makes a call whose outcome is recorded here, like that of any other. */
-  constructor(runtime: Runtime, probe: (() => Promise<unknown>) | undefined) {
+  constructor(runtime: Runtime, probes: Probes) {
     this.#tracker = new HealthTracker(runtime);
     this.#runtime = runtime;
-    this.#probe = probe;
+    this.#probes = probes;
   }
 
-  succeeded(): void {
-    if (!this.#isFailing || this.#isClosed) return;
-    this.#isFailing = false;
+  succeeded(call: BackendFailedEvent['call']): void {
+    if (!this.#tracker.hasProblems || (this.#refusesClaims && call !== 'claim')) return;
+    this.#refusesClaims = false;
     this.#tracker.succeeded();
   }
 
-  failed(error: unknown): void {
+  failed(call: BackendFailedEvent['call'], error: unknown): void {
     // These say nothing about the backend.
     if (
       error instanceof InvalidOptionError ||
@@ -40,7 +48,7 @@ export class BackendHealth {
       error instanceof LockClosedError
     )
       return;
-    this.#isFailing = true;
+    if (call === 'claim') this.#refusesClaims = !isOutage(error);
     this.#tracker.failed(error);
     this.#probeLater();
   }
@@ -52,21 +60,19 @@ export class BackendHealth {
   }
 
   close(): void {
-    this.#isClosed = true;
     this.#timer?.cancel();
     this.#tracker.stopped();
   }
 
   #probeLater(): void {
-    const probe = this.#probe;
-    if (probe === undefined || this.#timer !== undefined) return;
-    if (!this.#isFailing || !this.#isWatched || this.#isClosed) return;
+    if (this.#timer !== undefined || !this.#tracker.hasProblems || !this.#isWatched) return;
     const again = (): void => {
       this.#timer = undefined;
       this.#probeLater();
     };
     this.#timer = this.#runtime.setTimer(PROBE_MS, () => {
-      if (this.#isFailing) probe().then(again, again);
+      const { reach, claim } = this.#probes;
+      if (this.#tracker.hasProblems) (this.#refusesClaims ? claim : (reach ?? claim))().then(again, again);
       else again();
     });
   }

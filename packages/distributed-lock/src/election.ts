@@ -114,7 +114,7 @@ export function createElection(
       const claim = async (): Promise<Lease> => {
         // The backend may still hold a lock that was lost here, which would keep everybody out.
         await former?.release().catch(() => undefined);
-        return locks.acquire(key, { ...acquire, signal: linked.signal });
+        return locks.acquire(key, { overdueMs: Infinity, ...acquire, signal: linked.signal });
       };
       const done = claim();
       campaign = { stop, done };

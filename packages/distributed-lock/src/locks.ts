@@ -13,6 +13,7 @@ import {
   describeValue,
   drainOption,
   settleWithin,
+  worstHealth,
 } from '@quorate/runtime/internal';
 import { acquire } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
@@ -29,6 +30,7 @@ import { type AcquireOptions, acquireOptions, keyOption, type LocksOptions, sett
 import { Registry } from './registry.js';
 import { runUnder, type Work } from './using.js';
 import { createReentrant, type ReentrantLocks } from './reentrant.js';
+import { WaitHealth } from './wait-health.js';
 
 /** One way to take a lock on one key. */
 export interface LockHandle<L extends Lease, O extends AcquireOptions = AcquireOptions> {
@@ -101,7 +103,7 @@ export interface Locks extends AsyncDisposable {
   /**
    * The condition of the backend, from the outcomes of the calls of all locks, elections and jobs: `degraded` after a failure,
    * `stalled` after 30 seconds of them, and once closed. Idle locks notice nothing; after a failure they ask the backend every
-   * second until it answers.
+   * second until it answers. A queue that has not moved for `overdueMs` also makes them `degraded`.
    */
   health(): Health;
   /**
@@ -119,7 +121,7 @@ interface Kind {
   readonly total: number;
 }
 
-/** The key that is inspected to see whether the backend answers. Nobody takes it. */
+/** The key that is inspected to see whether the backend answers, and taken to see whether it grants locks again. */
 const PROBE_KEY = '~';
 
 const MUTEX: Kind = { mode: 'exclusive', permits: 1, total: 1 };
@@ -149,7 +151,11 @@ class LocksOverBackend implements Locks {
       backend,
       settings,
       deadlines: new Deadlines(runtime),
-      health: new BackendHealth(runtime, this.#probeOf(backend)),
+      health: new BackendHealth(runtime, {
+        reach: this.#probeOf(backend),
+        claim: () => this.#takeProbeKey(),
+      }),
+      waits: new WaitHealth(runtime, settings.report),
       closing: this.#closing,
       track: (work) => void this.#track(work),
     };
@@ -224,7 +230,7 @@ class LocksOverBackend implements Locks {
   }
 
   health(): Health {
-    return this.#shared.health.health();
+    return worstHealth(this.#shared.health.health(), this.#shared.waits.health());
   }
 
   close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
@@ -240,6 +246,7 @@ class LocksOverBackend implements Locks {
     const { backend, deadlines, health, settings } = this.#shared;
     const { runtime, report } = settings;
     health.close();
+    this.#shared.waits.close();
     const dueMs = runtime.monotonic() + drainMs;
     const isDrained = await settleWithin(runtime, drainMs, this.#releaseAll());
     const leftMs = Math.max(dueMs - runtime.monotonic(), CLOSE_GRACE_MS);
@@ -263,6 +270,10 @@ class LocksOverBackend implements Locks {
       const claim = { key: PROBE_KEY, owner: '', leaseMs: this.#shared.settings.leaseMs };
       return callBackend(this.#shared, 'inspect', claim, ask, { stop: this.#closing });
     };
+  }
+
+  async #takeProbeKey(): Promise<void> {
+    await (await this.#try(PROBE_KEY, MUTEX, {}))?.release();
   }
 
   async #releaseAll(): Promise<void> {

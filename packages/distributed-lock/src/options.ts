@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffOptions } from '@quorate/runtime/internal';
+import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
 import type { LockBackend } from './contract.js';
 import { LockUnsupportedError } from './errors.js';
 
@@ -51,6 +51,12 @@ export interface LocksOptions extends ErrorReportOptions {
    * @defaultValue 3
    */
   readonly attempts?: number;
+  /**
+   * When callers have waited for a key for this many milliseconds and none got it, `health()` is `degraded`, and `onError` gets
+   * `LOCK_OVERDUE` once. They go on waiting. `Infinity` turns that off. Candidates of an election do not count.
+   * @defaultValue 60_000
+   */
+  readonly overdueMs?: number;
   /** A name of this client, of at most 200 bytes. Owners begin with it, so that it shows in `inspect`. */
   readonly client?: string;
   /** @defaultValue systemRuntime */
@@ -81,6 +87,8 @@ export interface AcquireOptions {
    * @defaultValue 0
    */
   readonly atLeastMs?: number;
+  /** The `overdueMs` of this wait, in place of the common one. Give `Infinity` to a process that stands by. */
+  readonly overdueMs?: number;
 }
 
 /** Options, checked and complete. */
@@ -92,6 +100,7 @@ export interface Settings {
   readonly drift: ClockDrift;
   readonly backoff: BackoffOptions;
   readonly attempts: number;
+  readonly overdueMs: number;
   readonly client: string | undefined;
   /** Reports a failure that no caller sees. */
   readonly report: ErrorReporter;
@@ -136,6 +145,7 @@ export function settingsOf(backend: LockBackend, options: LocksOptions): Setting
     drift,
     backoff: pauses,
     attempts: integerOption('attempts', options.attempts ?? 3, { min: 1 }),
+    overdueMs: overdueOption(options.overdueMs),
     client,
     report: errorReporter(runtime, options),
   };
@@ -174,6 +184,7 @@ export function acquireOptions(
   readonly fair: boolean;
   readonly leaseMs: number;
   readonly atLeastMs: number;
+  readonly overdueMs: number;
 } {
   if (typeof (options as unknown) !== 'object' || (options as unknown) === null)
     throw new InvalidOptionError('options', options, 'an object');
@@ -194,7 +205,8 @@ export function acquireOptions(
   // Half of a lease is always left, because it is renewed that often.
   const leaseMs =
     2 * atLeastMs > askedMs ? leaseOption(backend, settings.drift, Math.ceil(2 * atLeastMs)) : askedMs;
-  return { waitMs, signal, fair, leaseMs, atLeastMs };
+  const overdueMs = overdueOption(options.overdueMs, settings.overdueMs);
+  return { waitMs, signal, fair, leaseMs, atLeastMs, overdueMs };
 }
 
 function checkBackend(backend: LockBackend): void {

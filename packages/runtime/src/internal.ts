@@ -3,7 +3,13 @@ export * from './plumbing.js';
 export { CLOSE_GRACE_MS, settleWithin, withDeadline } from './scheduling/bounded-waits.js';
 export { FairShare, type FairShareOptions, type Slot } from './scheduling/fair-share.js';
 export { worstHealth } from './health/health.js';
-export { type Debt, HealthTracker, type HealthTrackerOptions, OVERDUE_MS } from './health/health-tracker.js';
+export {
+  type Debt,
+  HealthTracker,
+  type HealthTrackerOptions,
+  OVERDUE_MS,
+  overdueOption,
+} from './health/health-tracker.js';
 export { popHeap, pushHeap } from './collections/heap.js';
 export {
   type HeldLease,

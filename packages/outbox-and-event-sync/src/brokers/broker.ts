@@ -1,5 +1,4 @@
 import {
-  errorCode,
   errorReporter,
   type ErrorReportOptions,
   type Health,
@@ -8,13 +7,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import {
-  CLOSE_GRACE_MS,
-  drainOption,
-  HealthTracker,
-  withDeadline,
-  worstHealth,
-} from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, drainOption, withDeadline, worstHealth } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidMessageError } from '../errors.js';
 import type { Message, Topics } from '../message.js';
@@ -32,6 +25,7 @@ import {
   subscribeSettings,
   topicsOption,
 } from './subscribe-options.js';
+import { PublishHealth } from './publish-health.js';
 import { GroupSubscription, type Subscription } from './subscription.js';
 
 /** Options that every broker has. */
@@ -96,7 +90,7 @@ export interface Broker<T extends object = Topics> extends AsyncDisposable {
    * only keep dead letters, under a name that ends in `.dead`, are left out.
    */
   readonly groups: () => Promise<readonly GroupTopics[]>;
-  /** Whether the last publish reached the server, and the subscriptions do. */
+  /** The worst health of the subscriptions, and of the last publish of each topic. */
   readonly health: () => Health;
   /**
    * Closes the subscriptions, and then the connections that the broker opened itself. Idempotent. If the server is silent, it
@@ -125,7 +119,7 @@ export function createBroker<T extends object = Topics>(
   const members = new Set<Member>();
   const windowFactor = driver.mailboxes === undefined ? 1 : (driver.mailboxes.windowFactor ?? 4);
   const known = new KnownGroups();
-  const publishes = new HealthTracker(runtime);
+  const publishes = new PublishHealth(runtime);
   let closed: Promise<void> | undefined;
   const checkOpen = (): void => {
     if (closed !== undefined)
@@ -144,7 +138,7 @@ export function createBroker<T extends object = Topics>(
         report(error, `closing ${driver.name} failed`);
       },
     );
-    publishes.stopped();
+    publishes.close();
   };
   const broker: Broker<T> = {
     name: driver.name,
@@ -156,11 +150,7 @@ export function createBroker<T extends object = Topics>(
         publishes.failed(error);
         throw error;
       });
-      const lost = outcomes.find(
-        (one) => typeof one === 'object' && errorCode(one.failed) === 'BROKER_UNAVAILABLE',
-      );
-      if (typeof lost === 'object') publishes.failed(lost.failed);
-      else if (closed === undefined) publishes.succeeded();
+      publishes.answered(records, outcomes);
       return outcomes;
     },
     health: () => worstHealth(publishes.health(), ...[...subscriptions].map((one) => one.health())),

@@ -9,7 +9,7 @@ import {
   InvalidOptionError,
   optionNames,
 } from '@quorate/runtime';
-import { backoffOptions } from '@quorate/runtime/internal';
+import { backoffOptions, overdueOption } from '@quorate/runtime/internal';
 import type { TopicMessage, Topics } from '../message.js';
 import type { PayloadSchema } from '../publish/payload-schema.js';
 
@@ -72,6 +72,12 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
    * @defaultValue 64 MiB
    */
   readonly maxBlockedBytes?: number;
+  /**
+   * A handler that runs for longer than this many milliseconds makes `health()` `degraded`, and is reported once as
+   * `HANDLER_HANGS`. It is not interrupted. `Infinity` turns that off.
+   * @defaultValue 60_000
+   */
+  readonly overdueMs?: number;
   /** Checks payloads before a handler sees them. What does not fit becomes a dead letter at once. */
   readonly schemas?: { readonly [K in keyof T & string]?: PayloadSchema<T[K]> };
 }
@@ -85,6 +91,7 @@ export interface SubscribeSettings {
   readonly partitioned: boolean;
   readonly maxInFlight: number;
   readonly maxBlockedBytes: number;
+  readonly overdueMs: number;
   readonly attempts: number;
   readonly growth: BackoffOptions;
   readonly deadLetter: string;
@@ -112,6 +119,7 @@ export function subscribeSettings<T extends object>(
     deadLetter: true,
     maxInFlight: true,
     maxBlockedBytes: true,
+    overdueMs: true,
     schemas: true,
     onError: true,
     logger: true,
@@ -135,6 +143,7 @@ export function subscribeSettings<T extends object>(
     partitioned,
     maxInFlight: integerOption('maxInFlight', options.maxInFlight ?? window, { min: 1, max: MAX_IN_FLIGHT }),
     maxBlockedBytes: integerOption('maxBlockedBytes', options.maxBlockedBytes ?? BLOCKED_BYTES, { min: 0 }),
+    overdueMs: overdueOption(options.overdueMs),
     attempts:
       attempts === Number.POSITIVE_INFINITY
         ? attempts

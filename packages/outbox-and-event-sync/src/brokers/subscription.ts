@@ -38,6 +38,7 @@ import { DispatchingMember } from './dispatch/member.js';
 import { BrokerError, UnusableMessageError } from './errors.js';
 import { FinishedMessages } from './finished-messages.js';
 import { forGroup } from './group-admin.js';
+import { HandlerHealth } from './handler-health.js';
 import { HeldMessages } from './held-messages.js';
 import { crashRecord, MemberMarks } from './member-marks.js';
 import { PARTITION_LEASE_SHARE } from './partition-share.js';
@@ -48,7 +49,7 @@ import type { SubscribeSettings } from './subscribe-options.js';
 export interface Subscription extends AsyncDisposable {
   /** Messages that this member holds and has not acknowledged. */
   readonly inFlight: number;
-  /** Whether it reaches the broker. A member that stands by is `working`; handlers that fail do not count. */
+  /** Whether it reaches the broker. Handlers that fail or hang make it `degraded`. A member that stands by is `working`. */
   readonly health: () => Health;
   /**
    * Takes no more, lets the handlers under way end, aborts their signals after `drainMs` milliseconds (default 5_000), and
@@ -76,6 +77,7 @@ export class GroupSubscription implements Subscription {
   /** The attempts that wait for a slot, by topic. No list is empty. */
   readonly #waiting = new Map<string, (() => void)[]>();
   readonly #life: HealthTracker;
+  readonly #handlers: HandlerHealth;
   readonly #failed = new AttemptCounts();
   /** The end of the last message of each key. */
   readonly #tails = new Map<string, Promise<void>>();
@@ -115,6 +117,7 @@ export class GroupSubscription implements Subscription {
       return count;
     });
     this.#life = new HealthTracker(runtime);
+    this.#handlers = new HandlerHealth(runtime, settings.overdueMs, this.#report);
     this.#slots = new FairShare(runtime, { limit: settings.concurrency }, () => {
       this.#admit();
     });
@@ -137,7 +140,7 @@ export class GroupSubscription implements Subscription {
   }
 
   health(): Health {
-    return worstHealth(this.#life.health(), this.#consumer?.health?.());
+    return worstHealth(this.#life.health(), this.#consumer?.health?.(), this.#handlers.health());
   }
 
   /** Aborts the signals of the messages whose lease has run out by the clock. */
@@ -205,6 +208,7 @@ export class GroupSubscription implements Subscription {
     this.#waiting.clear();
     this.#finished.release();
     this.#life.stopped();
+    this.#handlers.close();
     const impatience = this.#runtime.setTimer(drainMs, () => {
       this.#ending.abort(
         new BrokerError('BROKER_CLOSED', `the subscription closes, and ${drainMs} ms to drain are over`),
@@ -253,10 +257,11 @@ export class GroupSubscription implements Subscription {
     await predecessor;
     try {
       const own = forGroup(delivery, this.#settings.group);
-      if (own !== undefined) await this.#handle(own, refusal);
+      const isHandled = own !== undefined && (await this.#handle(own, refusal));
       this.#failed.forget(delivery.record);
       await this.#finished.add();
       await this.#acknowledge(delivery);
+      if (isHandled) this.#handlers.succeeded(delivery.record);
     } catch (error) {
       // The broker delivers again what is not acknowledged. After a lost connection or a close that is no failure.
       if (![delivery.signal, delivery.recalled, this.#closing.signal].some((one) => one?.aborted === true))
@@ -272,13 +277,14 @@ export class GroupSubscription implements Subscription {
       maxMs: 2_000,
       retryable: () => !signal.aborted && !this.#closing.signal.aborted,
       onRetry: (error) => {
+        this.#handlers.failed(record, error);
         this.#report(error, `acknowledging message ${describeValue(record.id)} failed, and will be repeated`);
       },
     });
   }
 
-  /** Resolves when the group is done with the message. Rejects after a loss or a close: somebody else will get it. */
-  async #handle(delivery: Delivery, refusal: UnusableMessageError | undefined): Promise<void> {
+  /** Resolves with false for a dead letter. Rejects after a loss or a close: somebody else will get the message. */
+  async #handle(delivery: Delivery, refusal: UnusableMessageError | undefined): Promise<boolean> {
     const { attempts, growth } = this.#settings;
     const { record, signal, recalled } = delivery;
     const before = this.#failed.of(record);
@@ -286,12 +292,13 @@ export class GroupSubscription implements Subscription {
     for (let attempt = (before?.attempts ?? 0) + 1; ;) {
       const failure: Failure =
         refusal === undefined ? await this.#attempt(delivery, attempt) : { error: refusal };
-      if (failure === undefined) return;
+      if (failure === undefined) return true;
       using open = linkSignals(signal, recalled, this.#closing.signal);
       // A handler that was interrupted has not failed.
       open.signal.throwIfAborted();
       const { error } = failure;
       if (neverBegan(error)) {
+        this.#handlers.failed(record, error);
         this.#report(error, `handling ${describeValue(record.topic)} could not begin, and will be repeated`);
         await this.#wait(NOT_BEGUN_PAUSE_MS, delivery);
         continue;
@@ -299,10 +306,11 @@ export class GroupSubscription implements Subscription {
       const isLast = attempt >= attempts || failure.isFinal === true || error instanceof UnusableMessageError;
       const delayMs = isLast ? 0 : backoffDelayMs(this.#runtime, attempt, growth);
       this.#failed.remember(record, { attempts: attempt, dueAtMs: this.#runtime.monotonic() + delayMs });
+      this.#handlers.failed(record, error, delayMs);
       if (isLast) {
         if (this.#settings.ordered) this.#held.block(record.key);
         await this.#bury(delivery, attempt, error, open.signal);
-        return;
+        return false;
       }
       this.#report(error, `handling ${describeValue(record.topic)} failed, and will be repeated`);
       await this.#wait(delayMs, delivery);
@@ -349,6 +357,7 @@ export class GroupSubscription implements Subscription {
     const { record, signal } = delivery;
     using ending = linkSignals(signal, this.#ending.signal);
     let hasBegun = false;
+    const debt = this.#handlers.owes(record);
     try {
       if (notes !== undefined) {
         this.#checkStart(delivery);
@@ -366,6 +375,7 @@ export class GroupSubscription implements Subscription {
     } catch (error) {
       return { error };
     } finally {
+      debt.settled();
       if (notes !== undefined) await notes.end(record, hasBegun && !ending.signal.aborted);
     }
   }
@@ -447,6 +457,7 @@ export class GroupSubscription implements Subscription {
       attempts: Number.POSITIVE_INFINITY,
       signal,
       onRetry: (failed) => {
+        this.#handlers.failed(record, failed);
         this.#report(failed, `message ${describeValue(record.id)} could not be published to ${deadLetter}`);
       },
     });

@@ -22,6 +22,7 @@ import {
   CLOSE_GRACE_MS,
   drainOption,
   HealthTracker,
+  OVERDUE_MS,
   type Loop,
   renewalSchedule,
   settleWithin,
@@ -145,6 +146,8 @@ class JobScheduler {
   readonly #abandon = new AbortController();
   /** Makes the health `stalled` unless the scheduler runs. */
   readonly #life: HealthTracker;
+  /** The jobs whose rows cannot be written. A survey only reads, so its success says nothing about them. */
+  readonly #visits: HealthTracker;
   /** The database's time at the first survey and at the last one. */
   #surveys: { readonly first: number; readonly last: number } | undefined;
   /** On the monotonic clock. */
@@ -193,6 +196,7 @@ class JobScheduler {
     }));
     this.#life = new HealthTracker(runtime);
     this.#life.stopped();
+    this.#visits = new HealthTracker(runtime);
     this.admin = adminOf(store, {
       prepare: async () => {
         if (this.#surveys === undefined) await this.#survey();
@@ -264,7 +268,7 @@ class JobScheduler {
       const lastError = new OutboxError(trouble.code, `the job ${JSON.stringify(job.name)} ${trouble.text}`);
       return { status: 'degraded', sinceMs: trouble.since, lastError };
     });
-    return worstHealth(this.#life.health(), this.#loop?.health(), ...troubles);
+    return worstHealth(this.#life.health(), this.#loop?.health(), this.#visits.health(), ...troubles);
   }
 
   close(drainMs: number): Promise<void> {
@@ -274,6 +278,7 @@ class JobScheduler {
   async #close(drainMs: number): Promise<void> {
     const { runtime } = this.#context;
     this.#life.stopped();
+    this.#visits.stopped();
     const finish = async (): Promise<void> => {
       await this.#loop?.stop(Infinity);
       await Promise.all([...this.#attempts, ...this.#jobs.map((known) => this.#writeOwed(known))]);
@@ -374,8 +379,10 @@ class JobScheduler {
         // The transaction may have committed. A claim whose answer is lost costs no attempt.
         if (mayHaveClaimed) known.owed.set(token, UNSTARTED);
         known.wakeAt = this.#now() + FAILED_VISIT_PAUSE_MS;
+        this.#visits.lacks(job.name, error, { lapsesAfterMs: OVERDUE_MS });
         throw error;
       });
+    this.#visits.has(job.name);
     for (const written of owed.keys()) known.owed.delete(written);
     if (visited !== undefined) this.#clockOffset = visited.now - runtime.monotonic();
     this.#saw(known, visited?.state, this.#now());

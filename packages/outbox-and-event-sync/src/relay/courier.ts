@@ -8,7 +8,7 @@ import {
   onAbort,
   sleep,
 } from '@quorate/runtime';
-import { FairShare, HealthTracker, type Slot, worstHealth } from '@quorate/runtime/internal';
+import { FairShare, HealthTracker, OVERDUE_MS, type Slot, worstHealth } from '@quorate/runtime/internal';
 import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
 import { Quarantine } from '../crashes/quarantine.js';
@@ -163,6 +163,7 @@ export class Courier<T extends object> {
     });
     this.#checkIdle();
     await this.#idle.promise;
+    this.#publishes.stopped();
     drain[Symbol.dispose]();
   }
 
@@ -248,8 +249,12 @@ export class Courier<T extends object> {
       const verdict = fetched && judge.judge(fetched, outcome, isFree);
       if (fetched === undefined || verdict === undefined) return;
       notes?.end(fetched, !limit.signal.aborted && verdict.do !== 'release');
-      if (verdict.do === 'ack') this.#publishes.succeeded();
-      else if (verdict.do !== 'release') this.#publishes.failed(verdict.error);
+      if (verdict.do === 'ack') this.#publishes.has(fetched.topic);
+      else if (verdict.do !== 'release') {
+        // Another relay may make the next attempt, and a dead letter has none.
+        const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + publishTimeoutMs + OVERDUE_MS;
+        this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
+      }
       this.#verdicts.push({ fetched, verdict });
       void this.#write();
     };

@@ -12,11 +12,18 @@
  */
 import { Deadlines } from '../scheduling/deadlines.js';
 import type { Health, HealthSource } from './health.js';
+import { numberOption } from '../values/options.js';
 import type { Runtime, Timer } from '../runtime.js';
 import { asError } from '../errors/thrown-values.js';
 
 /** The default time after which work without a time limit of its own counts as overdue, in milliseconds. */
 export const OVERDUE_MS = 60_000;
+
+/** Checks an option `overdueMs`. */
+export function overdueOption(value: number | undefined, fallback = OVERDUE_MS): number {
+  if (value === undefined) return fallback;
+  return value === Infinity ? value : numberOption('overdueMs', value, { min: 1 });
+}
 
 /** Options of {@link HealthTracker}. */
 export interface HealthTrackerOptions {

@@ -113,7 +113,7 @@ class TccCoordinator implements Coordinator {
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
       runtime: this.#runtime,
-      failures: new Failures(this.owner, errorReporter(this.#runtime, options)),
+      failures: new Failures(this.owner, errorReporter(this.#runtime, options), this.#runtime),
       pollMs,
       timeoutMs,
     };

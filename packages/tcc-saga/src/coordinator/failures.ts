@@ -1,4 +1,4 @@
-import { type ErrorReporter, errorCode } from '@quorate/runtime';
+import { type ErrorReporter, errorCode, type Runtime } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { TccSagaError } from '../errors.js';
 import {
@@ -7,6 +7,7 @@ import {
   type StuckEvent,
   tccSagaEvents,
 } from '../events.js';
+import { RunHealth } from './run-health.js';
 
 const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
   claim: 'looking for sagas that are due failed, and will be repeated',
@@ -21,10 +22,12 @@ const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
 
 /** Tells failures that no caller sees: to the channels of this package, and to the user's `onError` or `logger`. */
 export class Failures {
+  readonly runs: RunHealth;
   readonly #owner: string;
   readonly #report: ErrorReporter;
 
-  constructor(owner: string, report: ErrorReporter) {
+  constructor(owner: string, report: ErrorReporter, runtime: Runtime) {
+    this.runs = new RunHealth(runtime, report);
     this.#owner = owner;
     this.#report = report;
   }
@@ -41,6 +44,7 @@ export class Failures {
     const { op, branch, definition, error } = event;
     // The coordinator interrupted it because the instance turns back: nothing is broken, and it is not repeated.
     if (errorCode(error) === 'ATTEMPT_ABANDONED') return;
+    this.runs.failed(definition, `${op} ${branch}`, error);
     this.#report(
       error,
       `the ${op} of branch ${describeValue(branch)} of ${describeValue(definition)} failed, and ${repeated ? 'will be' : 'is not'} repeated`,

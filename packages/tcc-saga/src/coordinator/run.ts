@@ -10,7 +10,7 @@ import {
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
+import { backoffDelayMs, type Debt, Lease } from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
@@ -89,8 +89,11 @@ export abstract class Run {
   #hooking = false;
   /** Whether it invokes nothing more. It may still be handing the instance over. */
   #halted = false;
+  #hasEnded = false;
   #lease: Lease;
   #deadlineTimer: Timer | undefined;
+  /** Open while no attempt is in flight. */
+  #progress: Debt;
   readonly #outcome = deferred<RunEnd>();
 
   /** `claimedAt` is the monotonic time before the claim was sent. */
@@ -102,6 +105,7 @@ export abstract class Run {
     this.#claimedAt = claimedAt;
     this.#history = new History(instance, host.owner);
     this.#lease = this.#hold(claimedAt);
+    this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
   }
 
@@ -265,6 +269,8 @@ export abstract class Run {
   }
 
   protected end(end: RunEnd): void {
+    this.#hasEnded = true;
+    this.#progress.settled();
     this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
@@ -276,6 +282,8 @@ export abstract class Run {
 
   protected report(during: CoordinatorErrorEvent['during'], error: unknown): void {
     this.host.failures.error(during, error, this.id);
+    if (during !== 'signal' && during !== 'release')
+      this.host.failures.runs.failed(this.instance.definition, during, error);
   }
 
   protected retryMs(attempt: number, options: BackoffOptions): number {
@@ -303,13 +311,18 @@ export abstract class Run {
       abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
     });
     this.#attempts.set(controller, abandon);
+    this.#progress.settled();
     this.point('invoking', branch, op);
     try {
       this.#traced(op, branch, () => call(controller.signal)).then(answer.resolve, answer.reject);
-      return await answer.promise;
+      const result = await answer.promise;
+      this.host.failures.runs.succeeded(this.instance.definition, `${op} ${branch}`);
+      return result;
     } finally {
       timer.cancel();
       this.#attempts.delete(controller);
+      if (this.#attempts.size === 0 && !this.#hasEnded)
+        this.#progress = this.host.failures.runs.owesProgress(this.instance.definition, this.id);
       this.point('returned', branch, op);
     }
   }
@@ -362,6 +375,8 @@ export abstract class Run {
   /** A write that was sent at `sentAt` is durable, and has renewed the lease. */
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
+    this.#progress.progressed();
+    this.host.failures.runs.succeeded(this.instance.definition, 'store');
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);
@@ -423,6 +438,7 @@ export abstract class Run {
       return await this.#whenUnlocked(row, (checked) =>
         this.host.store.storeWith(checked, async (tx) => {
           await hook(tx);
+          this.host.failures.runs.succeeded(this.instance.definition, 'hook');
           this.point('hooked');
         }),
       );

@@ -133,7 +133,7 @@ export class Worker {
 
   health(): Health {
     const polls = this.#polls ?? this.#notStarted;
-    return worstHealth(polls.health(), this.#renewals?.health());
+    return worstHealth(polls.health(), this.#renewals?.health(), this.#options.failures.runs.health());
   }
 
   /** Whether this worker takes up instances. */
@@ -188,6 +188,7 @@ export class Worker {
   async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
     const { runtime } = this.#options;
     this.#closing = true;
+    this.#options.failures.runs.close();
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
