@@ -74,8 +74,10 @@ export class DeadlineError extends QuorateError {
   /** The time that was waited, in milliseconds. */
   readonly timeoutMs: number;
 
-  constructor(timeoutMs: number, what = 'the operation') {
-    super('DEADLINE_EXCEEDED', `${what} did not finish within ${String(Math.ceil(timeoutMs))} ms`);
+  /** `advice` says what to do about it, and ends the message. */
+  constructor(timeoutMs: number, what = 'the operation', advice?: string) {
+    const late = `${what} did not finish within ${String(Math.ceil(timeoutMs))} ms`;
+    super('DEADLINE_EXCEEDED', advice === undefined ? late : `${late}; ${advice}`);
     this.timeoutMs = timeoutMs;
   }
 }

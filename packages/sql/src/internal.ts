@@ -4,6 +4,7 @@ export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
 export { DIALECTS, HISTORY_SQL, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { SPARE_CONNECTIONS } from './spare-connections.js';
+export { isDefiniteCommitFailure } from './core/classify.js';
 export { snakeCase, withOwnNames } from './core/column-names.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';

@@ -2,10 +2,10 @@
 import { describeValue } from '@quorate/runtime/internal';
 import type { StepRecord } from '../core/saga.js';
 import { TccSagaError } from '../errors.js';
-import type { FunctionSaga } from '../function/contract.js';
 import { isFunctionSaga } from '../function/define.js';
-import type { StoredInstance } from '../stores/store.js';
+import type { BeginRow, StoredInstance } from '../stores/store.js';
 import { cancelChild, latestRuns } from './children.js';
+import { type Beginning, firstRow } from './first-row.js';
 import type { RunHost } from './run.js';
 
 /** A child that has ended, and the step that stands for it. */
@@ -51,14 +51,24 @@ export async function lookAtChildren(
   return { ends: ends.sort((a, b) => a.atMs - b.atMs), missing };
 }
 
-/** The function saga of this name and version, or of the newest version. Throws if the coordinator does not hold it. */
-export function heldDefinition(host: RunHost, name: string, version: number | undefined): FunctionSaga {
+/** The name of a function saga, and its version; undefined for the newest. */
+export interface Wanted {
+  readonly name: string;
+  readonly version: number | undefined;
+}
+
+/** The first row of a child or of the next run. Rejects if the coordinator does not hold its definition. */
+export async function rowOfHeld(
+  host: RunHost,
+  { name, version }: Wanted,
+  beginning: Beginning,
+): Promise<BeginRow> {
   const held = host
     .definitions()
     .filter(isFunctionSaga)
     .filter((one) => one.name === name && (version === undefined || one.version === version));
   const [newest] = held.sort((a, b) => b.version - a.version);
-  if (newest !== undefined) return newest;
+  if (newest !== undefined) return firstRow(host.runtime, newest, beginning);
   throw new TccSagaError(
     'CHILD_NOT_REGISTERED',
     `version ${String(version)} of ${describeValue(name)} is begun as a child or as the next run; list it among the coordinator's definitions`,

@@ -1,5 +1,5 @@
 /** The driver of a function saga: it replays the function, hands it outcomes, and executes the moves of `core/function.ts`. */
-import { asError, type Deferred, deferred, describeError } from '@quorate/runtime';
+import { asError, describeError } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
 import * as core from '../core/function.js';
 import {
@@ -20,12 +20,13 @@ import { callbacksDone, Replay } from '../function/replay.js';
 import { attemptAt, stepContext } from '../function/step-context.js';
 import type { BeginRow, EndHook, StoreRow } from '../stores/store.js';
 import { inputOf, storedOutput } from '../values.js';
-import { type ChildEnd, heldDefinition, lookAtChildren } from './child-steps.js';
+import { type ChildEnd, lookAtChildren, rowOfHeld, type Wanted } from './child-steps.js';
 import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
-import { type Beginning, derivedId, firstRow } from './first-row.js';
+import { type Beginning, derivedId } from './first-row.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
+import { Wakeups } from './wakeups.js';
 
 /** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const CHILDREN_MS = 1_000;
@@ -48,8 +49,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   readonly #poll = { dueMs: 0, knownMs: 0, hasFailed: false };
   /** The ends of children that the function has not got yet, the earliest first. */
   #childEnds: ChildEnd[] = [];
-  /** Resolves at the next event; undefined if one has come since the loop last looked. */
-  #quiet: Deferred<void> | undefined;
+  readonly #wakeups = new Wakeups();
 
   protected override resume(record: SagaRecord, claim: SagaClaim): void {
     this.#record = { startedMs: claim.nowMs, ...without(record, 'reason'), steps: {} };
@@ -110,11 +110,11 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const waits = new Waits(table, this.#replay.asked, this.mail, (...signal) => this.payloadOf(...signal));
 
     while (!this.isStopped()) {
-      const quiet = (this.#quiet = deferred());
+      this.#wakeups.reset();
       if (this.#pollMs(waits) <= this.nowMs()) await this.#pollOthers(waits);
       await this.#tellFunction(waits);
       const nowMs = this.nowMs();
-      if (this.isStopped() || this.#quiet !== quiet || this.#pollMs(waits) <= nowMs) continue;
+      if (this.isStopped() || this.#wakeups.hasCome || this.#pollMs(waits) <= nowMs) continue;
       const hasNewChild = core.openChildren(this.#state()).some(([, { child }]) => child === undefined);
       const childrenMs = this.#poll.hasFailed || hasNewChild ? this.#poll.dueMs : Infinity;
       const waitsMs = Math.max(waits.dueMs(), this.#poll.hasFailed ? this.#poll.dueMs : 0);
@@ -129,7 +129,8 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       } else if (move.type !== 'invoke') {
         return this.#rest(move, waits);
       } else if (!(await this.#invokeAll(move))) {
-        await this.#sleep(quiet, Math.min(move.untilMs, this.#pollMs(waits)));
+        const untilMs = Math.min(move.untilMs, this.#pollMs(waits));
+        await this.#wakeups.sleep(this.host.runtime, untilMs < NEVER_MS ? untilMs - this.nowMs() : undefined);
       }
     }
   }
@@ -227,6 +228,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const call = attemptAt(this.#table, this.#asked(name));
     this.#inFlight.set(name, call);
     const result = await this.#call(call, undefined).catch((error: unknown) => this.#failed(call, error));
+    while (!this.#isKnown && !this.isStopped()) await this.writing;
     if (this.isStopped() || this.#inFlight.get(name) !== call) return;
     this.#inFlight.delete(name);
     this.#table.returned(name, call.op, result, call.limits, this.nowMs());
@@ -241,7 +243,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       this.#table.returned(name, call.op, result, call.limits, this.nowMs());
     };
     try {
-      await this.#commitWith(async (tx) => {
+      await this.#commitWith([name], async (tx) => {
         const result = await this.#call(call, tx);
         if (this.#table.steps.get(name)?.state !== before?.state)
           throw new Error('the step was skipped meanwhile');
@@ -255,25 +257,36 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     }
   }
 
-  /** Commits `work` together with the change that it returns. Rejects if the work does, and then nothing has changed. */
-  async #commitWith(work: (tx: SqlTransaction) => Promise<() => void>): Promise<void> {
-    let row: StoreRow | undefined;
+  /** Commits `work` together with the change of these steps that it returns. If it rejects, nothing has changed. */
+  async #commitWith(names: string[], work: (tx: SqlTransaction) => Promise<() => void>): Promise<void> {
+    let sent: { readonly row: StoreRow; readonly takeBack: () => void } | undefined;
+    const rolledBack = (): void => {
+      sent?.takeBack();
+      [sent, this.#isKnown] = [undefined, true];
+    };
     const result = await this.saveAfter(async (tx) => {
-      (await work(tx))();
+      rolledBack();
+      const change = await work(tx);
+      const takeBack = this.#table.savepoint(names);
+      change();
       // Until the commit is confirmed, only the database knows whether the step happened. A hand-over must not guess.
       this.#isKnown = false;
       this.point('deciding');
-      return (row = this.row('decision', this.#changes(), 0));
+      sent = { row: this.row('decision', this.#changes(), 0), takeBack };
+      return sent.row;
+    }).catch((error: unknown) => {
+      rolledBack();
+      throw error;
     });
-    if (row === undefined || result === 'stopped') return;
+    if (sent === undefined || result === 'stopped') return;
     this.#isKnown = true;
-    this.decided(row, result.mail);
+    this.decided(sent.row, result.mail);
   }
 
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
     const { op, name, limits } = call;
-    return this.attempt(op, name, limits.timeoutMs, async (signal) => {
-      const context = stepContext(this.instance, call, this.#table.steps.get(name), signal);
+    return this.attempt(op, name, limits.timeoutMs, async (...controls) => {
+      const context = stepContext(this.instance, call, this.#table.steps.get(name), ...controls);
       const answer = await this.#asked(name).request[op]?.(context, tx);
       return {
         outcome: 'succeeded',
@@ -343,7 +356,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       rows.set(name, row);
     }
     if (rows.size === 0 || this.isStopped()) return;
-    const committed = this.#commitWith(async (tx) => {
+    const committed = this.#commitWith([...rows.keys()], async (tx) => {
       for (const row of rows.values()) await this.host.store.beginIn(tx, row);
       return () => {
         for (const [name, row] of rows) this.#table.amend([name], { child: row.id });
@@ -357,18 +370,12 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   /** The row of a child or of the next run; undefined if there is a problem with it. */
-  async #rowOf(
-    what: string,
-    { name, version }: { readonly name: string; readonly version: number | undefined },
-    facts: Omit<Beginning, 'id'>,
-  ): Promise<BeginRow | undefined> {
-    try {
-      const id = derivedId(`${what} of ${this.id} ${String(this.#record.seed)}`);
-      return await firstRow(this.host.runtime, heldDefinition(this.host, name, version), { id, ...facts });
-    } catch (error) {
+  async #rowOf(what: string, wanted: Wanted, facts: Omit<Beginning, 'id'>): Promise<BeginRow | undefined> {
+    const id = derivedId(`${what} of ${this.id} ${String(this.#record.seed)}`);
+    return rowOfHeld(this.host, wanted, { id, ...facts }).catch((error: unknown) => {
       this.#problem = asError(error);
       return undefined;
-    }
+    });
   }
 
   #begun(row: BeginRow): void {
@@ -483,16 +490,8 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     return asked;
   }
 
-  async #sleep(quiet: Deferred<void>, untilMs: number): Promise<void> {
-    const timer =
-      untilMs < NEVER_MS ? this.host.runtime.setTimer(untilMs - this.nowMs(), quiet.resolve) : undefined;
-    await quiet.promise;
-    timer?.cancel();
-  }
-
   #wake(): void {
     if (this.#table.reason !== undefined && !this.#poll.hasFailed) this.#poll.dueMs = 0;
-    this.#quiet?.resolve();
-    this.#quiet = undefined;
+    this.#wakeups.wake();
   }
 }

@@ -1,5 +1,4 @@
 import {
-  DeadlineError,
   deferred,
   describeError,
   QuorateError,
@@ -16,8 +15,10 @@ import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
+import { AttemptLimit, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
 import { History } from './history.js';
+import { RolledBack } from '../stores/step-transaction.js';
 import type {
   BeginRow,
   CheckedRow,
@@ -224,8 +225,8 @@ export abstract class Run {
   }
 
   /**
-   * Commits `work` with the row that it returns. Rejects if the transaction fails before there is a row. After a later failure the
-   * commit may have happened, so the run stops, and the next claim reads the answer.
+   * Commits `work` with the row that it returns. Rejects if the transaction was rolled back. If the commit may have happened, the
+   * run stops, and the next claim reads the answer.
    *
    * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
@@ -254,6 +255,8 @@ export abstract class Run {
         },
       });
     } catch (error) {
+      this.#storing = false;
+      if (error instanceof RolledBack) throw error.cause;
       if (progress.sent === undefined) throw error;
       this.report('store', error);
       this.lose();
@@ -287,7 +290,7 @@ export abstract class Run {
     op: BarrierOp,
     branch: string,
     timeoutMs: number,
-    call: (signal: AbortSignal) => Promise<T>,
+    call: (signal: AbortSignal, progress: () => void) => Promise<T>,
   ): Promise<T> {
     // After a pause of the process, the lease may be over although its timer has not run yet.
     if (!this.#lease.isHeld()) this.lose();
@@ -298,14 +301,17 @@ export abstract class Run {
       answer.reject(reason);
       controller.abort(reason);
     };
-    const timer = this.host.runtime.setTimer(timeoutMs, () => {
-      const part = op === 'run' || op === 'compensate' ? 'step' : 'branch';
-      abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
+    const timer = new AttemptLimit(this.host.runtime, timeoutMs, () => {
+      abandon(lateAttempt(this.id, op, branch, timeoutMs));
     });
+    // An attempt that was asked to stop gets no more time.
+    const progress = (): void => {
+      if (!controller.signal.aborted) timer.progress();
+    };
     this.#attempts.set(controller, abandon);
     this.point('invoking', branch, op);
     try {
-      this.#traced(op, branch, () => call(controller.signal)).then(answer.resolve, answer.reject);
+      this.#traced(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);
       return await answer.promise;
     } finally {
       timer.cancel();

@@ -16,6 +16,7 @@ import {
   type StepResult,
 } from '../core/saga.js';
 import { stepValues } from '../definition/outcome.js';
+import type { StepContext } from '../definition/step.js';
 import type { RunEnd } from './run.js';
 import { type AnySaga, isNeeded, type SagaStep, type Scope, scopeOutputs } from '../definition/saga.js';
 import { StepRun } from './step-run.js';
@@ -92,8 +93,8 @@ export class SagaRun extends StepRun<AnySaga> {
     const known = this.#machine?.record.steps[step.name];
     const attempt = (known?.attempts ?? 0) + (known?.handOvers ?? 0) + 1;
     try {
-      return await this.attempt(op, step.name, step.timeoutMs, (signal) =>
-        this.#call(op, step, attempt, signal),
+      return await this.attempt(op, step.name, step.timeoutMs, (signal, progress) =>
+        this.#call(op, step, { attempt, signal, progress }),
       );
     } catch (error) {
       const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
@@ -102,13 +103,17 @@ export class SagaRun extends StepRun<AnySaga> {
   }
 
   // Async, so that what a step throws synchronously becomes a rejection.
-  async #call(op: SagaOp, step: SagaStep, attempt: number, signal: AbortSignal): Promise<StepResult> {
+  async #call(
+    op: SagaOp,
+    step: SagaStep,
+    attempt: Pick<StepContext<unknown, unknown>, 'attempt' | 'signal' | 'progress'>,
+  ): Promise<StepResult> {
     const record = this.#machine?.record ?? (this.instance.record as SagaRecord);
     const whole = (): Scope => this.#scope(record);
     if (op === 'run' && step.when !== undefined && !isNeeded(step.name, step.when(whole())))
       return { outcome: 'skipped' };
     const known = record.steps[step.name];
-    const context = { gid: this.id, branch: step.name, attempt, signal };
+    const context = { gid: this.id, branch: step.name, ...attempt };
     if (op === 'compensate') {
       if (typeof step.compensate !== 'function' || (known?.state !== 'done' && isNotNeeded(step, whole)))
         return { outcome: 'succeeded' };

@@ -124,6 +124,19 @@ export class StepTable {
     return Object.fromEntries(this.entries(names));
   }
 
+  /** Returns a function that takes back the coming changes of these steps and the write that holds them. Nothing else may change between. */
+  savepoint(names: Iterable<string>): () => void {
+    const { reason, isPastPivot } = this;
+    const [before, changed, count] = [this.entries(names), [...this.changed], this.settled.length];
+    return () => {
+      Object.assign(this, { reason, isPastPivot });
+      this.#undo = undefined;
+      this.settled.length = count;
+      for (const [name, step] of before) this.set(name, step);
+      for (const name of changed) this.changed.add(name);
+    };
+  }
+
   /** All steps, with the open waits dropped. The table stays as it is, for the case that the end is not stored. */
   stepsAtEnd(): SagaRecord['steps'] {
     const steps = new Map(this.#steps);

@@ -21,6 +21,8 @@ export interface StepContext<Input, Outputs, Op extends SagaOp = SagaOp> {
    * Pass it on to everything that waits.
    */
   readonly signal: AbortSignal;
+  /** Reports that this attempt still gets on: its `timeoutMs` counts from now. It costs no round trip, and does nothing once `signal` has aborted. */
+  readonly progress: () => void;
 }
 
 /** The context in which a step is compensated. */
@@ -69,7 +71,7 @@ export interface StepOptions<Input, Outputs, Output> {
   /** Whether the step is needed: any falsy answer skips it. It only looks at its arguments, because it may be asked again. */
   readonly when?: (context: { readonly input: Input; readonly outputs: Outputs }) => boolean;
   /**
-   * How long one attempt may take, in milliseconds, before it counts as failed.
+   * How long one attempt may take, in milliseconds, before it counts as failed. Each call of {@link StepContext.progress} restarts it.
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number;

@@ -22,6 +22,7 @@ export function stepContext(
   { op, name, attempt }: { readonly op: SagaOp; readonly name: string; readonly attempt: number },
   step: StepRecord | undefined,
   signal: AbortSignal,
+  progress: () => void,
 ): object {
   const output = op === 'run' ? undefined : outputOf(step);
   let copy: { readonly input: unknown } | undefined;
@@ -31,6 +32,7 @@ export function stepContext(
     op,
     attempt,
     signal,
+    progress,
     // Most steps never read it, and a copy for each would cost steps times input.
     get input(): unknown {
       return (copy ??= { input: inputOf(instance) }).input;

@@ -1,8 +1,7 @@
 /**
- * Writes that share a transaction with the user's work: a step in the coordinator's database, or the hook at the end. Instances that
- * end at the same time may share one transaction. `bench/tcc.ts` measures what sharing gains.
+ * The last write of an instance, in one transaction with the user's hook. Instances that end at the same time may share one
+ * transaction. `bench/tcc.ts` measures what sharing gains.
  */
-import { sleep } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { ours, type WorkLimits, workTransaction } from '@quorate/sql/internal';
@@ -14,7 +13,8 @@ interface End {
 }
 
 type Written = Promise<(Stored | undefined)[]>;
-type Write = (tx: SqlTransaction<Dialect>, rows: readonly CheckedRow[]) => Written;
+/** A store's way to write rows in a transaction. */
+export type Write = (tx: SqlTransaction<Dialect>, rows: readonly CheckedRow[]) => Written;
 
 /** Makes `Store.storeWith` from a store's way to write rows in a transaction. */
 export function storeWithHooks(
@@ -38,38 +38,11 @@ export function storeWithHooks(
   return (row, hook) => shared({ row, hook });
 }
 
-/** Makes `Store.storeAfter` in the same way. */
-export function storeAfterWork(
+/** The limits of a transaction around the user's code. */
+export function limitsOf(
   db: SqlDatabase<Dialect>,
-  options: StoreOptions,
-  write: Write,
-): Store['storeAfter'] {
-  const { runtime, idleTimeoutMs } = options;
-  const limits = limitsOf(db, options);
-  return async (_held, work) => {
-    const fenced = new Error('another coordinator has the saga, or may have');
-    try {
-      return await workTransaction(db, limits, async (tx) => {
-        const row = await work(tx as SqlTransaction);
-        // A renewal or a signal may hold the row for a moment. After a lease, the saga is somebody else's anyway.
-        for (const untilMs = runtime.monotonic() + idleTimeoutMs; runtime.monotonic() < untilMs;) {
-          const [stored] = await write(ours(tx, db), [row]);
-          if (stored === undefined) break;
-          if (stored.locked !== true) return stored;
-          await sleep(runtime, LOCKED_MS);
-        }
-        throw fenced;
-      });
-    } catch (error) {
-      if (error === fenced) return undefined;
-      throw error;
-    }
-  };
-}
-
-const LOCKED_MS = 20;
-
-function limitsOf(db: SqlDatabase<Dialect>, { runtime, timeoutMs, idleTimeoutMs }: StoreOptions): WorkLimits {
+  { runtime, timeoutMs, idleTimeoutMs }: StoreOptions,
+): WorkLimits {
   return {
     runtime,
     idleTimeoutMs,

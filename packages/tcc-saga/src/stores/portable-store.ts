@@ -8,7 +8,8 @@ import {
 } from '@quorate/sql';
 import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
-import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { storeWithHooks } from './end-hooks.js';
+import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
 import {

@@ -3,7 +3,8 @@ import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
-import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { storeWithHooks } from './end-hooks.js';
+import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { sql } from '../sql.gen.js';
 import {

@@ -221,7 +221,8 @@ export interface Store {
   readonly storeWith: (row: CheckedRow, hook: EndHook) => Promise<Stored | undefined>;
   /**
    * Runs `work`, then writes its row, in one transaction. Undefined, and rolled back, when the fence has moved on. The row is
-   * not locked meanwhile, so signals and renewals get through.
+   * not locked meanwhile, so signals and renewals get through. After a conflict it calls `work` again, and may then hold the
+   * row. Rejects with `RolledBack` if the write or the commit has certainly failed.
    */
   readonly storeAfter: (
     held: Pick<HeldInstance, 'id' | 'fence'>,

@@ -100,8 +100,17 @@ it.each(['postgres', 'mysql'] as const)(
     }
     expect(await run('rerun', ...rerun)).not.toContain('runs again');
 
-    await coordinator.begin(coordinator.register(joined.definition), { input: null, delayMs: 3_600_000 });
+    const late = { id: 'late', input: null, delayMs: 3_600_000 };
+    await coordinator.begin(coordinator.register(joined.definition), late);
     expect(await run('check', ...next)).toBe('checked: 1');
+
+    await expect(run('force-end', '--id', 'late')).rejects.toThrow('--why');
+    const force = ['force-end', '--id', 'late', '--why', 'paid in cash', '--by', 'anna'] as const;
+    await expect(run(...force, '--as', 'done')).rejects.toThrow('--as');
+    expect(await run(...force, '--as', 'completed')).toContain('ended by force as completed');
+    const forced = { by: 'anna', why: 'paid in cash' };
+    expect(await coordinator.wait('late')).toMatchObject({ status: 'completed', forced });
+    expect(await run('show', '--id', 'late')).toContain('anna ended it by force: paid in cash');
   },
 );
 

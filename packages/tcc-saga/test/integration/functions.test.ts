@@ -121,6 +121,36 @@ describe.each(Object.entries(stores))('function sagas in %s', (name, connect) =>
       expect((await store.db.query('select id from saga_instance_page')).rows).toEqual([]);
   });
 
+  it('end by force while a step is in flight, with who and why, and their parent and child follow', async () => {
+    const [inside, woken, calls] = [deferred(), deferred(), [] as string[]];
+    const leaf = defineSaga(uniqueId('leaf'), (s) => s.waitFor('never'));
+    const hopeless = defineSaga(
+      uniqueId('hopeless'),
+      async (s) => {
+        const run = () => (inside.resolve(), woken.promise);
+        const step = s.step('hang', { run, compensate: () => calls.push('compensate'), timeoutMs: 600_000 });
+        await Promise.all([s.child('leaf', leaf, { input: 0 }), step]);
+      },
+      { onCompensated: () => calls.push('hook') },
+    );
+    const parent = defineSaga(uniqueId('parent'), (s) => s.child('c', hopeless, { input: 0 }).catch(String));
+    const [worker, client] = [create([parent, hopeless, leaf]), create([])];
+    await worker.start();
+    const { id } = await worker.begin(parent, { input: null });
+    await inside.promise;
+    const childId = (await client.status(id))?.steps['c']?.child ?? '';
+    const forced = { by: "o'Brien", why: 'settled by hand: ü "?" $1\n' };
+    await client.forceEnd(childId, forced);
+    woken.resolve();
+    await client.forceEnd(childId, { by: 'somebody else', why: 'again' });
+    expect((await client.wait<typeof parent>(id)).result).toContain('ended by force: settled by hand');
+    const ended = await client.status(childId);
+    expect(ended).toMatchObject({ status: 'compensated', forced });
+    expect((await client.wait(ended?.steps['leaf']?.child ?? '')).reason).toBe('cancelled');
+    await expect(client.forceEnd(id, forced)).rejects.toThrow('has ended as completed');
+    expect(calls).toEqual([]);
+  });
+
   // A store in memory has no transactions, and no earlier release shares it.
   if (name === 'memory') return;
 
