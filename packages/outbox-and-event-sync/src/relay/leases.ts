@@ -52,6 +52,8 @@ export class LeaseKeeper<T extends object> {
   #history: History | undefined;
   /** Whether the partitions were dropped with a history, and are not taken again yet. */
   #isResuming = false;
+  /** Whether the last heartbeat got fewer partitions than it asked for, as when another statement had locked their rows. */
+  #hasSkipped = false;
   #loop: Loop | undefined;
   /** Settles when the releases under way have ended. */
   #releases: Promise<void> = Promise.resolve();
@@ -208,7 +210,7 @@ export class LeaseKeeper<T extends object> {
     this.#lease?.release();
     this.#lease = undefined;
     await Promise.all([this.#releases, this.#release(holds.filter(isClaim))]);
-    await this.#store.leave(leasesOf(holds));
+    await this.#store.leave();
     if (partitions.length > 0) this.#announce('released', partitions);
   }
 
@@ -231,11 +233,12 @@ export class LeaseKeeper<T extends object> {
     this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));
     this.#renewed(sentAt);
 
+    this.#hasSkipped = false;
     const wanted = planClaims({ owner: this.#owner, topics: this.#topics() }, beat.relays, beat.partitions);
     const acquired = await (wanted === undefined
       ? this.#takeShare(beat, signal)
       : this.#takeClaims(wanted, signal));
-    this.#isResuming = history.signal.aborted;
+    this.#isResuming = history.signal.aborted || (this.#isResuming && this.#hasSkipped);
     // Partitions that come after the lease has ended are taken again with the next heartbeat.
     if (acquired.length === 0 || signal.aborted || this.#lease?.isHeld() !== true) return;
     // A claim that is replaced here has run out, with whatever is in flight under it.
@@ -279,6 +282,7 @@ export class LeaseKeeper<T extends object> {
     if (count === 0 || this.#isStopped) return [];
     const held = leasesOf([...this.#held.values()]);
     const acquired = await this.#store.acquire(count, held, signal);
+    this.#hasSkipped = acquired.size < count;
     return [...acquired].map(([partition, fence]) => ({ partition, fence }));
   }
 

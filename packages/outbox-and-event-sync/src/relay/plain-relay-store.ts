@@ -164,8 +164,14 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
     });
   }
 
-  async leave(leases: Leases): Promise<void> {
-    await this.release(leases);
+  async leave(): Promise<void> {
+    // Read without locks, because a locking search would wait for the rows of other relays.
+    const { rows } = await runPlain<{ partition: number; fence: number | string }>(
+      this.#options.db,
+      'select `partition`, fence from outbox_partition where owner = ?',
+      [this.#owner],
+    );
+    await this.release(new Map(rows.map(({ partition, fence }) => [partition, String(fence)])));
     await this.#transaction(async (tx) => {
       await runPlain(tx, 'delete from outbox_relay where owner = ?', [this.#owner]);
       await runPlain(tx, 'delete from outbox_relay_topics where owner = ?', [this.#owner]);

@@ -98,10 +98,11 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
     await this.#query(sql.release, [this.#owner, [...leases.keys()], [...leases.values()]]);
   }
 
-  async leave(leases: Leases): Promise<void> {
-    await this.release(leases);
+  async leave(): Promise<void> {
     await this.#query(
-      'with gone as (delete from outbox_relay where owner = $1) delete from outbox_relay_topics where owner = $1',
+      `with freed as (update outbox_partition set owner = null, lease_until = '-infinity' where owner = $1),
+         gone as (delete from outbox_relay where owner = $1)
+       delete from outbox_relay_topics where owner = $1`,
       [this.#owner],
     );
   }

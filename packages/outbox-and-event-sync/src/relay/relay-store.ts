@@ -74,8 +74,8 @@ export interface RelayStore<T extends object = Topics> {
   /** Takes up to `count` free partitions beside those that are held. */
   acquire(count: number, held: Leases, signal: AbortSignal): Promise<Map<number, string>>;
   release(leases: Leases): Promise<void>;
-  /** Gives up everything, so that other relays need not wait for the leases to end. */
-  leave(leases: Leases): Promise<void>;
+  /** Gives up all partitions in its name, also those that it has dropped, so that other relays need not wait for the leases to end. */
+  leave(): Promise<void>;
   /** The next messages: high priorities first, without the keys that are in flight or blocked. */
   fetch(page: PageRequest, leases: Leases): Promise<Fetched<T>[]>;
   /**

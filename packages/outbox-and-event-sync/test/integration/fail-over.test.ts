@@ -1,5 +1,5 @@
 // A fail-over, as a client sees it: the last commits are gone, and the server has another identity.
-import { errorCode } from '@quorate/runtime';
+import { deferred, errorCode } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { mysqlDatabase } from '@quorate/sql/mysql2';
 import { pgDatabase } from '@quorate/sql/pg';
@@ -96,6 +96,45 @@ describe.each(['postgres', 'mysql'] as const)('after a fail-over of %s', (dialec
     expect(await invoices()).toEqual(['a']);
     expect(timesReported()).toBe(1);
   });
+
+  if (dialect === 'postgres')
+    it.each(['takes it soon', 'frees it when it closes'])(
+      'the relay that cannot take a partition again because its row is locked %s',
+      async (ending) => {
+        await publish('a');
+        const [{ partition }] = (await db.query('select partition from outbox_message')).rows as [
+          { partition: number },
+        ];
+        const [locked, unlock] = [deferred(), deferred()];
+        let lock: Promise<void> | undefined;
+        const handle = failingOver(({ id }) => book(id));
+        const placed = async (message: InboxMessage): Promise<void> => {
+          await handle(message);
+          lock ??= db.transaction(async (tx) => {
+            await tx.query(`select from outbox_partition where partition = ${partition} for key share`);
+            locked.resolve();
+            await unlock.promise;
+          });
+          await locked.promise;
+        };
+        const options = { db, leaseMs: LONG_LEASE_MS, onError, publish: { placed } };
+        await using relay = createRelay(options);
+        await relay.start();
+        await vi.waitFor(() => {
+          expect(relay.status().partitions).not.toEqual([]);
+          expect(relay.status().partitions).not.toContain(partition);
+        }, WAIT);
+        if (ending !== 'takes it soon') await relay.close();
+        unlock.resolve();
+        await lock;
+        await using next = createRelay(options);
+        if (ending !== 'takes it soon') await next.start();
+        await vi.waitFor(async () => {
+          expect((await outbox.status(db)).pending).toBe(0);
+        }, WAIT);
+        expect(await invoices()).toEqual(['a']);
+      },
+    );
 
   const batchInbox = createBatchInbox({ consumer: 'billing' });
   it.each([
