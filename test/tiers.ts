@@ -21,6 +21,8 @@ const SLOW: readonly RegExp[] = [
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
+  // Minutes of virtual time for each part.
+  /^test\/simulation\/stuck\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

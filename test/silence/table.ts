@@ -1,6 +1,6 @@
 import type { Timings } from './days.js';
 
-const COLUMNS = [
+const SILENT_DAYS = [
   'told of the cut',
   'back after the cut',
   'told of the freeze',
@@ -10,11 +10,11 @@ const COLUMNS = [
 ];
 
 /** The matrix as a table of Markdown, in seconds. */
-export function tableOf(results: ReadonlyMap<string, Timings>): string {
+export function tableOf(results: ReadonlyMap<string, Timings>, columns = SILENT_DAYS): string {
   const seconds = (ms: number | undefined) => (ms === undefined ? '' : (ms / 1_000).toFixed(1));
   const lines = [...results]
     .sort(([a], [b]) => a.localeCompare(b))
-    .map(([name, timings]) => [name, ...COLUMNS.map((column) => seconds(timings[column]))]);
-  const head = ['part', ...COLUMNS];
+    .map(([name, timings]) => [name, ...columns.map((column) => seconds(timings[column]))]);
+  const head = ['part', ...columns];
   return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }

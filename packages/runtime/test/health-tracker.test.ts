@@ -87,6 +87,21 @@ it('work that progresses is never overdue, however long it takes', async () => {
   expect(tracker.health().status).toBe('working');
 });
 
+it('a position that stands still is overdue, and one that moves or owes nothing is not', async () => {
+  const { runtime, tracker, told } = tracked();
+  const at = tracker.follows('entries', 10_000, () => new Error('the log stands still'));
+  for (const position of [undefined, undefined, 1, 2, 3, undefined, 3]) {
+    at(position);
+    await runtime.advance(9_000);
+  }
+  at(3);
+  expect(told).toEqual([]);
+  await runtime.advance(1_000);
+  expect([tracker.health().status, told]).toEqual(['degraded', ['the log stands still']]);
+  at(4);
+  expect(tracker.health().status).toBe('working');
+});
+
 it('a part that is idle or stopped sets no timer, and a stopped one owes nothing', async () => {
   const { runtime, tracker, told, shown } = tracked();
   const setTimer = vi.spyOn(runtime, 'setTimer');

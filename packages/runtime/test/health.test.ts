@@ -50,6 +50,28 @@ it('a whole is as healthy as its worst piece, since that began, with the error o
   expect(worstHealth({ status: 'working', sinceMs: 1 }, working)).toEqual(working);
 });
 
+it.each([
+  [true, new Error('Connection is closed.')],
+  [true, Object.assign(new Error('permission denied'), { code: '42501' })],
+  [true, new TypeError('fetch failed', { cause: new Error('other side closed') })],
+  [false, new Error('polling failed', { cause: Object.assign(new Error('no'), { code: '28P01' }) })],
+  [false, new Error('READONLY You cannot write against a read only replica.')],
+])('a part that keeps trying is alive (%s) after %s, and one that gave up is not', async (isAlive, error) => {
+  const runtime = createVirtualRuntime();
+  const [trying, other] = [new HealthTracker(runtime), new HealthTracker(runtime)];
+  const handle = healthHandler({ part: { health: () => worstHealth(trying.health(), other.health()) } }, { runtime });
+  const live = (answer = { status: 0 }) => {
+    handle({ url: '/live' }, { writeHead: (status) => (answer.status = status), end: () => undefined });
+    return answer.status === 200;
+  };
+  trying.failed(error);
+  await runtime.advance(600_000);
+  expect(live()).toBe(isAlive);
+  other.stopped();
+  await runtime.advance(600_000);
+  expect(live()).toBe(false);
+});
+
 it('by default an unreachable server never fails liveness, and another stall does', async () => {
   const runtime = createVirtualRuntime();
   const part = new HealthTracker(runtime);

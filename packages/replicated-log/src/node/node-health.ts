@@ -1,20 +1,40 @@
-import type { LogStorage } from '@quorate/durable-log';
-import type { Health, Runtime } from '@quorate/runtime';
-import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
-import type { NodeId } from '@quorate/transport';
+import type { Index, LogStorage } from '@quorate/durable-log';
+import { type ErrorReporter, type Health, QuorateError, type Runtime } from '@quorate/runtime';
+import { describeValue, HealthTracker, worstHealth } from '@quorate/runtime/internal';
+import type { NodeId, Transport } from '@quorate/transport';
+import type { CoreStatus } from '../contract.js';
 import { refusal } from '../errors.js';
 import type { Troubles } from './troubles.js';
 
-/** The health of a node: whether it runs, knows a leader, has troubles, and reaches its storage. */
+/** Elections, and the way of an entry to the state machine, end within this many milliseconds. */
+const ORDINARY_MS = 10_000;
+
+/** The health of a node: whether it runs, knows a leader, applies its entries, has troubles, and reaches its storage. */
 export class NodeHealth {
-  readonly #leader: HealthTracker;
+  readonly #service: HealthTracker;
+  readonly #appliedAt: (index: Index | undefined) => void;
   readonly #troubles: HealthTracker;
   readonly #cluster: HealthTracker;
   readonly #storage: LogStorage;
-  #hasLeader = true;
+  readonly #transport: Pick<Transport, 'peers'>;
+  /** Both as of the last tick. */
+  #status: CoreStatus | undefined;
+  #applied: Index = 0;
+  /** Kept while the same voters are missing: a node ticks many times a second. */
+  #noLeader: { readonly missing: string; readonly error: Error } | undefined;
 
-  constructor(runtime: Runtime, storage: LogStorage) {
-    this.#leader = new HealthTracker(runtime);
+  constructor(
+    id: NodeId,
+    { runtime, report }: { readonly runtime: Runtime; readonly report: ErrorReporter },
+    { storage, transport }: { readonly storage: LogStorage; readonly transport: Pick<Transport, 'peers'> },
+  ) {
+    this.#service = new HealthTracker(runtime, {
+      report: (error) => {
+        report(error, `node ${describeValue(id)} makes no progress`);
+      },
+    });
+    this.#appliedAt = this.#service.follows('entries', ORDINARY_MS, () => this.#standstill());
+    this.#transport = transport;
     // A node goes on serving with any of its troubles.
     this.#troubles = new HealthTracker(runtime, { stalledAfterMs: Number.POSITIVE_INFINITY });
     this.#cluster = new HealthTracker(runtime);
@@ -22,17 +42,19 @@ export class NodeHealth {
   }
 
   /** Called at each tick. */
-  observe(leader: NodeId | undefined, troubles: Troubles): void {
-    if (leader !== undefined) this.#leader.succeeded();
-    else if (this.#hasLeader) this.#leader.failed(refusal('not-leader'));
-    this.#hasLeader = leader !== undefined;
+  observe(status: CoreStatus, applied: Index, troubles: Troubles): void {
+    const { leader, last } = (this.#status = status);
+    if (leader !== undefined) this.#service.has('leader');
+    else this.#service.lacks('leader', this.#whyNoLeader(status), { reportAfterMs: ORDINARY_MS });
+    this.#appliedAt(leader !== undefined && applied < last ? applied : undefined);
+    this.#applied = applied;
     const [trouble] = troubles.all;
     if (trouble === undefined) this.#troubles.succeeded();
     else this.#troubles.failed(trouble.error);
   }
 
   stopped(reason: Error): void {
-    this.#leader.stopped(reason);
+    this.#service.stopped(reason);
   }
 
   /** `foreign` is the error of all calls while the log may be another cluster's. */
@@ -40,10 +62,31 @@ export class NodeHealth {
     if (foreign === undefined) this.#cluster.succeeded();
     else this.#cluster.stopped(foreign);
     return worstHealth(
-      this.#leader.health(),
+      this.#service.health(),
       this.#cluster.health(),
       this.#troubles.health(),
       this.#storage.health?.(),
     );
+  }
+
+  #whyNoLeader({ id, membership: { voters, outgoing = [] } }: CoreStatus): Error {
+    const up = this.#transport.peers().flatMap((peer) => (peer.up ? [peer.id] : []));
+    const missing = [...new Set([...voters, ...outgoing])].filter((one) => one !== id && !up.includes(one)).join(', ');
+    if (this.#noLeader?.missing === missing) return this.#noLeader.error;
+    const detail =
+      missing === ''
+        ? 'this node reaches all voters that it knows; if this lasts, look at their health'
+        : `this node cannot reach ${missing}. Start them, or look at the health of the transport`;
+    this.#noLeader = { missing, error: refusal('not-leader', undefined, detail) };
+    return this.#noLeader.error;
+  }
+
+  #standstill(): Error {
+    const entry = `entry ${String(this.#applied + 1)}`;
+    const why =
+      (this.#status?.commit ?? 0) > this.#applied
+        ? `${entry} is committed and not applied. Look at this node's disk, and for a state machine that hangs`
+        : `${entry} is not committed. Look at the disks and the health of the voters`;
+    return new QuorateError('LOG_STALLED', `the log has not moved for ${String(ORDINARY_MS)} ms: ${why}`);
   }
 }

@@ -86,7 +86,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#transport = transport;
     this.#storage = storage;
     this.#machine = machine;
-    this.#health = new NodeHealth(runtime, storage);
+    this.#health = new NodeHealth(core.id, options, { storage, transport });
     this.#hasSessions = stateMachine.results !== undefined;
     this.#life = `${core.id}/${randomId(runtime).slice(0, 12)}`;
     this.#maxCommandBytes = transport.capabilities.maxPayload - MESSAGE_OVERHEAD_BYTES;
@@ -344,7 +344,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     const foreign = this.#guard.refusal;
     if (foreign !== undefined)
       for (const calls of this.#pending) calls.fail(foreign.code, foreign.message, foreign);
-    this.#health.observe(status.leader, this.#troubles);
+    this.#health.observe(status, this.#replica.applied, this.#troubles);
     this.#askAgain();
     void this.#advanceTime();
     this.#wake();

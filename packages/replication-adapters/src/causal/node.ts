@@ -37,6 +37,7 @@ import { EPOCH, nameDisk, renameDisk } from '../log/disk.js';
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
+import { membersMissing } from '../history/service-health.js';
 import type { CausalNotes } from '../log/notes.js';
 import { stretchOf } from '../log/entry-range.js';
 import { appliedByAll, tellApplied } from './all-applied.js';
@@ -177,6 +178,10 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
 
   trouble(): Error | undefined {
     return this.#notes.ready && !this.#refill.isDue ? undefined : this.#notCaughtUp();
+  }
+
+  shortfall(away: readonly string[]): Error | undefined {
+    return membersMissing(away, 'it exchanges no writes with them');
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {

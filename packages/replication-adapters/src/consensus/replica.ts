@@ -1,7 +1,7 @@
 import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
-import { HealthTracker } from '@quorate/runtime/internal';
+import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
 import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
 import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
 import { checkAck, ConsensusData, type NextStep } from './data.js';
@@ -105,7 +105,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     else if (lost !== undefined) this.#health.stopped(lost);
     else if (this.log.status().leader !== undefined) this.#health.succeeded();
     else this.#health.failed(new ReplicationError('NO_PRIMARY', `${id} knows no leader`));
-    return this.#health.health();
+    return worstHealth(this.#health.health(), this.log.health());
   }
 
   /** Ends the calls through this object. The log stays open: close it yourself. */

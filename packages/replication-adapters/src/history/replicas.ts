@@ -50,11 +50,13 @@ export class Replica<T, N extends NodeOf<Replicated<T>>> extends DataCalls<T> {
   }
 
   async write(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
-    return this.supervisor.node.write(key, value, this.calls.of('write', options, WRITE));
+    const { node, service } = this.supervisor;
+    return service.write(node.write(key, value, this.calls.of('write', options, WRITE)));
   }
 
   async delete(key: string, options?: WriteOptions): Promise<WriteResult> {
-    return this.supervisor.node.delete(key, this.calls.of('delete', options, WRITE));
+    const { node, service } = this.supervisor;
+    return service.write(node.delete(key, this.calls.of('delete', options, WRITE)));
   }
 
   async read(

@@ -13,7 +13,6 @@ import { asError, type Health, type Runtime } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   drainOption,
-  HealthTracker,
   type Loop,
   settleWithin,
   startLoop,
@@ -34,6 +33,7 @@ import { ReplicaLog } from '../log/replica-log.js';
 import type { ReplicaStore } from '../store.js';
 import { onlyStoreLost } from './complaints.js';
 import { Membership } from './membership.js';
+import { type NodeCondition, ServiceHealth } from './service-health.js';
 import type { Writer } from './writer.js';
 import { type Peers, peersOf } from './peers.js';
 
@@ -45,12 +45,10 @@ export interface Life {
 }
 
 /** The node of one mode. */
-export interface SupervisedNode extends ChangingNode {
+export interface SupervisedNode extends NodeCondition, ChangingNode {
   readonly writer?: Writer;
   /** Gets every write that the group has acknowledged, for a backup. */
   groupData(options: CallOptions): Promise<OwnCopy | MergedCopies>;
-  /** The reason why it cannot serve calls at the moment. */
-  trouble?(): Error | undefined;
   /** Hands over what only this node has, before it is closed. */
   drain?(drainMs: number | undefined): Promise<void>;
   /** Ends its calls with `reason`. Resolves when its background work has ended. */
@@ -84,7 +82,7 @@ const CHECK_MS = 1_000;
 export class Supervisor<N extends SupervisedNode> {
   readonly #runtime: Runtime;
   readonly #loop: Loop;
-  readonly #service: HealthTracker;
+  readonly service: ServiceHealth;
   /** Set while no node runs. */
   #refusal: ReplicationError | undefined;
   #isProven = false;
@@ -95,7 +93,7 @@ export class Supervisor<N extends SupervisedNode> {
     private running: Running<N>,
   ) {
     this.#runtime = parts.transport.runtime;
-    this.#service = new HealthTracker(this.#runtime);
+    this.service = new ServiceHealth(this.#runtime, parts.report);
     this.#loop = startLoop({
       runtime: this.#runtime,
       what: 'checking the store',
@@ -143,9 +141,8 @@ export class Supervisor<N extends SupervisedNode> {
   }
 
   health(): Health {
-    const refusal = this.#refusal ?? this.running.membership.refusal;
-    if (refusal !== undefined) this.#service.stopped(refusal);
-    return worstHealth(this.#service.health(), this.#loop.health());
+    this.#observe();
+    return worstHealth(this.service.health(), this.#loop.health());
   }
 
   async close({ drainMs }: CloseOptions = {}): Promise<void> {
@@ -156,12 +153,13 @@ export class Supervisor<N extends SupervisedNode> {
   async #close(drainMs: number | undefined): Promise<void> {
     if (this.#refusal === undefined) await this.running.node.drain?.(drainMs);
     this.#refusal = new ReplicationError('CLOSED', 'this replica is closed');
+    this.service.close(this.#refusal);
     await Promise.all([this.#loop.stop(0), stop(this.running, this.#refusal)]);
   }
 
   async #check({ stopping }: Turn): Promise<number> {
     if (this.running.log.changed.aborted) await this.#reopen(stopping);
-    const { log, membership, node } = this.running;
+    const { log, membership } = this.running;
     if (stopping.aborted) return CHECK_MS;
     membership.greetAll();
     try {
@@ -171,13 +169,23 @@ export class Supervisor<N extends SupervisedNode> {
       if (!log.changed.aborted) throw error;
       return 0;
     }
-    const { active } = membership.roster;
-    const { self } = this.parts.transport;
-    const outside = active.includes(self) ? undefined : notAMember(self, active);
-    const trouble = membership.refusal ?? outside ?? node.trouble?.() ?? waitingFor(membership.awaited);
-    if (trouble === undefined) this.#service.succeeded();
-    else this.#service.failed(trouble);
+    this.#observe();
     return CHECK_MS;
+  }
+
+  #observe(): void {
+    const { membership, node } = this.running;
+    const refusal = this.#refusal ?? membership.refusal;
+    if (refusal !== undefined) {
+      this.service.refuses(refusal);
+      return;
+    }
+    const { active, others } = membership.roster;
+    const { transport } = this.parts;
+    const up = new Set(transport.peers().flatMap((peer) => (peer.up ? [peer.id] : [])));
+    const away = others.filter((id) => active.includes(id) && !(up.has(id) && membership.trusts(id)));
+    const outside = active.includes(transport.self) ? undefined : notAMember(transport.self, active);
+    this.service.observe(node, away, outside ?? waitingFor(membership.awaited));
   }
 
   /** Stops the node as soon as any read or write finds the store changed. */

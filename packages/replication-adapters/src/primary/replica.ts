@@ -153,8 +153,13 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     if (primary !== undefined && this.node.hasPrimary) return undefined;
     return new ReplicationError(
       'NO_PRIMARY',
-      `${this.group.self} hears no primary: ${this.node.describeReach()}`,
+      `${this.group.self} hears no primary: ${this.node.describeReach()}. If this lasts, look at the health of the other members`,
     );
+  }
+
+  waitsAt(): number | undefined {
+    const { leadership, log } = this.node;
+    return leadership !== undefined && leadership.commit < log.last.seq ? leadership.commit : undefined;
   }
 
   drain(drainMs: number | undefined): Promise<void> {

@@ -38,6 +38,7 @@ import { requireLevel } from '../data/level.js';
 import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
+import { membersMissing } from '../history/service-health.js';
 import type { RosterView } from '../core/roster.js';
 import type { MemberStatus } from '../members/contract.js';
 import type { MergedCopies } from '../backup/group-source.js';
@@ -148,6 +149,22 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
       (roster.change?.stage === 'copying' && this.parts.layout.isFull) ||
       this.#antiEntropy.hasComparedIn(roster)
     );
+  }
+
+  trouble(away: readonly string[]): Error | undefined {
+    const isShort = this.parts.layout.sets.some(
+      ({ members, r, w }) => members.filter((id) => !away.includes(id)).length < Math.max(r, w),
+    );
+    return isShort ? membersMissing(away, 'no key has its quorum') : undefined;
+  }
+
+  shortfall(away: readonly string[]): Error | undefined {
+    const { sets, isSloppy } = this.parts.layout;
+    if (sets.some(({ w }) => w === 1)) return membersMissing(away, 'it exchanges no writes with them');
+    const isShort = sets.some(
+      ({ members, n, r, w }) => n < members.length && members.filter((id) => away.includes(id)).length > n - Math.max(r, w),
+    );
+    return isShort && !isSloppy ? membersMissing(away, 'some keys may lack their quorum') : undefined;
   }
 
   status(): Omit<QuorumStatus, keyof MemberStatus> {

@@ -1,7 +1,7 @@
 import { InvalidOptionError } from '../errors/errors.js';
 import type { Health, HealthSource } from './health.js';
 import { numberOption, optionNames } from '../values/options.js';
-import { isOutage } from '../errors/outage.js';
+import { restartMayHelp } from './restart.js';
 import type { Runtime } from '../runtime.js';
 import { systemRuntime } from '../system.js';
 import { errorCode } from '../errors/thrown-values.js';
@@ -10,7 +10,7 @@ import { errorCode } from '../errors/thrown-values.js';
 export interface HealthHandlerOptions {
   /**
    * Liveness fails once a part has been stalled for this many milliseconds, whatever the cause.
-   * @defaultValue 300_000, and never for a part that cannot reach its server: a restart does not bring a database back
+   * @defaultValue 300_000, and only where a restart may help: it does not bring back a database, a quorum or room on a disk
    */
   readonly restartAfterMs?: number;
   /** @defaultValue systemRuntime */
@@ -43,9 +43,9 @@ export function healthHandler(
   const { restartAfterMs = 300_000, runtime = systemRuntime } = optionNames('options', options, OPTIONS);
   numberOption('restartAfterMs', restartAfterMs);
   checkParts(parts);
-  const needsRestart = ({ sinceMs, lastError }: Health): boolean =>
-    runtime.now() - sinceMs >= restartAfterMs &&
-    (options.restartAfterMs !== undefined || !isOutage(lastError));
+  const needsRestart = (health: Health): boolean =>
+    runtime.now() - health.sinceMs >= restartAfterMs &&
+    (options.restartAfterMs !== undefined || restartMayHelp(health));
   return (request, response) => {
     const all = Object.entries(parts).map(([name, part]) => [name, part.health()] as const);
     const isLiveness = LIVENESS.test(request.originalUrl ?? request.url ?? '');

@@ -152,6 +152,21 @@ export class HealthTracker implements HealthSource {
     };
   }
 
+  /**
+   * The form of {@link HealthTracker.owes} for a part that polls. Call the result with how far the work has come, or with
+   * `undefined` while nothing is owed.
+   */
+  follows(work: string, withinMs: number, overdue: () => Error): (position: number | undefined) => void {
+    let debt: Debt | undefined;
+    let last: number | undefined;
+    return (position) => {
+      if (position === last) return;
+      last = position;
+      debt?.settled();
+      debt = position === undefined ? undefined : this.owes(work, withinMs, overdue);
+    };
+  }
+
   /** The part does not run: it was not started, was closed, or gave up because of `error`. It owes nothing any more. */
   stopped(error?: unknown): void {
     if (error !== undefined) this.#lastError = asError(error);
@@ -169,7 +184,7 @@ export class HealthTracker implements HealthSource {
     }
     const { sinceMs, beganAt, error: lastError } = oldest;
     return this.#runtime.monotonic() - beganAt >= this.#stalledAfterMs
-      ? { status: 'stalled', sinceMs: sinceMs + this.#stalledAfterMs, lastError }
+      ? { status: 'stalled', sinceMs: sinceMs + this.#stalledAfterMs, lastError, retrying: true }
       : { status: 'degraded', sinceMs, lastError };
   }
 

@@ -14,6 +14,8 @@ export interface Health {
   readonly sinceMs: number;
   /** The last failure. It stays after a recovery. */
   readonly lastError?: Error | undefined;
+  /** True if the part is stalled and keeps trying, so that it recovers by itself once the cause is gone. */
+  readonly retrying?: boolean | undefined;
 }
 
 /** A long-running part, such as a relay, a coordinator or a subscription. */
@@ -32,8 +34,9 @@ export function worstHealth(first: Health, ...others: readonly (Health | undefin
   return { ...worst, lastError };
 }
 
-/** The whole works since its last piece recovered, and fails since its first piece failed. */
+/** The whole works since its last piece recovered, and fails since its first piece failed. A piece that gave up is the worst. */
 function isWorse(a: Health, b: Health): boolean {
   if (a.status !== b.status) return SEVERITY[a.status] > SEVERITY[b.status];
+  if (a.retrying !== b.retrying) return b.retrying === true;
   return a.status === 'working' ? a.sinceMs > b.sinceMs : a.sinceMs < b.sinceMs;
 }

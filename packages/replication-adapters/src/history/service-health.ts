@@ -1,0 +1,90 @@
+/** The health of a node as a member of its group, whatever the mode. */
+import { errorCode, type Health, QuorateError, type Runtime } from '@quorate/runtime';
+import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
+import type { FailureReporter } from '../support/failures.js';
+
+/** What a node of one mode knows of its own condition. `away` are the members that it cannot reach, or does not trust. */
+export interface NodeCondition {
+  /** The reason why it cannot serve calls at the moment. */
+  trouble?(away: readonly string[]): Error | undefined;
+  /** The reason why it keeps its promises only in part, while it serves calls. */
+  shortfall?(away: readonly string[]): Error | undefined;
+  /** Of a primary with writes that too few replicas have: the position up to which enough of them have all. */
+  waitsAt?(): number | undefined;
+}
+
+/** Elections and restarts of members end within this many milliseconds, and are not reported. */
+const ORDINARY_MS = 10_000;
+/** A write that failed counts for this long, unless a later one succeeds. */
+const FAILED_WRITE = { lapsesAfterMs: 30_000, reportAfterMs: Infinity };
+
+/** A node that cannot serve calls stalls. One that serves them is at worst `degraded`, because its clients still need it. */
+export class ServiceHealth {
+  readonly #service: HealthTracker;
+  readonly #shortfalls: HealthTracker;
+  readonly #commitAt: (position: number | undefined) => void;
+
+  constructor(runtime: Runtime, report: FailureReporter) {
+    this.#service = new HealthTracker(runtime, { report });
+    this.#shortfalls = new HealthTracker(runtime, { report, stalledAfterMs: Infinity });
+    this.#commitAt = this.#shortfalls.follows('commit', ORDINARY_MS, () => replicasBehind());
+  }
+
+  /** `trouble` is one that the group knows of, and comes before those of the node. */
+  observe(node: NodeCondition, away: readonly string[], trouble: Error | undefined): void {
+    this.#service.succeeded();
+    note(this.#service, trouble ?? node.trouble?.(away));
+    note(this.#shortfalls, node.shortfall?.(away));
+    this.#commitAt(node.waitsAt?.());
+  }
+
+  /** Members may be connected and still refuse writes, as when their disks are full. Only a write shows that. */
+  async write<R>(writing: Promise<R>): Promise<R> {
+    try {
+      const result = await writing;
+      this.#shortfalls.has('writes');
+      return result;
+    } catch (error) {
+      // The caller has the error, so it is not reported.
+      if (errorCode(error) === 'UNKNOWN_OUTCOME') this.#shortfalls.lacks('writes', error, FAILED_WRITE);
+      throw error;
+    }
+  }
+
+  /** The node does not run until the next `observe`. */
+  refuses(reason: Error): void {
+    this.#service.stopped(reason);
+  }
+
+  close(reason: Error): void {
+    this.#service.stopped(reason);
+    this.#shortfalls.stopped();
+  }
+
+  health(): Health {
+    return worstHealth(this.#service.health(), this.#shortfalls.health());
+  }
+}
+
+function note(tracker: HealthTracker, lack: Error | undefined): void {
+  if (lack === undefined) tracker.has('members');
+  else tracker.lacks('members', lack, { reportAfterMs: ORDINARY_MS });
+}
+
+/** `consequence` says what cannot be done without them. */
+export function membersMissing(away: readonly string[], consequence: string): Error | undefined {
+  if (away.length === 0) return undefined;
+  return new QuorateError(
+    'MEMBERS_MISSING',
+    `this node cannot reach ${away.join(', ')}, so ${consequence}. Start them, look at the health of the transport, or ` +
+      'remove them with changeMembers',
+  );
+}
+
+function replicasBehind(): Error {
+  return new QuorateError(
+    'REPLICAS_BEHIND',
+    `too few replicas have stored anything for ${String(ORDINARY_MS)} ms, so the latest writes would not survive a ` +
+      'fail-over. status().lag names the replicas, and their own health() says why',
+  );
+}

@@ -1,0 +1,28 @@
+import { isOutage } from '../errors/outage.js';
+import { errorCode } from '../errors/thrown-values.js';
+import type { Health } from './health.js';
+
+/** A refused login, and a server that has become a standby: in PostgreSQL, in MySQL, and as the first word of a reply of Redis. */
+const CODES = /^(?:28\w{3}|25006|ER_ACCESS_DENIED_ERROR|ER_OPTION_PREVENTS_STATEMENT)$/;
+const REPLIES = /^(?:WRONGPASS|NOAUTH|READONLY)\b/;
+const MAX_CAUSES = 8;
+
+/**
+ * Whether a new process may cure a stall. It does for a part that has stopped. A part that keeps trying recovers by itself when
+ * its server, its disk or its peers do, so it needs a restart only for a bug, or for new secrets and connections.
+ */
+export function restartMayHelp({ retrying, lastError }: Health): boolean {
+  if (isOutage(lastError)) return false;
+  if (retrying !== true) return true;
+  let cause: unknown = lastError;
+  for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth++) {
+    if (isBug(cause) || CODES.test(errorCode(cause) ?? '') || REPLIES.test(cause.message)) return true;
+    cause = cause.cause;
+  }
+  return false;
+}
+
+/** `fetch` wraps the failures of its network in a `TypeError` with a cause. */
+function isBug(error: Error): boolean {
+  return error.cause === undefined && [TypeError, RangeError, ReferenceError].some((kind) => error instanceof kind);
+}

@@ -1,0 +1,27 @@
+// The matrix's second table, as far as it runs in virtual time. `npm run test:silent-servers` prints it.
+import { afterAll, it } from 'vitest';
+import type { Timings } from '../silence/days.js';
+import { type StuckRow, throughStuckDay } from '../silence/stuck-days.js';
+import { tableOf } from '../silence/table.js';
+import { rows as groups } from './stuck/groups.js';
+import { rows as workers } from './stuck/workers.js';
+
+const results = new Map<string, Timings>();
+
+const rows = [...workers, ...groups];
+
+/** The first row of a part stays calm for longer than any of its bounds, so that a false alarm would show. */
+function calmMsOf(row: StuckRow): number {
+  const same = rows.filter(({ part }) => part === row.part);
+  return 8_000 + (same[0] === row ? Math.max(...same.map(({ withinMs }) => withinMs)) : 0);
+}
+
+for (const row of rows)
+  it(`${row.part} tells the truth when ${row.day}`, async () => {
+    results.set(`${row.part}: ${row.day}`, await throughStuckDay(row, calmMsOf(row)));
+  });
+
+afterAll(() => {
+  if (process.env['npm_lifecycle_event'] === 'test:silent-servers')
+    console.log(tableOf(results, ['told the truth', 'back']));
+});
