@@ -2,7 +2,7 @@
 //
 // An asynchronous fail-over takes back whole transactions, and nobody can help that. `taken_back` lists their rows exactly.
 // It excuses their absence, and the effects of calls that were in flight for them. What survived must be whole.
-import { ACCOUNTS, type Fact, type Witnessed } from './bank/protocol.js';
+import { ACCOUNTS, type Fact, TICK_MS, type Witnessed } from './bank/protocol.js';
 import type { Site } from './site.js';
 
 const ID = 'varchar(40)';
@@ -18,13 +18,15 @@ export async function createTables(site: Site): Promise<void> {
     outcome: `${n}, order_id ${ID}, status ${ID}`,
     sent: `id ${ID} primary key, topic ${ID}, account int, seq int`,
     received: `${n}, id ${ID}`,
+    fee: `${n}, tick_ms bigint`,
     heartbeat: 'beat int primary key',
   };
   const witnessed: Record<keyof Witnessed, string> = {
     accepted: `order_id ${ID}`,
     attempt: `order_id ${ID}, step ${ID}`,
     hold: `name ${ID}, fence bigint, asked_us bigint, from_us bigint, to_us bigint`,
-    tick_run: 'from_us bigint',
+    tick_run: `job ${ID}, tick_ms bigint, attempt int, from_us bigint`,
+    clock: 'true_us bigint, wall_ms bigint',
     taken_back: `kind ${ID}, id ${ID}`,
     loss: 'from_us bigint, to_us bigint',
   };
@@ -58,6 +60,9 @@ export async function rowsAtStake(site: Site): Promise<Witnessed['taken_back'][]
   );
   return rows as Witnessed['taken_back'][];
 }
+
+/** A time of the monotonic clock on the wall clock, for a query that joins `clock`. */
+const onWall = (us: string): string => `(wall_ms + (${us} - true_us) / 1000)`;
 
 const takenBack = (kind: string): string => `(select id from taken_back where kind = '${kind}')`;
 
@@ -113,6 +118,21 @@ const WRONG = {
     select name, fence, last_fence from (
       select name, fence, lag(fence) over (partition by name order by from_us) as last_fence from firm_hold) holds
     where fence <= last_fence`,
+  // A run fails for good at its third crash.
+  'ticks that vanished': `
+    select last_ms, tick_ms from (select tick_ms, lag(tick_ms) over (order by tick_ms) as last_ms from fee) fees
+    where tick_ms - last_ms > ${TICK_MS} * (1 + (
+      select count(distinct r.tick_ms) from tick_run r
+      where job = 'fee' and attempt >= 3 and r.tick_ms > fees.last_ms and r.tick_ms < fees.tick_ms))`,
+  // A fail-over may take back the start of an attempt.
+  'attempts at a tick that began twice': `
+    select job, tick_ms, attempt from (
+      select job, tick_ms, attempt, min(from_us) as first_us from tick_run where tick_ms > 0
+      group by job, tick_ms, attempt having count(*) > 1) twice
+    where not exists (select 1 from loss l, clock where first_us >= l.from_us and tick_ms <= ${onWall('l.to_us')})`,
+  'ticks that ran early, or are not of the schedule': `
+    select job, tick_ms from tick_run, clock
+    where tick_ms > ${onWall('from_us')} + ${TICK_MS / 2} or mod(tick_ms, ${TICK_MS}) <> 0`,
 };
 
 /** The number of events and sagas that are not finished. */

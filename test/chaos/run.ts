@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describeError, systemRuntime } from '@quorate/runtime';
 import { audit, countOwed, createTables } from './audit.js';
-import { type Database, LOCKS, type Role } from './bank/protocol.js';
+import { type Database, LOCKS, type Role, trueTimeUs } from './bank/protocol.js';
 import { bundleCurrent, bundleLastRelease, LAST_RELEASE } from './bundle.js';
 import { inflict, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
@@ -57,6 +57,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     site.engine.urlAt((plan.pooled.includes(role) ? site.pooler : site.address).port);
   await using fleet = new Fleet({ database, seed, urlOf });
   const world = { site, fleet, program };
+
+  fleet.facts.push({ table: 'clock', row: { true_us: trueTimeUs(), wall_ms: systemRuntime.now() } });
 
   const failures: string[] = [];
   try {
@@ -119,7 +121,7 @@ async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promi
   }
 }
 
-/** Waits until each server has taken a new order, each lock was held anew, and the job has run again. */
+/** Waits until each server has taken a new order, each lock was held anew, and the job `interest` has run again. */
 async function untilAllWorks(fleet: Fleet): Promise<void> {
   const known = fleet.facts.length;
   const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
@@ -128,7 +130,7 @@ async function untilAllWorks(fleet: Fleet): Promise<void> {
     await untilFact(`${name} takes orders`, ({ table, replica }) => table === 'accepted' && replica === name);
   for (const lock of LOCKS)
     await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
-  await untilFact('the job runs', ({ table }) => table === 'tick_run');
+  await untilFact('the job runs', (fact) => fact.table === 'tick_run' && fact.row.job === 'interest');
 }
 
 /** Ends the requests, and waits for as long as the owed work shrinks. The audit names what is left. */
@@ -136,6 +138,11 @@ async function settle({ site, fleet }: World): Promise<void> {
   const replicas = ROLES.map((role) => fleet.of(role));
   for (const replica of replicas) fleet.send(replica, { kind: 'rest' });
   await fleet.until('all requests are answered', () => replicas.every(({ isResting }) => isResting));
+
+  const restedMs = systemRuntime.now();
+  await fleet.until('the job of every tick has caught up', () =>
+    fleet.facts.some(({ table, row }) => table === 'tick_run' && row.job === 'fee' && row.tick_ms > restedMs),
+  );
 
   let [least, dueMs] = [Infinity, Infinity];
   while (least > 0 && systemRuntime.monotonic() < dueMs && fleet.deaths.length === 0) {

@@ -6,6 +6,7 @@ import {
   barrier,
   BranchRefused,
   defineSaga,
+  type Job,
   type Quorate,
   quorate,
   type QuorateOptions,
@@ -114,9 +115,25 @@ export async function openBank(
     .onCompleted((tx, { input }) => end(tx, input, 'completed'))
     .onCompensated((tx, { input }) => end(tx, input, 'compensated'));
 
+  /** A job that may skip ticks. */
+  const interest: Job = { everyMs: TICK_MS, run: (_signal, _lease, tick) => witnessTick('interest', tick) };
+
+  /** A job that owes a row for every tick, however late. */
+  const fee: Job = {
+    everyMs: TICK_MS,
+    missed: 'all',
+    maxAttempts: Infinity,
+    backoff: { minMs: 100, maxMs: 1_000 },
+    async run(signal, _lease, tick) {
+      witnessTick('fee', tick);
+      await q.db.transaction((tx) => run(tx, 'insert into fee (tick_ms) values (?)', tick.at), { signal });
+      await sleep(below(400));
+    },
+  };
+
   const work = {
     events: { 'order.placed': receive, 'order.confirmed': receive },
-    jobs: { interest: { everyMs: TICK_MS, run: () => witness('tick_run', { from_us: trueTimeUs() }) } },
+    jobs: { interest, ...(!settings.isOld && { fee }) },
   };
   const q: Quorate = await quorate({
     db,
@@ -180,6 +197,10 @@ function end(tx: Transaction, order: Order, status: string): Promise<void> {
 function attempt(order: Order, step: string, work: () => Promise<void>): Promise<void> {
   witness('attempt', { order_id: order.id, step });
   return work();
+}
+
+function witnessTick(job: string, tick: Parameters<Job['run']>[2] | undefined): void {
+  witness('tick_run', { job, tick_ms: tick?.at ?? 0, attempt: tick?.attempt ?? 0, from_us: trueTimeUs() });
 }
 
 async function run(tx: Transaction, text: string, ...values: unknown[]): Promise<void> {

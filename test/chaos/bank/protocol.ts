@@ -30,8 +30,10 @@ export interface Witnessed {
   attempt: { order_id: string; step: string };
   /** A replica asked for a lock, and was sure of it from one time to another. */
   hold: { name: string; fence: number; asked_us: number; from_us: number; to_us: number };
-  /** A job began. */
-  tick_run: { from_us: number };
+  /** A job began an attempt at a tick. The last release does not tell its tick, and reports zeros. */
+  tick_run: { job: string; tick_ms: number; attempt: number; from_us: number };
+  /** One moment on the monotonic clock and on the true wall clock. */
+  clock: { true_us: number; wall_ms: number };
   /** A row that the old primary had and the promoted standby lacked. */
   taken_back: { kind: string; id: string };
   /** The time from the standby's last contact to its promotion. */
