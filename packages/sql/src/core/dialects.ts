@@ -23,11 +23,25 @@ export function textOf(value: string | Uint8Array): string {
 }
 
 /**
+ * A subquery for the identity of a cluster of primaries, as a number above every `server_id`, or else null. Listing a server's
+ * variables takes up to a millisecond, so it is done only where several nodes share the values of `auto_increment`.
+ */
+function clusterIn(table: string, variable: string): string {
+  return `(select 4294967296 + crc32(variable_value) from ${table}
+    where @@global.auto_increment_increment > 1 and variable_name = '${variable}' and variable_value <> '')`;
+}
+
+/**
  * An expression for the name of the server's history. In PostgreSQL it also changes with a restart. In MySQL and MariaDB it
- * differs between a primary and its replicas, or they could not replicate.
+ * differs between a primary and its replicas, or they could not replicate. The primaries of Galera or Group Replication commit
+ * together, so they have one name. MariaDB runs only the first comment, and MySQL only the second.
  */
 export const HISTORY_SQL: Readonly<Record<Dialect, string>> = {
   postgres: 'extract(epoch from pg_postmaster_start_time())::text',
-  mysql: '@@global.server_id',
+  mysql: `coalesce(
+    /*M! ${clusterIn('information_schema.global_status', 'wsrep_cluster_state_uuid')}, */
+    /*!80000 ${clusterIn('performance_schema.global_status', 'wsrep_cluster_state_uuid')},
+    ${clusterIn('performance_schema.global_variables', 'group_replication_group_name')}, */
+    @@global.server_id)`,
   sqlite: '0',
 };
