@@ -18,6 +18,7 @@ import {
   sqlConnection,
   withOwnNames,
 } from '@quorate/sql/internal';
+import { cancelStatement } from './pg-cancel.js';
 
 /** The `sql` of `postgres` (Porsager's), as far as statements go. */
 export interface PostgresQueryable {
@@ -57,7 +58,11 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
       single: false,
       run: runOn(sql),
       acquire: async (signal) =>
-        session(await borrowConnection(sql.reserve(), signal), options.runtime ?? systemRuntime),
+        session(
+          await borrowConnection(sql.reserve(), signal),
+          addressOf(sql),
+          options.runtime ?? systemRuntime,
+        ),
     },
     options,
   );
@@ -100,10 +105,37 @@ function checkTransform(sql: PostgresClient): void {
     );
 }
 
+/** The time that a statement has to end after our request to cancel it. */
+const CANCELLED_WITHIN_MS = 500;
+
 /** A statement that was sent. From version 4 on, the driver shows its connection there. */
-interface SentQuery {
+interface SentQuery extends PromiseLike<unknown> {
   cancel(): void;
+  readonly state?: { readonly pid?: unknown; readonly secret?: unknown } | null | undefined;
   readonly connection?: { destroy?(error: Error): void } | undefined;
+}
+
+interface Address {
+  readonly host: string | undefined;
+  readonly port: number | undefined;
+}
+
+/** The server of a client. Undefined if it has several, or makes its sockets in a way of its own. */
+function addressOf(sql: PostgresClient): Address | undefined {
+  const { host, port, socket } =
+    (sql as { readonly options?: { host?: string[]; port?: number[]; socket?: unknown } }).options ?? {};
+  return host?.length === 1 && socket === undefined ? { host: host[0], port: port?.[0] } : undefined;
+}
+
+/**
+ * Cancels a statement. The driver closes the socket of its request at once, and PgBouncer drops such a request. So ours goes
+ * first, and the driver's follows for servers that ours does not reach.
+ */
+async function cancel(query: SentQuery, address: Address | undefined): Promise<void> {
+  const { pid: processID, secret: secretKey } = query.state ?? {};
+  // The request travels over a real socket, whatever clock the database has.
+  await cancelStatement({ ...address, processID, secretKey }, systemRuntime);
+  if (!(await settleWithin(systemRuntime, CANCELLED_WITHIN_MS, query))) query.cancel();
 }
 
 function runOn(sql: PostgresQueryable, onSent?: (query: SentQuery) => void): RunStatement {
@@ -119,9 +151,10 @@ function runOn(sql: PostgresQueryable, onSent?: (query: SentQuery) => void): Run
   };
 }
 
-function session(reserved: PostgresReserved, runtime: Runtime): Session {
+function session(reserved: PostgresReserved, address: Address | undefined, runtime: Runtime): Session {
   let sent: SentQuery | undefined;
   let hasBegun = false;
+  let cancelling: Promise<void> | undefined;
   const connection = sqlConnection(
     'postgres',
     runOn(reserved, (query) => (sent = query)),
@@ -139,7 +172,7 @@ function session(reserved: PostgresReserved, runtime: Runtime): Session {
     canChain: true,
     undoneBy: () => false,
     cancel() {
-      sent?.cancel();
+      if (sent !== undefined) cancelling = cancel(sent, address).catch(() => undefined);
     },
     release(broken) {
       if (broken === undefined) {
@@ -151,10 +184,11 @@ function session(reserved: PostgresReserved, runtime: Runtime): Session {
         reserved.release();
       };
       const last = sent;
-      const ended = connection
-        // An aborted transaction refuses every statement but ROLLBACK.
-        .query(`${hasBegun ? 'rollback; ' : ''}select pg_terminate_backend(pg_backend_pid())`)
-        .then(released, released);
+      // An aborted transaction refuses every statement but ROLLBACK.
+      const terminate = (): Promise<unknown> =>
+        connection.query(`${hasBegun ? 'rollback; ' : ''}select pg_terminate_backend(pg_backend_pid())`);
+      // A request to cancel must not hit this statement instead.
+      const ended = (cancelling?.then(terminate) ?? terminate()).then(released, released);
       void settleWithin(runtime, PING_TIMEOUT_MS, ended).then((isEnded) => {
         if (!isEnded) last?.connection?.destroy?.(broken);
       });

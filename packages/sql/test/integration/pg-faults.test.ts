@@ -1,8 +1,10 @@
 import { adoptTransaction, migrate } from '@quorate/sql';
 import { sqlConnection } from '@quorate/sql/internal';
 import { pgDatabase } from '@quorate/sql/pg';
-import { freshDatabase } from '@quorate/testing';
+import { postgresDatabase } from '@quorate/sql/postgres';
+import { freshDatabase, isolated } from '@quorate/testing';
 import pg from 'pg';
+import postgres from 'postgres';
 import { afterAll, beforeEach, expect, test } from 'vitest';
 
 const database = await freshDatabase('postgres');
@@ -186,3 +188,34 @@ test('a migration of the toolkit lets writers pass a dump, and builds a large in
   expect(await migrated).toEqual({ applied: [2] });
   expect(await indexes()).toEqual([{ indexname: 'wide_n' }]);
 });
+
+test.each(['pg', 'postgres'])(
+  'behind PgBouncer, a statement of %s that is given up frees its rows',
+  async (driver) => {
+    await using pooler = await isolated('pgbouncer', { settings: { upstream: database.url } });
+    const url = new URL(database.url);
+    url.port = String(pooler.port);
+    const client =
+      driver === 'pg'
+        ? new pg.Pool({ connectionString: url.href })
+        : postgres(url.href, { max: 1, prepare: false });
+    const pooled = client instanceof pg.Pool ? pgDatabase(client) : postgresDatabase(client);
+    await db.query(`insert into note values ('held')`);
+    const giveUp = new AbortController();
+    const work = pooled.transaction(
+      async (tx) => {
+        await tx.query('select text from note for update');
+        await tx.query('select pg_sleep(600)');
+      },
+      { signal: giveUp.signal },
+    );
+    const sleeping = `select 1 from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'`;
+    await expect.poll(async () => (await db.query(sleeping)).rowCount).toBe(1);
+    giveUp.abort(new Error('too late'));
+    await expect(work).rejects.toThrow('too late');
+    await expect
+      .poll(async () => (await db.query('select text from note for update skip locked')).rowCount)
+      .toBe(1);
+    await client.end();
+  },
+);
