@@ -34,6 +34,7 @@ import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
+import { AttemptLimits, type JoinQueue } from './attempt-limits.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
@@ -123,6 +124,7 @@ class TccCoordinator implements Coordinator {
     });
     this.#worker = new Worker({
       ...background,
+      attemptLimits: new AttemptLimits(this.#runtime, queueOf(options.db)),
       owner: this.owner,
       leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
@@ -459,6 +461,11 @@ function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, 
   return bounded.dialect === 'postgres'
     ? new PostgresStore(bounded as SqlDatabase, options)
     : new PortableStore(bounded, options);
+}
+
+function queueOf(db: SqlDatabase<Dialect> | MemoryStore): JoinQueue | undefined {
+  if (db instanceof MemoryStore) return undefined;
+  return async (signal) => db.session(() => Promise.resolve(), { signal });
 }
 
 function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {

@@ -272,7 +272,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
     const { op, name, limits } = call;
-    return this.attempt(op, name, limits.timeoutMs, async (signal) => {
+    return this.attempt(op, name, { ...limits, hasConnection: tx !== undefined }, async (signal) => {
       const context = stepContext(this.instance, call, this.#table.steps.get(name), signal);
       const answer = await this.#asked(name).request[op]?.(context, tx);
       return {

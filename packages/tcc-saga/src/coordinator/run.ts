@@ -16,6 +16,7 @@ import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
+import type { AttemptLimits } from './attempt-limits.js';
 import type { Failures } from './failures.js';
 import { History } from './history.js';
 import type {
@@ -36,6 +37,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly attemptLimits: AttemptLimits;
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
@@ -282,11 +284,14 @@ export abstract class Run {
     return backoffDelayMs(this.host.runtime, attempt, options);
   }
 
-  /** Makes one attempt at an operation. It rejects, and its signal aborts, when its time is over or the run stops. */
+  /**
+   * Makes one attempt at an operation. It rejects, and its signal aborts, when its time is over or the run stops. An attempt that
+   * `hasConnection` waits for no pool, and its limit is firm.
+   */
   protected async attempt<T>(
     op: BarrierOp,
     branch: string,
-    timeoutMs: number,
+    { timeoutMs, hasConnection = false }: { readonly timeoutMs: number; readonly hasConnection?: boolean },
     call: (signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
     // After a pause of the process, the lease may be over although its timer has not run yet.
@@ -298,7 +303,7 @@ export abstract class Run {
       answer.reject(reason);
       controller.abort(reason);
     };
-    const timer = this.host.runtime.setTimer(timeoutMs, () => {
+    const timer = (hasConnection ? this.host.runtime : this.host.attemptLimits).setTimer(timeoutMs, () => {
       const part = op === 'run' || op === 'compensate' ? 'step' : 'branch';
       abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
     });

@@ -92,9 +92,7 @@ export class SagaRun extends StepRun<AnySaga> {
     const known = this.#machine?.record.steps[step.name];
     const attempt = (known?.attempts ?? 0) + (known?.handOvers ?? 0) + 1;
     try {
-      return await this.attempt(op, step.name, step.timeoutMs, (signal) =>
-        this.#call(op, step, attempt, signal),
-      );
+      return await this.attempt(op, step.name, step, (signal) => this.#call(op, step, attempt, signal));
     } catch (error) {
       const repeated = this.#machine === undefined || isRepeated(this.#machine, op, step.name);
       return this.failed({ op, name: step.name, attempt, limits: step }, error, repeated);

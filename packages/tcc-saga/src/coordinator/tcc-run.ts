@@ -92,7 +92,9 @@ export class TccRun extends Run {
   async #invoke(op: TccOp, branch: string): Promise<InvocationResult> {
     const { timeoutMs, name: definition } = this.#definition;
     try {
-      const answer = await this.attempt(op, branch, timeoutMs, (signal) => this.#call(op, branch, signal));
+      const answer = await this.attempt(op, branch, { timeoutMs }, (signal) =>
+        this.#call(op, branch, signal),
+      );
       if (op !== 'try') return { outcome: 'succeeded' };
       return { outcome: 'succeeded', ...storedOutput(`the output of branch ${branch}`, answer) };
     } catch (error) {

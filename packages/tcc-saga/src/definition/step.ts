@@ -69,7 +69,8 @@ export interface StepOptions<Input, Outputs, Output> {
   /** Whether the step is needed: any falsy answer skips it. It only looks at its arguments, because it may be asked again. */
   readonly when?: (context: { readonly input: Input; readonly outputs: Outputs }) => boolean;
   /**
-   * How long one attempt may take, in milliseconds, before it counts as failed.
+   * How long one attempt may take, in milliseconds, before it counts as failed. It stands still while the coordinator's pool has
+   * a long queue.
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number;

@@ -1,4 +1,4 @@
-import { type Runtime, systemRuntime } from '@quorate/runtime';
+import { type Runtime, sleep, systemRuntime } from '@quorate/runtime';
 import { pgDatabase } from '@quorate/sql/pg';
 import type { SqlDatabase } from '@quorate/sql';
 import { createCoordinator, defineSaga, saga, tccSagaEvents } from '@quorate/tcc-saga';
@@ -44,6 +44,31 @@ it('a saga is claimed, renewed and stored while the pool has no connection', asy
   await expect.poll(row).toMatchObject({ status: 'completed', fence: 1 });
   await coordinator.close();
   taken.release();
+  await pool.end();
+});
+
+it("a step's wait for the pool does not count against its time limit", async () => {
+  const pool = new Pool({ connectionString: database.url, max: 1 });
+  const taken = await pool.connect();
+  const begun = deferred();
+  const run = async (): Promise<void> => {
+    begun.resolve();
+    await pool.query('select 1');
+  };
+  const order = saga('queued').step('a', {
+    run,
+    compensate: 'none',
+    timeoutMs: 3_000,
+    retry: { attempts: 1 },
+  });
+  const { id } = await createCoordinator({ db, definitions: [order] }).begin(order, { input: null });
+  const coordinator = createCoordinator({ db: pgDatabase(pool), definitions: [order], leaseMs: 600_000 });
+  await coordinator.start();
+  await begun.promise;
+  await sleep(systemRuntime, 3_100);
+  taken.release();
+  expect((await coordinator.wait(id)).status).toBe('completed');
+  await coordinator.close();
   await pool.end();
 });
 
