@@ -34,7 +34,7 @@ import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
-import { AttemptLimits, type JoinQueue } from './attempt-limits.js';
+import { poolQueueOf } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
@@ -114,7 +114,7 @@ class TccCoordinator implements Coordinator {
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
       runtime: this.#runtime,
-      failures: new Failures(this.owner, errorReporter(this.#runtime, options)),
+      failures: new Failures(this.owner, errorReporter(this.#runtime, options), this.#runtime),
       pollMs,
       timeoutMs,
     };
@@ -122,9 +122,10 @@ class TccCoordinator implements Coordinator {
       ...background,
       runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
     });
+    const wake = this.wake.bind(this);
     this.#worker = new Worker({
       ...background,
-      attemptLimits: new AttemptLimits(this.#runtime, queueOf(options.db)),
+      poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
@@ -134,9 +135,7 @@ class TccCoordinator implements Coordinator {
       begun: (row) => {
         this.#begun(row);
       },
-      wake: () => {
-        this.wake();
-      },
+      wake,
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
       },
@@ -461,11 +460,6 @@ function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, 
   return bounded.dialect === 'postgres'
     ? new PostgresStore(bounded as SqlDatabase, options)
     : new PortableStore(bounded, options);
-}
-
-function queueOf(db: SqlDatabase<Dialect> | MemoryStore): JoinQueue | undefined {
-  if (db instanceof MemoryStore) return undefined;
-  return async (signal) => db.session(() => Promise.resolve(), { signal });
 }
 
 function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {

@@ -1,0 +1,140 @@
+import { platform } from '#platform';
+import { describeValue, InvalidOptionError } from '../errors/errors.js';
+
+/** The inclusive bounds of a number. */
+export interface NumberBounds {
+  /** @defaultValue 0 */
+  readonly min?: number;
+  /** @defaultValue Infinity for numbers, 2^53 - 1 for integers */
+  readonly max?: number;
+}
+
+/** Returns `value` if it is a finite number within the bounds, else throws {@link InvalidOptionError}. */
+export function numberOption(option: string, value: unknown, bounds: NumberBounds = {}): number {
+  const { min = 0, max = Number.POSITIVE_INFINITY } = bounds;
+  if (typeof value !== 'number' || !Number.isFinite(value) || value < min || value > max) {
+    throw new InvalidOptionError(option, value, `a finite number${within(min, max)}`);
+  }
+  return value;
+}
+
+/** Returns `value` if it is an integer within the bounds, else throws {@link InvalidOptionError}. */
+export function integerOption(option: string, value: unknown, bounds: NumberBounds = {}): number {
+  const { min = 0, max = Number.MAX_SAFE_INTEGER } = bounds;
+  if (typeof value !== 'number' || !Number.isSafeInteger(value) || value < min || value > max) {
+    throw new InvalidOptionError(option, value, `an integer${within(min, max)}`);
+  }
+  return value;
+}
+
+/** Returns `value` if it is one of `allowed`, else throws {@link InvalidOptionError}. */
+export function choiceOption<const T extends string>(
+  option: string,
+  value: unknown,
+  allowed: readonly T[],
+): T {
+  if (!allowed.includes(value as T)) {
+    throw new InvalidOptionError(
+      option,
+      value,
+      `one of ${allowed.map((one) => JSON.stringify(one)).join(', ')}`,
+    );
+  }
+  return value as T;
+}
+
+/** Returns `value` if it is a boolean, else throws {@link InvalidOptionError}. */
+export function booleanOption(option: string, value: unknown): boolean {
+  if (typeof value !== 'boolean') throw new InvalidOptionError(option, value, 'true or false');
+  return value;
+}
+
+/** Returns `value` if it is a function, else throws {@link InvalidOptionError}. */
+export function functionOption<T>(option: string, value: T): T {
+  if (typeof value !== 'function') throw new InvalidOptionError(option, value, 'a function');
+  return value;
+}
+
+/**
+ * Checks that `options` is an object with no other names than those of `known`, so that a mistyped option is not ignored.
+ * Throws {@link InvalidOptionError} with the nearest known name. `known` lists every option, which the compiler checks.
+ */
+export function optionNames<T extends object>(
+  place: string,
+  options: T,
+  known: { readonly [Name in keyof Required<T>]: true },
+): T {
+  if (typeof options !== 'object' || (options as unknown) === null)
+    throw new InvalidOptionError(place, options, 'an object of options');
+  const names = Object.keys(known);
+  for (const name of Object.keys(options)) {
+    if (Object.hasOwn(known, name)) continue;
+    const [nearest = ''] = [...names].sort((a, b) => editDistance(name, a) - editDistance(name, b));
+    throw new InvalidOptionError(
+      `${place}.${name}`,
+      (options as Record<string, unknown>)[name],
+      `left out, because there is no such option; did you mean ${nearest}? There are ${names.join(', ')}`,
+    );
+  }
+  return options;
+}
+
+/** Insertions, deletions and replacements that turn one name into the other (Levenshtein); the case does not count. */
+export function editDistance(from: string, to: string): number {
+  let row = Array.from({ length: to.length + 1 }, (_, index) => index);
+  for (const [i, character] of Array.from(from.toLowerCase()).entries()) {
+    const next = [i + 1];
+    for (const [j, wanted] of Array.from(to.toLowerCase()).entries()) {
+      const replaced = (row[j] ?? 0) + (character === wanted ? 0 : 1);
+      next.push(Math.min(replaced, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
+    }
+    row = next;
+  }
+  return row.at(-1) ?? 0;
+}
+
+/** The most bytes that an identifier may take on the wire. */
+export const MAX_IDENTIFIER_BYTES = 255;
+
+/**
+ * Returns `value` if it can name something on the wire: a string of 1 to 255 bytes of UTF-8 without control
+ * characters or lone surrogates (they would not survive encoding). Else throws {@link InvalidOptionError}.
+ */
+export function identifierOption(option: string, value: unknown): string {
+  if (typeof value !== 'string' || value.length === 0 || !isIdentifier(value)) {
+    throw new InvalidOptionError(
+      option,
+      value,
+      `a string of 1 to ${String(MAX_IDENTIFIER_BYTES)} bytes of UTF-8 without control characters`,
+    );
+  }
+  return value;
+}
+
+/** Whether a string can name something on the wire; see {@link identifierOption}. */
+export function isIdentifier(value: string): boolean {
+  return (
+    value.length > 0 &&
+    value.length <= MAX_IDENTIFIER_BYTES &&
+    !CONTROL_OR_LONE_SURROGATE.test(value) &&
+    platform.utf8Length(value) <= MAX_IDENTIFIER_BYTES
+  );
+}
+
+const CONTROL_OR_LONE_SURROGATE = /[\p{Cc}\p{Cs}]/u;
+
+function within(min: number, max: number): string {
+  if (min === Number.NEGATIVE_INFINITY)
+    return max === Number.POSITIVE_INFINITY ? '' : ` of at most ${String(max)}`;
+  if (max === Number.POSITIVE_INFINITY || max === Number.MAX_SAFE_INTEGER)
+    return ` of at least ${describeValue(min)}`;
+  return ` from ${describeValue(min)} to ${describeValue(max)}`;
+}
+
+/**
+ * Checks the `drainMs` of a `close`: how many milliseconds work in progress may take to finish. The default of 5,000 is
+ * half of the time that `docker stop` leaves a process before it kills it.
+ */
+export function drainOption(drainMs: number | undefined): number {
+  return numberOption('drainMs', drainMs ?? 5_000);
+}
