@@ -200,7 +200,8 @@ export class Worker {
   }
 
   #room(name: string): number {
-    return this.isWorking() ? this.#slots.freeFor(name) - this.#reserved : 0;
+    const inPool = this.#slots.congested(name) ? this.#options.poolQueue.room : Infinity;
+    return this.isWorking() ? Math.min(this.#slots.freeFor(name), inPool) - this.#reserved : 0;
   }
 
   #isIdle(): boolean {
@@ -285,6 +286,7 @@ export class Worker {
         : new TccRun(this.#options, instance, definition, sentAt);
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
+    if (this.#slots.congested(definition.name)) this.#options.poolQueue.take();
     const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
