@@ -3,13 +3,20 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { missingRows } from '../silence/coverage.js';
-import { throughSilence, throughTakeover, type Timings } from '../silence/days.js';
+import {
+  accountServerOf,
+  throughRefusals,
+  throughSilence,
+  throughTakeover,
+  type Timings,
+} from '../silence/days.js';
 import type { Row } from '../silence/row.js';
 import { tableOf } from '../silence/table.js';
 
 const { SILENCE: chosen = '', npm_lifecycle_event: script } = process.env;
 const isWhole = script === 'test:silent-servers';
 const results = new Map<string, Timings>();
+const refusals = new Map<string, Timings>();
 const all: Row[] = [];
 vi.setConfig({ maxConcurrency: 16 });
 
@@ -24,6 +31,11 @@ for (const file of readdirSync(join(import.meta.dirname, 'silence')).filter((nam
     it.concurrent(`${name} notices silence, says so, recovers and closes`, async () => {
       record(await throughSilence(row));
     });
+    const server = accountServerOf(row);
+    if (server !== undefined)
+      it.concurrent(`${name} tells the truth when its account is refused`, async () => {
+        refusals.set(name, await throughRefusals(row, server));
+      });
     if (row.takeover === undefined) continue;
     it.concurrent(`${name} is taken over when its machine vanishes`, async () => {
       record(await throughTakeover(row));
@@ -44,5 +56,6 @@ if (chosen === '') {
 }
 
 afterAll(() => {
-  if (isWhole) console.log(tableOf(results));
+  const columns = ['writes', 'logins'].flatMap((what) => [`told of refused ${what}`, `back with ${what}`]);
+  if (isWhole) console.log(`${tableOf(results)}\n\n${tableOf(refusals, columns)}`);
 });

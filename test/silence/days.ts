@@ -1,5 +1,7 @@
 // The silent days that every row goes through, and what must hold on each.
 import { describeError, sleep, systemRuntime } from '@quorate/runtime';
+import { ACCOUNTS, openAccount } from './account.js';
+import { probe } from './probes.js';
 import type { Row, Running } from './row.js';
 import { LEASE_MS, openWorld, TIMEOUT_MS } from './site.js';
 
@@ -42,6 +44,7 @@ export async function throughSilence(row: Row): Promise<Timings> {
   relay.freeze();
   const afterFreeze = await part.work();
   await expect('told of the freeze', toldWithinMs, () => told.length > 0 && !isWorking());
+  await expect('alive in the freeze', 0, () => probe(part, 'live'));
   relay.thaw();
   await expect('back after the freeze', backWithinMs, afterFreeze);
   await expect('healthy after the freeze', backWithinMs, isWorking);
@@ -76,6 +79,50 @@ export async function throughTakeover(row: Row): Promise<Timings> {
   const survivor = await start(row, second.given, second.relay);
   const { timings, expect } = expectations(survivor, second.told);
   await expect('taken over', row.backWithinMs ?? BACK_WITHIN_MS, await survivor.work());
+  return timings;
+}
+
+/** The kind of server, if the row goes through {@link throughRefusals}. */
+export function accountServerOf({ server, withoutRefusals }: Row): keyof typeof ACCOUNTS | undefined {
+  const isKnown = typeof server === 'string' && Object.hasOwn(ACCOUNTS, server);
+  return isKnown && withoutRefusals === undefined ? (server as keyof typeof ACCOUNTS) : undefined;
+}
+
+/**
+ * The server answers, and refuses the part's account: first its writes, then its logins. Either the work gets done all the
+ * same, or the part says that it cannot, and keeps saying so.
+ */
+export async function throughRefusals(row: Row, server: keyof typeof ACCOUNTS): Promise<Timings> {
+  await using world = await openWorld(row);
+  const account = await openAccount(server, world.directUrl, world.name, world.defer);
+  const { given, relay, told } = await world.site(0, account.url);
+  const part = await start(row, given, relay);
+  const { timings, expect } = expectations(part, told);
+  const { toldWithinMs = TOLD_WITHIN_MS, backWithinMs = BACK_WITHIN_MS } = row;
+  const isWorking = () => part.health().status === 'working';
+  await expect('works at first', UNBOUNDED_MS, await part.work());
+  await expect('healthy at first', UNBOUNDED_MS, isWorking);
+
+  for (const [what, allow] of [
+    ['writes', account.mayWrite],
+    ['logins', account.mayLogIn],
+  ] as const) {
+    told.length = 0;
+    await allow(false);
+    const isDone = await part.work();
+    const admits = () => told.length > 0 && !isWorking();
+    const isSettled = async () => admits() || isDone();
+    await expect(`told of refused ${what}`, toldWithinMs, isSettled).catch(() => undefined);
+    // A success of another kind, such as a poll, gets its chance to hide the refusal.
+    let ticks = 0;
+    while (admits() && ticks++ * TICK_MS < LEASE_MS) await sleep(systemRuntime, TICK_MS);
+    if (ticks * TICK_MS <= LEASE_MS) {
+      await expect(`done, though it calls itself healthy with refused ${what}`, backWithinMs, isDone);
+      timings[`told of refused ${what}`] = NaN;
+    }
+    await allow(true);
+    await expect(`back with ${what}`, backWithinMs, async () => (await isDone()) && isWorking());
+  }
   return timings;
 }
 

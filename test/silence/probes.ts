@@ -1,9 +1,10 @@
 import { healthHandler, type HealthSource } from '@quorate/runtime';
 
-/** Whether a probe of Kubernetes passes. Liveness is asked as if a stall had lasted for ever. */
+/** Whether a probe of Kubernetes passes. Liveness is asked as if the present trouble had lasted for ever. */
 export function probe(part: HealthSource, path: 'ready' | 'live'): boolean {
   const health = part.health();
-  const aged = path === 'live' && health.status === 'stalled' ? { ...health, sinceMs: 0 } : health;
+  const worse = health.status === 'degraded' && ({ status: 'stalled', retrying: true } as const);
+  const aged = path === 'live' ? { ...health, ...worse, sinceMs: 0 } : health;
   let answer = 0;
   healthHandler({ part: { health: () => aged } })(
     { url: `/${path}` },

@@ -26,6 +26,11 @@ export interface Row {
   /** Bounds for a part that cannot meet those of the matrix; docs/guides/operations.md must give the reason. */
   readonly toldWithinMs?: number;
   readonly backWithinMs?: number;
+  /**
+   * The reason why the row is left out of the days on which its account loses its rights. Other rows on PostgreSQL, MySQL and
+   * Redis go through them.
+   */
+  readonly withoutRefusals?: string;
   /** Runs only in `npm run test:silent-servers`. For rows that take more than 40 s or a lot of CPU. */
   readonly slow?: boolean;
 }

@@ -19,8 +19,9 @@ export async function openWorld(row: Row) {
   const name = `silence${randomId(systemRuntime).slice(0, 12)}`;
   const direct = lazy(() => openPool(directUrl, defer));
 
-  async function site(copy: 0 | 1) {
-    const relay = typeof server !== 'string' && copy === 0 ? server : await cuttingRelay(directUrl);
+  /** `url` is the server's address with another account. */
+  async function site(copy: 0 | 1, url = directUrl) {
+    const relay = typeof server !== 'string' && copy === 0 ? server : await cuttingRelay(url);
     let pool: ReturnType<typeof openPool> | undefined;
     const ownPool = () => (pool ??= openPool(relay.url, defer));
     const told: unknown[] = [];
@@ -43,6 +44,8 @@ export async function openWorld(row: Row) {
   return {
     site,
     defer,
+    name,
+    directUrl,
     async [Symbol.asyncDispose]() {
       // A part that failed the test may hang here too.
       for (const cleanUp of cleanUps)

@@ -49,7 +49,8 @@ const SAMPLE_MS = 500;
 const WORK_MS = 4_000;
 /** Longer than it takes to stall. */
 const LASTING_MS = 32_000;
-const BACK_WITHIN_MS = 90_000;
+/** A saga that is stuck counts for two minutes. */
+const BACK_WITHIN_MS = 130_000;
 
 /**
  * Idle, busy, the bad day, and its cure. Health is sampled throughout, so a status that flickers fails. The part is idle,
@@ -76,7 +77,11 @@ export async function throughStuckDay(row: StuckRow, calmMs: number): Promise<Ti
   const isTold = { once: reports() === 1, each: reports() >= 1, caller: reports() === 0 }[row.told];
   await until(`told to onError: ${row.told}`, 0, () => isTold);
   await until('ready unless stalled', 0, () => probe(patient, 'ready') === (row.becomes !== 'stalled'));
-  await until('alive unless a restart helps', 0, () => probe(patient, 'live') !== (row.needsRestart === true));
+  await until(
+    'alive unless a restart helps',
+    0,
+    () => probe(patient, 'live') !== (row.needsRestart === true),
+  );
   if (row.needsRestart === true) return { 'told the truth': truthMs };
 
   const before = patient.done();
@@ -111,7 +116,9 @@ async function openScene(row: StuckRow) {
   const failure = (what: string) => {
     const { status, lastError } = patient.health();
     const errors = [...new Set(told)].slice(-5).join('\n  ');
-    return new Error(`not "${what}": it is ${status} with ${describeError(lastError)}, and told:\n  ${errors}`);
+    return new Error(
+      `not "${what}": it is ${status} with ${describeError(lastError)}, and told:\n  ${errors}`,
+    );
   };
   async function keepWorking(): Promise<never> {
     for (; ; await sleep(runtime, WORK_MS, { signal: over.signal })) patient.work().catch(() => undefined);

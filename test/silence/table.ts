@@ -11,7 +11,8 @@ const SILENT_DAYS = [
 
 /** The matrix as a table of Markdown, in seconds. */
 export function tableOf(results: ReadonlyMap<string, Timings>, columns = SILENT_DAYS): string {
-  const seconds = (ms: number | undefined) => (ms === undefined ? '' : (ms / 1_000).toFixed(1));
+  const seconds = (ms: number | undefined) =>
+    ms === undefined ? '' : Number.isNaN(ms) ? 'unaffected' : (ms / 1_000).toFixed(1);
   const lines = [...results]
     .sort(([a], [b]) => a.localeCompare(b))
     .map(([name, timings]) => [name, ...columns.map((column) => seconds(timings[column]))]);

@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import type { ItemAction } from '../src/panel.js';
 import type { ActionOutcome, ActionView } from '../src/wire.js';
 import { counted } from './format.js';
 
@@ -7,12 +8,18 @@ export type Target =
   | { readonly ids: readonly string[]; readonly name?: string }
   | { readonly query: Readonly<Record<string, string>> };
 
+/** An action of a panel, with what the page of an item adds to it. */
+type Action = ActionView & Pick<ItemAction, 'input'>;
+
 /** A question before an action. */
 export interface Question {
   readonly title: string;
   readonly extent: string;
   readonly warning: string | undefined;
-  readonly answer: (isYes: boolean) => void;
+  /** The label of a text that the action takes. */
+  readonly input: string | undefined;
+  /** Called with that text, which may be empty, or with `undefined` for no. */
+  readonly answer: (text: string | undefined) => void;
 }
 
 /** The actions of a view. */
@@ -20,33 +27,40 @@ export interface Acting {
   readonly question: Question | undefined;
   readonly result: { readonly text: string; readonly failures: ActionOutcome['failures'] } | undefined;
   /** Asks if the action cannot be undone or reaches beyond the page, and then runs it. */
-  readonly run: (action: ActionView, target: Target) => void;
+  readonly run: (action: Action, target: Target) => void;
 }
 
 /** Ids travel in the address, which servers limit. */
 const MAX_QUERY = 4_000;
+/** The text of an action travels in a header, which they limit too. */
+const MAX_INPUT = 2_000;
 
 /** Runs the actions of a panel. `onDone` gets the ids of the rows that failed. */
 export function useActions(panel: string, onDone: (failed: readonly string[]) => void): Acting {
   const [question, setQuestion] = useState<Question>();
   const [result, setResult] = useState<Acting['result']>();
 
-  async function run({ label, title = label, warning }: ActionView, target: Target): Promise<void> {
+  async function run({ label, title = label, warning, input }: Action, target: Target): Promise<void> {
     const common = { panel, action: label };
     const failures: ActionOutcome['failures'][number][] = [];
     let [done, more] = [0, false];
+    const headers: Record<string, string> = { 'x-quorate-inspector': '1' };
     try {
-      if (warning !== undefined || 'query' in target) {
+      if (warning !== undefined || input !== undefined || 'query' in target) {
         const extent = await extentOf(common, target);
-        const isYes = await new Promise<boolean>((answer) => setQuestion({ title, extent, warning, answer }));
+        const text = await new Promise<string | undefined>((answer) =>
+          setQuestion({ title, extent, warning, input, answer }),
+        );
         setQuestion(undefined);
-        if (!isYes) return;
+        if (text === undefined) return;
+        if (text.length > MAX_INPUT) throw new Error(`the text has more than ${MAX_INPUT} characters`);
+        if (input !== undefined) headers['x-quorate-input'] = encodeURIComponent(text);
       }
       setResult({ text: `${title} …`, failures: [] });
       for (const query of queriesOf(common, target)) {
         const outcome = await call<ActionOutcome>(query, {
           method: 'POST',
-          headers: { 'x-quorate-inspector': '1' },
+          headers,
         });
         done += outcome.done;
         more = outcome.more === true;

@@ -244,13 +244,15 @@ export function createInspector(options: InspectorOptions): Inspector {
     else if (!mayRun(action)) reply(response, 403, `this takes the right ${action.right}`);
     else {
       const failures: { id: string; error: string }[] = [];
+      // A header keeps the text out of access logs, and away from the body parsers of frameworks.
+      const input = request.headers['x-quorate-input']?.toString();
       const { ids, more } = await selection(panel, query);
       for (const id of ids) {
         // Actions on memory or SQLite never leave the thread by themselves.
         await setImmediate();
         try {
           closing.signal.throwIfAborted();
-          await action.run(id);
+          await (input === undefined ? action.run(id) : action.run(id, decodeURIComponent(input)));
         } catch (error) {
           failures.push({ id, error: describeError(error) });
         }

@@ -31,6 +31,7 @@ import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filt
 import { pageFromStart } from './panel.js';
 import { mapInTurns } from './turns.js';
 import { counted } from './words.js';
+import { RecentFailures } from './recent-failures.js';
 
 type Database = Parameters<typeof listDead>[0];
 type State = FoundMessage['state'];
@@ -76,6 +77,7 @@ const TABS = ['dead', 'blocked', 'waiting', 'scheduled'] as const;
 export function outboxPanel(db: Database, options: { readonly runtime?: Runtime } = {}): Panel {
   const { runtime = systemRuntime } = options;
   const outbox = createOutbox();
+  const failures = new RecentFailures();
   let delivered = { count: 0, sinceAt: runtime.monotonic(), isHere: false };
   return {
     name: 'Outbox',
@@ -91,7 +93,7 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
     async item(id) {
       const [found] = await findMessages(db, { id, limit: 1 });
       const message = found ?? (await findPublished(db, { id, limit: 1 })).map(deliveredOf)[0];
-      return message && itemOf(message);
+      return message && { ...itemOf(message), attempts: failures.of(id) };
     },
     follow: (key) => follow(db, key),
     report: async () => report(await outbox.status(db), await countMessages(db)),
@@ -106,11 +108,19 @@ export function outboxPanel(db: Database, options: { readonly runtime?: Runtime 
         'Lag of the outbox, s': Math.round(oldestMs / 100) / 10,
       };
     },
-    start: () =>
-      outboxEvents.settled.subscribe(({ published }) => {
+    start() {
+      const stopCounting = outboxEvents.settled.subscribe(({ published }) => {
         delivered.count += published;
         delivered.isHere = true;
-      }),
+      });
+      const stopNoting = outboxEvents.failed.subscribe(({ id, attempts, error }) => {
+        failures.add(id, `attempt ${attempts}, in this process`, error, runtime.now());
+      });
+      return () => {
+        stopCounting();
+        stopNoting();
+      };
+    },
     actions: {
       retry: { right: 'outbox.retry', run: async (id) => refuseNone(id, await redrive(db, [id])) },
       skip: {

@@ -1,14 +1,16 @@
 // Turns whatever panels return into JSON for the browser: text and numbers, within bounds.
 import { inspect } from 'node:util';
+import { describeError } from '@quorate/runtime';
 import type { Panel, PanelItem, PanelPage, TimelineSpan } from './panel.js';
 import { mapInTurns } from './turns.js';
-import type { Cell, ItemView, Json, PageView, RowView } from './wire.js';
+import type { Cell, ItemView, Json, JsonTypes, PageView, RowView } from './wire.js';
 
 const MAX_CELL = 300;
 const MAX_DETAIL = 10_000;
 /** The characters of all details of a page, after which the others are cut short. */
 const MAX_DETAILS = 10_000_000;
 const MAX_SPANS = { row: 100, item: 1_000 };
+const MAX_ATTEMPTS = 100;
 /** The bounds of one value that is shown as JSON. */
 const MAX_JSON = { characters: 200_000, values: 5_000, depth: 32 };
 /** Writes any value within bounds; no code of its own runs. */
@@ -45,7 +47,10 @@ export async function writePage(
 
 /** An item for the browser. */
 export function itemView(id: string, item: PanelItem): ItemView {
-  const { facts = {}, timeline = [], data = {}, actions = [], keys = [] } = item;
+  const { facts = {}, timeline = [], data = {}, actions = [], keys = [], attempts = [] } = item;
+  const values = Object.entries(data).flatMap(([name, value]) =>
+    value === undefined ? [] : [{ name, ...typed(value) }],
+  );
   return {
     title: cut(item.title ?? id, MAX_CELL),
     status: cut(item.status ?? '', MAX_CELL),
@@ -56,9 +61,14 @@ export function itemView(id: string, item: PanelItem): ItemView {
       .map(([name, value]) => ({ name, value: shown(value), isTime: value instanceof Date }))
       .filter(({ value }) => value !== ''),
     timeline: timeline.slice(0, MAX_SPANS.item).map(spanOf),
-    data: Object.entries(data).flatMap(([name, value]) =>
-      value === undefined ? [] : [[name, jsonOf(value)] as const],
-    ),
+    attempts: attempts.slice(-MAX_ATTEMPTS).map(({ label, at, error, stack = '' }) => ({
+      label: cut(label, MAX_CELL),
+      at: String(shown(at)),
+      error: cut(error, MAX_DETAIL),
+      stack: cut(stack, MAX_DETAIL),
+    })),
+    data: values.map(({ name, json }) => [name, json] as const),
+    types: values.map(({ types }) => types),
     text: cut(item.text ?? '', MAX_DETAIL),
     actions,
     keys: [...new Set(keys)],
@@ -87,35 +97,63 @@ function spanOf({ label, startMs, endMs, error, note, tone, untimed }: TimelineS
   return { ...words, startMs, endMs, tone, untimed };
 }
 
-/** Any value as JSON. Maps and sets become lists; other values that JSON lacks become text. */
-function jsonOf(whole: unknown): Json {
+interface Typed {
+  readonly json: Json;
+  readonly types: JsonTypes;
+}
+
+/** Any value as JSON, with its types beside it. Maps and sets become lists; other values that JSON lacks become text. */
+function typed(whole: unknown): Typed {
   let { characters, values } = MAX_JSON;
-  const visit = (value: unknown, depth: number): Json => {
+  const text = (full: string, type: string | undefined): Typed => {
+    const json = cut(full, Math.max(MAX_CELL, characters));
+    characters -= json.length;
+    return { json, types: type === undefined ? {} : { type } };
+  };
+  const visit = (value: unknown, depth: number): Typed => {
     values--;
-    if (value === null || typeof value === 'boolean') return value;
-    if (typeof value === 'number' && Number.isFinite(value)) return value;
-    if (value instanceof Date) return shown(value);
-    if (typeof value !== 'object' || ArrayBuffer.isView(value) || depth === MAX_JSON.depth) {
-      const text = cut(
-        typeof value === 'string' ? value : inspect(value, BOUNDS),
-        Math.max(MAX_CELL, characters),
-      );
-      characters -= text.length;
-      return text;
-    }
+    if (value === null || typeof value === 'boolean' || (Number.isFinite(value) && !Object.is(value, -0)))
+      return { json: value as Json, types: {} };
+    if (typeof value === 'string') return text(value, undefined);
+    if (typeof value !== 'object') return text(inspect(value, BOUNDS), typeof value);
+    const type = typeOf(value);
+    const leaf = depth === MAX_JSON.depth ? inspect(value, BOUNDS) : textOf(value);
+    if (leaf !== undefined) return text(leaf, type ?? 'object');
     const isList = Array.isArray(value) || value instanceof Map || value instanceof Set;
-    const members = Object.entries(isList ? [...(value as Iterable<unknown>)] : value);
-    const kept: [string, Json][] = [];
-    for (const [name, member] of members) {
+    const all = Object.entries(isList ? [...(value as Iterable<unknown>)] : value);
+    const kept: [string, Typed][] = [];
+    for (const [name, member] of all) {
       if (values <= 0) {
-        kept.push(['…', `${members.length - kept.length} more are not shown`]);
+        kept.push([isList ? name : '…', text(`${all.length - kept.length} more are not shown`, 'note')]);
         break;
       }
       kept.push([cut(name, MAX_CELL), visit(member, depth + 1)]);
     }
-    return isList ? kept.map(([, member]) => member) : Object.fromEntries(kept);
+    const members = kept.flatMap(([name, { types }]) => (isEmpty(types) ? [] : [[name, types] as const]));
+    const plain = kept.map(([name, { json }]) => [name, json] as const);
+    return {
+      json: isList ? plain.map(([, json]) => json) : Object.fromEntries(plain),
+      types: { ...(type !== undefined && { type }), ...(members.length > 0 && { members }) },
+    };
   };
   return visit(whole, 0);
+}
+
+const isEmpty = ({ type, members }: JsonTypes): boolean => type === undefined && members === undefined;
+
+/** Undefined for arrays and plain objects. */
+function typeOf(value: object): string | undefined {
+  if (Buffer.isBuffer(value)) return 'Buffer';
+  const tag = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  return tag === 'Object' || tag === 'Array' ? undefined : cut(tag, MAX_CELL);
+}
+
+/** The text of an object that has no members to unfold. */
+function textOf(value: object): string | undefined {
+  if (value instanceof Date) return Number.isNaN(value.getTime()) ? 'Invalid Date' : value.toISOString();
+  if (value instanceof Error) return describeError(value);
+  if (value instanceof RegExp || value instanceof URL) return String(value);
+  return ArrayBuffer.isView(value) ? inspect(value, BOUNDS) : undefined;
 }
 
 function cut(text: string, max: number): string {

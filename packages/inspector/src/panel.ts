@@ -86,6 +86,17 @@ export interface ItemAction {
   readonly title?: string | undefined;
   /** @defaultValue that of the action */
   readonly warning?: string | undefined;
+  /** Makes the page ask for a text first, in a field with this label. The text is the second argument of `run`. */
+  readonly input?: string | undefined;
+}
+
+/** An attempt that failed. */
+export interface FailedAttempt {
+  /** Such as `pay, attempt 3`. */
+  readonly label: string;
+  readonly at?: Date | undefined;
+  readonly error: string;
+  readonly stack?: string | undefined;
 }
 
 /** The page of one row. */
@@ -104,7 +115,9 @@ export interface PanelItem {
   readonly facts?: Readonly<Record<string, unknown>> | undefined;
   /** At most 1,000 spans. */
   readonly timeline?: readonly TimelineSpan[] | undefined;
-  /** Values by their names, each shown as JSON that folds. Large ones are cut. */
+  /** The oldest first. The last 100 are shown. */
+  readonly attempts?: readonly FailedAttempt[] | undefined;
+  /** Values by their names, each shown as a tree that folds, with the types that JSON lacks. Large ones are cut. */
   readonly data?: Readonly<Record<string, unknown>> | undefined;
   /** Shown as it is, up to 10,000 characters. */
   readonly text?: string | undefined;
@@ -163,7 +176,7 @@ export interface PanelAction {
   /** The right that it takes, such as `outbox.retry`: see the option `rights` of `createInspector`. */
   readonly right: string;
   /** Does it with one row. A rejection is shown beside the row's id, and the other selected rows go on. */
-  readonly run: (id: string) => Promise<unknown>;
+  readonly run: (id: string, input?: string) => Promise<unknown>;
   /** Gives each row a button of its own, instead of one for the selection. @defaultValue false */
   readonly inRow?: boolean;
   /** The text of its button. @defaultValue its name */

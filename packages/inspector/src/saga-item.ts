@@ -1,6 +1,6 @@
 // One saga or TCC as a row and as a page.
 import { describeInstance, type Instance, type StepRecord } from '@quorate/tcc-saga';
-import type { ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
+import type { FailedAttempt, ItemAction, PanelItem, PanelRow, TimelineSpan, Tone } from './panel.js';
 import { counted } from './words.js';
 
 const MAX_STEPS = 500;
@@ -50,8 +50,8 @@ export function rowOf(instance: Instance): PanelRow {
   };
 }
 
-/** An instance as a page. */
-export function itemOf(instance: Instance): PanelItem {
+/** An instance as a page. `seen` are failed attempts that are not stored with it. */
+export function itemOf(instance: Instance, seen: readonly FailedAttempt[]): PanelItem {
   const { id, definition, version, status, reason, dedupeKey, steps, branches, input, rerun } = instance;
   const { parent, continuedAs, result } = instance;
   const children = Object.values(steps).flatMap(({ child }) => child ?? []);
@@ -81,12 +81,13 @@ export function itemOf(instance: Instance): PanelItem {
       ...timelineOf(instance),
       ...notBegun.map((name) => untimed(name, 'not begun', 'neutral')),
     ]),
+    attempts: [...seen, ...attemptsOf(instance)],
     data: {
       Input: input,
       Result: result,
       Results: results.length > 0 ? Object.fromEntries(results) : undefined,
     },
-    actions: [...actionsOf(instance).map((name) => ({ name })), ...skips],
+    actions: [...signalsOf(instance), ...actionsOf(instance).map((name) => ({ name })), ...skips],
     keys: [id, dedupeKey, parent, continuedAs, ...children.slice(-MAX_CHILDREN)].filter(
       (key) => key !== undefined,
     ),
@@ -145,6 +146,41 @@ function actionsOf({ status, reason, endedAt }: Instance): string[] {
   return reason === undefined && status !== 'confirming' ? ['retry', 'compensate'] : ['retry'];
 }
 
+/** An action for each signal that the saga waits for now. */
+function signalsOf({ id, status, steps, stepKinds = {} }: Instance): ItemAction[] {
+  const waits = Object.entries(steps).filter(
+    ([name, { state }]) => state === 'running' && stepKinds[name] === 'signal',
+  );
+  // A function saga numbers a name that it uses again.
+  const names = new Set(status === 'running' ? waits.map(([name]) => name.replace(/#\d+$/, '')) : []);
+  return [...names].map((name) => ({
+    name: 'signal',
+    id: JSON.stringify([id, name]),
+    title: `send signal ${name}`,
+    input: 'Payload as JSON, or empty for none',
+  }));
+}
+
+function attemptsOf({ steps, thrown, thrownStack }: Instance): FailedAttempt[] {
+  const ofSteps: FailedAttempt[] = Object.entries(steps)
+    .flatMap(([name, { failures = [] }]) => failures.map((failure) => ({ name, ...failure })))
+    .sort((a, b) => a.atMs - b.atMs)
+    .map(({ name, op, attempt, atMs, error, stack }) => ({
+      label: `${op === 'run' ? name : `compensation of ${name}`}, attempt ${attempt}`,
+      at: new Date(atMs),
+      error,
+      stack,
+    }));
+  if (thrown === undefined || thrownStack === undefined) return ofSteps;
+  // Only compensations can fail after the function has thrown.
+  const undone = ofSteps.findIndex(({ label }) => label.startsWith('compensation of '));
+  return ofSteps.toSpliced(undone < 0 ? ofSteps.length : undone, 0, {
+    label: 'the function',
+    error: thrown,
+    stack: thrownStack,
+  });
+}
+
 function skipOf({ id, status, endedAt }: Instance, name: string, step: StepRecord): ItemAction | undefined {
   const isUndoing = step.compensationError !== undefined && step.compensatedMs === undefined;
   const isFailing = status !== 'compensating' && step.state === 'running' && step.error !== undefined;
@@ -162,6 +198,7 @@ function adviceOf(instance: Instance): string | undefined {
   if (instance.status === 'stuck')
     return 'Nothing more happens until somebody acts. Fix the cause and retry, or do the work by hand and skip it.';
   if (instance.queued === true) return 'It waits for its turn under the limit of its definition.';
+  if (troubleOf(instance) === undefined && signalsOf(instance).length > 0) return 'It waits for a signal.';
   if (troubleOf(instance) !== undefined)
     return 'It is tried again by itself. A retry only shortens the wait.';
   return instance.endedAt !== undefined && instance.reason !== undefined

@@ -7,7 +7,7 @@ import type {
   PanelPage,
   PanelReport,
 } from '@quorate/inspector';
-import { choiceOption, integerOption, InvalidOptionError } from '@quorate/runtime';
+import { choiceOption, integerOption, InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import {
   type Coordinator,
   type EndedMinute,
@@ -16,10 +16,12 @@ import {
   type StatusCount,
   type SurveyFilter,
   surveySagas,
+  tccSagaEvents,
 } from '@quorate/tcc-saga';
 import { causeOf, groupByCause } from './causes.js';
 import { causeFilter, menuFilter, periodMs, spellings, timeFilter } from './filters.js';
 import { pageFromStart } from './panel.js';
+import { RecentFailures } from './recent-failures.js';
 import { itemOf, rowOf, TONES, troubleOf } from './saga-item.js';
 import { mapInTurns } from './turns.js';
 import { counted } from './words.js';
@@ -48,15 +50,20 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
  * A panel of the sagas and TCCs that `coordinator` can see, whichever process works on them: unfinished ones the oldest first,
  * ended ones the newest first, each with its timeline. The search finds any by its id, its status, or a part of its input, results
  * or errors. `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`)
- * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done.
+ * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done; `signal` (right
+ * `sagas.signal`) sends a signal that a saga waits for.
  */
 export function sagaPanel(
-  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> & Partial<Pick<Coordinator, 'status' | 'skip'>>,
+  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> &
+    Partial<Pick<Coordinator, 'status' | 'skip' | 'signal'>>,
 ): Panel {
   const survey = surveySagas(coordinator);
   const minutes = lastHour(survey);
   const by = { by: 'inspector' };
   const skip = coordinator.skip?.bind(coordinator);
+  const signal = coordinator.signal?.bind(coordinator);
+  /** A TCC stores only the last error of each branch. */
+  const ofBranches = new RecentFailures();
   return {
     name: 'Sagas',
     columns: ['id', 'definition', 'status', 'steps', 'attempts', 'begun', 'error'],
@@ -67,8 +74,13 @@ export function sagaPanel(
     async item(id) {
       const found = await (coordinator.status?.(id) ??
         survey.named(id).then((all) => all.find((one) => one.id === id)));
-      return found && itemOf(found);
+      return found && itemOf(found, ofBranches.of(id));
     },
+    start: () =>
+      tccSagaEvents.attemptFailed.subscribe(({ id, op, branch, attempt, error }) => {
+        if (op !== 'run' && op !== 'compensate')
+          ofBranches.add(id, `${op} ${branch}, attempt ${attempt}`, error, systemRuntime.now());
+      }),
     async follow(key) {
       const filter = { texts: spellings(key), inputOnly: true };
       const { instances, next } = await survey.ended(filter, FOLLOWED);
@@ -93,9 +105,23 @@ export function sagaPanel(
         warning: 'The steps that were done are compensated, and the saga does not go on.',
         run: (id) => coordinator.cancel(id, by),
       },
+      ...(signal && {
+        signal: {
+          right: 'sagas.signal',
+          run: async (id: string, input?: string) => signal(...stepOf(id), payloadOf(input), by),
+        },
+      }),
       ...(skip && { skip: { right: 'sagas.skip', run: async (id: string) => skip(...stepOf(id), by) } }),
     },
   };
+}
+
+function payloadOf(input = ''): unknown {
+  try {
+    return input.trim() === '' ? undefined : JSON.parse(input);
+  } catch {
+    throw new InvalidOptionError('payload', input, 'JSON, such as {"approved": true} or "text"');
+  }
 }
 
 function stepOf(given: string): [id: string, step: string] {

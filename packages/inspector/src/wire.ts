@@ -7,6 +7,16 @@ export type Cell = string | number;
 /** Any JSON. */
 export type Json = Cell | boolean | null | readonly Json[] | { readonly [key: string]: Json };
 
+/** The types within a {@link Json} value that JSON lacks. Members without such a type are left out. */
+export interface JsonTypes {
+  /** Such as `Date`, `bigint`, `undefined` or `Map`. */
+  readonly type?: string;
+  readonly members?: readonly (readonly [key: string, types: JsonTypes])[];
+}
+
+/** A failed attempt. What is not known is empty. */
+export type AttemptView = Readonly<Record<'label' | 'at' | 'error' | 'stack', string>>;
+
 /** An action of a panel. */
 export interface ActionView {
   readonly label: string;
@@ -64,7 +74,10 @@ export interface ItemView {
   readonly advice: string;
   readonly facts: readonly { readonly name: string; readonly value: Cell; readonly isTime: boolean }[];
   readonly timeline: readonly TimelineSpan[];
+  readonly attempts: readonly AttemptView[];
   readonly data: readonly (readonly [name: string, value: Json])[];
+  /** For each element of `data`. */
+  readonly types: readonly JsonTypes[];
   readonly text: string;
   readonly actions: readonly ItemAction[];
   readonly keys: readonly string[];

@@ -1,14 +1,16 @@
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { createVirtualRuntime } from '@quorate/runtime/virtual';
 import {
+  type AnyDefinition,
   BranchRefused,
   createCoordinator,
   defineSaga,
+  defineTcc,
   type FunctionSaga,
   memoryStore,
   saga,
 } from '@quorate/tcc-saga';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 
 const order = saga<boolean>('order')
   .step('reserve', {
@@ -110,4 +112,65 @@ it('tells waits that timed out, lost a race or have no time limit from work that
   expect(page?.facts?.['next attempt']).toBeUndefined();
   const asleep = await pageOf(defineSaga('sleeps', (s) => s.sleep('night', 60_000)));
   expect(asleep?.facts?.['next attempt']).toBeInstanceOf(Date);
+});
+
+/** A panel on a coordinator that runs `definition` as the saga `it`. */
+async function panelOn(definition: AnyDefinition) {
+  const runtime = createVirtualRuntime();
+  const db = memoryStore({ runtime });
+  const coordinator = createCoordinator({ db, runtime, definitions: [definition], onError: () => undefined });
+  const panel = sagaPanel(coordinator);
+  onTestFinished(panel.start?.() ?? expect.fail());
+  await coordinator.start();
+  await coordinator.begin(definition, { id: 'it', input: null });
+  const after = async (ms: number) => (
+    await runtime.advance(ms),
+    (await panel.item?.('it')) ?? expect.fail()
+  );
+  return { panel, after };
+}
+
+it('offers each signal that a saga waits for, and sends it with its payload', async () => {
+  const { panel, after } = await panelOn(
+    defineSaga('votes', async (s) => [await s.waitFor('vote'), await s.waitFor('vote')]),
+  );
+  const send = async (text: string) => {
+    const [offer] = (await after(1_000)).actions ?? [];
+    expect(offer).toMatchObject({ name: 'signal', title: 'send signal vote' });
+    await panel.actions?.['signal']?.run(offer?.id ?? '', text);
+  };
+  await expect(send('{yes}')).rejects.toThrow(/payload must be JSON/);
+  await send('{"yes": true}');
+  await send(' ');
+  expect(await after(1_000)).toMatchObject({ data: { Result: [{ yes: true }, undefined] }, actions: [] });
+});
+
+it('shows the failed attempts of steps, of the function and of compensations in their order', async () => {
+  const down = () => Promise.reject(new Error('it is down'));
+  const retry = { attempts: 2, compensationAttempts: 1 };
+  const { after } = await panelOn(
+    defineSaga('trip', async function planTrip(s) {
+      await s.step('room', { run: () => 1, compensate: down, retry });
+      await s.step('car', { run: down, retry }).catch(() => undefined);
+      throw new TypeError('a bug');
+    }),
+  );
+  const { attempts = [] } = await after(10_000);
+  expect(attempts.map(({ label, stack }) => [label, /at (\w+)/.exec(stack ?? '')?.[1]])).toEqual([
+    ['car, attempt 1', undefined],
+    ['car, attempt 2', 'down'],
+    ['the function', 'planTrip'],
+    ['compensation of room, attempt 1', 'down'],
+  ]);
+});
+
+it('shows the failed attempts of a TCC that this process has seen', async () => {
+  const pay = { try: () => Promise.reject(new Error('it is down')), confirm: () => 1, cancel: () => 1 };
+  const { after } = await panelOn(defineTcc({ name: 'order', branches: { pay } }));
+  const { attempts = [] } = await after(20_000);
+  expect(attempts).toHaveLength(5);
+  expect(attempts[4]).toMatchObject({
+    error: 'it is down',
+    stack: expect.stringContaining('saga-panel.test') as string,
+  });
 });

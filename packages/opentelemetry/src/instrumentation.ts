@@ -1,7 +1,14 @@
 import { type MeterProvider, metrics, trace, type TracerProvider } from '@opentelemetry/api';
-import { choiceOption, functionOption, numberOption, optionNames, setTracer } from '@quorate/runtime';
+import {
+  choiceOption,
+  functionOption,
+  type HealthSource,
+  numberOption,
+  optionNames,
+  setTracer,
+} from '@quorate/runtime';
 import { hasOptedIn, namingOf } from './conventions.js';
-import { observeOutbox, type OutboxReading, recordMetrics } from './metrics.js';
+import { observeHealth, observeOutbox, type OutboxReading, recordMetrics } from './metrics.js';
 import { sampleRatioOf } from './sampling.js';
 import { createTracer, type MessageRelation } from './tracer.js';
 
@@ -30,6 +37,11 @@ export interface QuorateInstrumentationConfig {
    * metrics are collected.
    */
   readonly outbox?: () => Promise<OutboxReading>;
+  /**
+   * The parts whose `health()` becomes the metric `quorate.health`, by name, such as `() => ({ quorate: q })`. It is called each
+   * time metrics are collected, so the parts may be made later. One that is `undefined` is left out.
+   */
+  readonly parts?: () => Readonly<Record<string, HealthSource | undefined>>;
 }
 
 const NAME = '@quorate/opentelemetry';
@@ -57,7 +69,7 @@ export class QuorateInstrumentation {
   /** Begins to record; does nothing if it has begun. */
   enable(): void {
     if (this.#stop.length > 0) return;
-    const { messages = 'parent', sagaSampleRatio = sampleRatioOf(process.env), outbox } = this.#config;
+    const { messages = 'parent', sagaSampleRatio = sampleRatioOf(process.env), outbox, parts } = this.#config;
     const naming = namingOf(process.env);
     const withDatabases = hasOptedIn(process.env, 'database');
     const tracer = (this.#tracers ?? trace.getTracerProvider()).getTracer(NAME);
@@ -66,6 +78,7 @@ export class QuorateInstrumentation {
       setTracer(createTracer(tracer, meter, { messages, sagaSampleRatio, naming, withDatabases })),
       recordMetrics(meter, naming),
       ...(outbox === undefined ? [] : [observeOutbox(meter, outbox)]),
+      ...(parts === undefined ? [] : [observeHealth(meter, parts)]),
     ];
   }
 
@@ -104,10 +117,17 @@ export class QuorateInstrumentation {
 }
 
 function checked(config: QuorateInstrumentationConfig): QuorateInstrumentationConfig {
-  optionNames('config', config, { enabled: true, messages: true, sagaSampleRatio: true, outbox: true });
+  optionNames('config', config, {
+    enabled: true,
+    messages: true,
+    sagaSampleRatio: true,
+    outbox: true,
+    parts: true,
+  });
   if (config.messages !== undefined) choiceOption('messages', config.messages, ['parent', 'link']);
   if (config.sagaSampleRatio !== undefined)
     numberOption('sagaSampleRatio', config.sagaSampleRatio, { min: 0, max: 1 });
   if (config.outbox !== undefined) functionOption('outbox', config.outbox);
+  if (config.parts !== undefined) functionOption('parts', config.parts);
   return config;
 }

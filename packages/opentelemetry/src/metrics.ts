@@ -5,7 +5,7 @@ import type { GroupCommittedEvent, StorageFailedEvent } from '@quorate/durable-l
 import type { outboxEvents } from '@quorate/outbox-and-event-sync';
 import type { nodeEvents } from '@quorate/replicated-log';
 import type { replicationEvents } from '@quorate/replication-adapters';
-import { errorCode, type EventChannel, eventChannel } from '@quorate/runtime';
+import { errorCode, type EventChannel, eventChannel, type HealthSource } from '@quorate/runtime';
 import type { tccSagaEvents } from '@quorate/tcc-saga';
 import type { transportEvents } from '@quorate/transport';
 import type { Naming } from './conventions.js';
@@ -243,6 +243,28 @@ export function observeOutbox(meter: Meter, read: () => Promise<OutboxReading>):
   meter.addBatchObservableCallback(observe, instruments);
   return () => {
     meter.removeBatchObservableCallback(observe, instruments);
+  };
+}
+
+const LEVELS = { working: 0, degraded: 1, stalled: 2 } as const;
+
+/** Reads the health of parts whenever metrics are collected, until the returned function is called. */
+export function observeHealth(
+  meter: Meter,
+  read: () => Readonly<Record<string, HealthSource | undefined>>,
+): () => void {
+  const gauge = meter.createObservableGauge('quorate.health', {
+    unit: '{level}',
+    description: '0 while a part is working, 1 while it is degraded, 2 while it is stalled',
+  });
+  // The status is no attribute: an SDK would keep reporting the series of an earlier one.
+  const observe: Parameters<typeof gauge.addCallback>[0] = (result) => {
+    for (const [name, part] of Object.entries(read()))
+      if (part !== undefined) result.observe(LEVELS[part.health().status], { 'quorate.part': name });
+  };
+  gauge.addCallback(observe);
+  return () => {
+    gauge.removeCallback(observe);
   };
 }
 

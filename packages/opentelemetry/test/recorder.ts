@@ -6,6 +6,7 @@ import {
   type DataPoint,
   InMemoryMetricExporter,
   MeterProvider,
+  type MetricData,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import {
@@ -44,12 +45,16 @@ export class Recorder implements AsyncDisposable {
     return found;
   }
 
-  /** The data points of a metric by now. */
-  async metric(name: string): Promise<DataPoint<unknown>[]> {
+  /** All metrics by now. */
+  async metrics(): Promise<MetricData[]> {
     await this.#reader.forceFlush();
     const latest = this.#metrics.getMetrics().at(-1);
-    const metrics = latest?.scopeMetrics.flatMap((scope) => scope.metrics) ?? [];
-    return metrics.find(({ descriptor }) => descriptor.name === name)?.dataPoints ?? [];
+    return latest?.scopeMetrics.flatMap((scope) => scope.metrics) ?? [];
+  }
+
+  /** The data points of a metric by now. */
+  async metric(name: string): Promise<DataPoint<unknown>[]> {
+    return (await this.metrics()).find(({ descriptor }) => descriptor.name === name)?.dataPoints ?? [];
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

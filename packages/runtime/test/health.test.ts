@@ -59,7 +59,10 @@ it.each([
 ])('a part that keeps trying is alive (%s) after %s, and one that gave up is not', async (isAlive, error) => {
   const runtime = createVirtualRuntime();
   const [trying, other] = [new HealthTracker(runtime), new HealthTracker(runtime)];
-  const handle = healthHandler({ part: { health: () => worstHealth(trying.health(), other.health()) } }, { runtime });
+  const handle = healthHandler(
+    { part: { health: () => worstHealth(trying.health(), other.health()) } },
+    { runtime },
+  );
   const live = (answer = { status: 0 }) => {
     handle({ url: '/live' }, { writeHead: (status) => (answer.status = status), end: () => undefined });
     return answer.status === 200;
@@ -67,7 +70,9 @@ it.each([
   trying.failed(error);
   await runtime.advance(600_000);
   expect(live()).toBe(isAlive);
-  other.stopped();
+  other.stopped(
+    new Error('the storage failed', { cause: Object.assign(new Error('no'), { code: 'EPIPE' }) }),
+  );
   await runtime.advance(600_000);
   expect(live()).toBe(false);
 });

@@ -18,7 +18,15 @@ export type {
   WaitOptions,
 } from './coordinator/contract.js';
 export { createCoordinator } from './coordinator/coordinator.js';
-export type { SagaOp, SagaOrder, SagaReason, SagaRerun, SagaStatus, StepRecord } from './core/saga.js';
+export type {
+  SagaOp,
+  SagaOrder,
+  SagaReason,
+  SagaRerun,
+  SagaStatus,
+  StepFailure,
+  StepRecord,
+} from './core/saga.js';
 export type { BranchRecord, CancelReason, TccOp, TccStatus } from './core/tcc.js';
 export type {
   AnySignals,

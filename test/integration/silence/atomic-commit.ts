@@ -23,6 +23,8 @@ import type { Row, Running, Site } from '../../silence/row.js';
 
 type Server = 'postgres' | 'mysql';
 
+const withoutRefusals = "the user's own statement is the first to be refused, and the caller gets that error";
+
 async function createAccounts({ directDb, copy }: Site): Promise<void> {
   if (copy > 0) return;
   await migrate(directDb(), decisionSchema);
@@ -87,6 +89,7 @@ const databases = ({ db }: Site) => [sqlParticipant('left', db()), sqlParticipan
 const rowsOn = (server: Server): Row[] => [
   {
     parts: ['TransactionManager'],
+    withoutRefusals,
     backend: server,
     server,
     // Both branches have voted, and on MariaDB belong to connections that stay open.
@@ -98,6 +101,7 @@ const rowsOn = (server: Server): Row[] => [
   },
   {
     parts: ['TransactionManager'],
+    withoutRefusals,
     backend: `${server} as last resource`,
     server,
     // The last resource has not committed, and holds its row.
@@ -110,6 +114,7 @@ const rowsOn = (server: Server): Row[] => [
   },
   {
     parts: ['ServedParticipant'],
+    withoutRefusals,
     backend: server,
     server,
     takeover: { after: /prepare transaction|xa prepare/ },
@@ -186,6 +191,16 @@ export const rows: Row[] = [
   ...rowsOn('mysql'),
   {
     parts: ['TransactionManager'],
+    backend: 'postgres for the decisions alone',
+    server: 'postgres',
+    async start(site) {
+      await createAccounts(site);
+      return managing(site, databases({ ...site, db: site.directDb }), sqlDecisions(site.db()));
+    },
+  },
+  {
+    parts: ['TransactionManager'],
+    withoutRefusals,
     backend: 'postgres with decisions in a log',
     server: 'postgres',
     slow: true,
@@ -196,6 +211,7 @@ export const rows: Row[] = [
   },
   {
     parts: ['ThreePhaseDecisions'],
+    withoutRefusals,
     backend: 'postgres',
     server: 'postgres',
     async start(site) {

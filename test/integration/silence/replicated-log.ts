@@ -12,6 +12,7 @@ export const rows: Row[] = (['postgres', 'mysql'] as const).map((server) => ({
   parts: ['ReplicatedLog', 'LogStorage'],
   backend: server,
   server,
+  withoutRefusals: 'a node stops for good when its storage refuses a write, as on a full disk',
   takeover: { after: /the new value/ },
   async start(site) {
     const { db, directDb, name, timeoutMs, tell, defer } = site;

@@ -1,6 +1,6 @@
 import { createInbox, inboxSchema } from '@quorate/outbox-and-event-sync';
 import { redisInbox } from '@quorate/outbox-and-event-sync/redis';
-import { sleep, systemRuntime } from '@quorate/runtime';
+import { retry, sleep, systemRuntime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
 import { migrate } from '@quorate/sql';
 import {
@@ -18,6 +18,7 @@ import type { Row, Running, Site } from '../../silence/row.js';
 
 const AT_WORK = "select 'at work'";
 const takeover = { after: new RegExp(AT_WORK) };
+const withoutRefusals = 'it has no health of its own, and its calls reject';
 
 const onSql = (row: Omit<Row, 'backend' | 'server'>): Row[] =>
   (['postgres', 'mysql'] as const).map((server) => ({ ...row, backend: server, server }));
@@ -83,14 +84,17 @@ export const rows: Row[] = [
         onError: tell,
       });
       await coordinator.start();
+      const closed = new AbortController();
       const outside = createCoordinator({ db: direct, definitions });
       return {
         health: () => coordinator.health(),
-        close: (options) => coordinator.close(options),
+        close: (options) => (closed.abort(), coordinator.close(options)),
         async work() {
           const { id } = await outside.begin(order, { input: null });
           let hasEnded = false;
-          coordinator.wait(id).then(() => (hasEnded = true), tell);
+          // A wait rejects when the server refuses it.
+          const again = { attempts: 200, minMs: 200, maxMs: 200, onRetry: tell, signal: closed.signal };
+          retry(systemRuntime, () => coordinator.wait(id), again).then(() => (hasEnded = true), tell);
           // That includes the saga in whose hook the first copy vanished.
           return async () => hasEnded && (await outside.list({ unfinished: true })).length === 0;
         },
@@ -99,6 +103,7 @@ export const rows: Row[] = [
   }),
   ...onSql({
     parts: ['Participant'],
+    withoutRefusals,
     takeover,
     async start(site) {
       await migrate(site.directDb(), barrierSchema);
@@ -108,6 +113,7 @@ export const rows: Row[] = [
   }),
   ...onSql({
     parts: ['ChoreographyMember'],
+    withoutRefusals,
     takeover,
     async start(site) {
       await migrate(site.directDb(), barrierSchema);
@@ -123,6 +129,7 @@ export const rows: Row[] = [
   }),
   ...onSql({
     parts: ['TwoPhaseMessage'],
+    withoutRefusals,
     async start(site) {
       const { timeoutMs, leaseMs, tell } = site;
       for (const schema of [tccSagaSchema, barrierSchema]) await migrate(site.directDb(), schema);
@@ -156,6 +163,7 @@ export const rows: Row[] = [
   }),
   ...onSql({
     parts: ['Inbox'],
+    withoutRefusals,
     takeover,
     async start(site) {
       await migrate(site.directDb(), inboxSchema);
@@ -166,6 +174,7 @@ export const rows: Row[] = [
   }),
   {
     parts: ['redisBarrier'],
+    withoutRefusals,
     backend: 'redis',
     server: 'redis',
     start(site) {
@@ -178,6 +187,7 @@ export const rows: Row[] = [
   },
   {
     parts: ['RedisInbox'],
+    withoutRefusals,
     backend: 'redis',
     server: 'redis',
     start(site) {

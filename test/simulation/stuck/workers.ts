@@ -12,7 +12,14 @@ import {
 import { sleep } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
-import { type AnyDefinition, createCoordinator, defineSaga, saga, tcc, tccSagaSchema } from '@quorate/tcc-saga';
+import {
+  type AnyDefinition,
+  createCoordinator,
+  defineSaga,
+  defineTcc,
+  saga,
+  tccSagaSchema,
+} from '@quorate/tcc-saga';
 import Database from 'better-sqlite3';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
 
@@ -121,7 +128,11 @@ function locks(hold: Work, waitMs: number, through = (backend: LockBackend, _sta
       .catch(() => undefined);
     let done = 0;
     const work = () => part.using('stock', { waitMs }, () => hold(stage).then(() => done++));
-    return { health: () => part.health(), work: () => Promise.allSettled([work(), work()]), done: () => done };
+    return {
+      health: () => part.health(),
+      work: () => Promise.allSettled([work(), work()]),
+      done: () => done,
+    };
   };
 }
 
@@ -137,7 +148,11 @@ const refusingClaims = (backend: LockBackend, { isBad }: Stage): LockBackend =>
 type Expected = Omit<StuckRow, 'part' | 'day' | 'start'>;
 const FAILURE: Expected = { withinMs: 1_000, cause: /401 from/, becomes: 'degraded', told: 'each' };
 const REFUSAL: Expected = { withinMs: 7_000, cause: /disk is full/, becomes: 'degraded', told: 'each' };
-const timeLimit = (ms: number): Expected => ({ ...FAILURE, withinMs: ms + 1_000, cause: /DEADLINE_EXCEEDED/ });
+const timeLimit = (ms: number): Expected => ({
+  ...FAILURE,
+  withinMs: ms + 1_000,
+  cause: /DEADLINE_EXCEEDED/,
+});
 const overdue = (cause: RegExp): Expected => ({ withinMs: 63_000, cause, becomes: 'degraded', told: 'once' });
 
 const row = (part: string, day: string, expected: Expected, start: StuckRow['start']): StuckRow => ({
@@ -155,13 +170,16 @@ export const rows: StuckRow[] = [
     'the try of a TCC is refused by its service',
     FAILURE,
     coordinator((stage, done) =>
-      tcc('order').branch('pay', { try: () => fails(stage), confirm: done, cancel: () => undefined }),
+      defineTcc({
+        name: 'order',
+        branches: { pay: { try: () => fails(stage), confirm: done, cancel: () => undefined } },
+      }),
     ),
   ),
   row(
     'Coordinator',
     'the function of a saga hangs outside its steps',
-    overdue(/SAGA_HANGS/),
+    { ...FAILURE, withinMs: 10_000, cause: /FUNCTION_STALLED/ },
     coordinator((stage, done) =>
       defineSaga('order', async (s) => {
         await s.step('reserve', { run: () => fine(stage) });

@@ -12,6 +12,7 @@ import type { CallOptions, DecisionLog, Participant } from '../contract.js';
 import { epochOf, epochPrefix, epochRecord, processPrefix } from '../core/names.js';
 import { HeuristicOutcomeError, ManagerClosedError } from '../errors.js';
 import { atomicCommitEvents } from '../events.js';
+import { CommitHealth } from './commit-health.js';
 
 /** The checked options of a transaction manager. */
 export interface CoordinatorOptions {
@@ -44,6 +45,7 @@ const EPOCH_MS = 1000;
 export class Coordinator {
   /** The beginning of the names of this process's transactions. */
   readonly own: string;
+  readonly commits: CommitHealth;
   readonly #hasEpochs: boolean;
   #halted = new AbortController();
   readonly #running = new Map<string, Epoch>();
@@ -56,6 +58,7 @@ export class Coordinator {
 
   constructor(readonly options: CoordinatorOptions) {
     const { prefix, runtime, decisions } = options;
+    this.commits = new CommitHealth(runtime);
     this.#hasEpochs = decisions.openEpoch !== undefined && decisions.hasEpoch !== undefined;
     this.own = processPrefix(prefix, randomId(runtime), this.#hasEpochs);
   }
@@ -134,7 +137,7 @@ export class Coordinator {
       epoch.written = undefined;
       throw error;
     });
-    await epoch.written;
+    await this.commits.ofLog('epoch', epoch.written);
   }
 
   /** Whether the log is the one in which a transaction was to be decided. True for a name without an epoch. */

@@ -64,7 +64,8 @@ export class GlobalTransaction {
     signal.throwIfAborted();
     await this.coordinator.checkLog(this.id, signal);
     const begun = participants.map(async (participant) => {
-      const branch = await participant.begin(this.id, { ...settings, abandonedAfterMs, signal });
+      const beginning = participant.begin(this.id, { ...settings, abandonedAfterMs, signal });
+      const branch = await this.coordinator.commits.ofParticipant(`begin ${participant.name}`, beginning);
       this.#open.set(participant.name, branch);
       // `run` may have returned without this one.
       if (signal.aborted) await this.#finish([participant.name], 'abort');
@@ -116,7 +117,11 @@ export class GlobalTransaction {
     this.#point('preparing', name);
     this.#mayBePrepared.add(name);
     try {
-      this.#receipts[name] = (await abortable(this.#branch(name).prepare(), signal)) ?? '';
+      const preparing = this.coordinator.commits.ofParticipant(
+        `prepare ${name}`,
+        this.#branch(name).prepare(),
+      );
+      this.#receipts[name] = (await abortable(preparing, signal)) ?? '';
       this.#point('prepared', name);
       return 'yes';
     } catch (error) {
@@ -161,7 +166,7 @@ export class GlobalTransaction {
     const write = async (): Promise<Outcome> => {
       using attempt = deadline(runtime, storeTimeoutMs, { what, signal: limit.signal });
       const writing = decisions.decide(this.#decision(), proposed, { signal: attempt.signal });
-      return await abortable(writing, limit.signal);
+      return await abortable(this.coordinator.commits.ofLog('decision', writing), limit.signal);
     };
     this.#point('deciding');
     try {

@@ -16,7 +16,7 @@ import {
   systemRuntime,
   withSpan,
 } from '@quorate/runtime';
-import { CLOSE_GRACE_MS, drainOption, settleWithin } from '@quorate/runtime/internal';
+import { CLOSE_GRACE_MS, drainOption, settleWithin, worstHealth } from '@quorate/runtime/internal';
 import { type IsolationLevel, isRetryable, UnknownOutcomeError } from '@quorate/sql';
 import type { DecisionLog, Participant } from '../contract.js';
 import { Coordinator } from './coordinator.js';
@@ -233,7 +233,7 @@ class TwoPhaseManager implements TransactionManager {
   }
 
   health(): Health {
-    return this.#recovery.health();
+    return worstHealth(this.#recovery.health(), this.#coordinator.commits.health());
   }
 
   async close(options?: { readonly drainMs?: number }): Promise<void> {
@@ -247,6 +247,7 @@ class TwoPhaseManager implements TransactionManager {
 
   async #close(drainMs: number): Promise<void> {
     const { runtime } = this.#coordinator.options;
+    this.#coordinator.commits.close();
     using drain = deadline(runtime, drainMs);
     const transactions = Promise.allSettled(this.#inFlight);
     // Recovery goes on meanwhile: a transaction may wait for a row that it frees.

@@ -6,6 +6,7 @@ import { useLive } from '../live.js';
 import { hrefOf, type Route } from '../route.js';
 import { ActionButton } from './action-button.js';
 import { ActionFeedback } from './action-feedback.js';
+import { Attempts } from './attempts.js';
 import { Badge } from './badge.js';
 import { Card } from './card.js';
 import { Empty } from './empty.js';
@@ -75,11 +76,16 @@ export function ItemPage({ panel, id, query }: Props): JSX.Element {
           <Timeline spans={item.timeline} />
         </Card>
       )}
+      {item && item.attempts.length > 0 && (
+        <Card title="Failed attempts">
+          <Attempts attempts={item.attempts} />
+        </Card>
+      )}
       <div class="columns">
-        {item?.data.map(([name, value]) => (
+        {item?.data.map(([name, value], index) => (
           <Card key={name} title={name}>
             <div class="json">
-              <JsonTree value={value} depth={0} />
+              <JsonTree value={value} types={item.types[index]} depth={0} />
             </div>
           </Card>
         ))}

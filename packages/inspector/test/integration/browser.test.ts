@@ -1,7 +1,7 @@
 import { createInspector, type Panel } from '@quorate/inspector';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
-import { BranchRefused, createCoordinator, memoryStore, saga } from '@quorate/tcc-saga';
+import { BranchRefused, createCoordinator, defineSaga, memoryStore, saga } from '@quorate/tcc-saga';
 import { launchChromium } from '@quorate/testing/chromium';
 import axe from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
@@ -62,6 +62,59 @@ describe('the page', () => {
     await expect.poll(() => page.locator('#connection').textContent()).toContain('does not answer');
     expect(await rows.count()).toBe(1);
     await page.close();
+  });
+
+  it('shows values with their types and failed attempts with their stack, and sends a signal', async () => {
+    const refund = defineSaga('refund', async (s) => {
+      const retry = { attempts: 3, minMs: 1, maxMs: 1 };
+      const notifyBank = () => Promise.reject(new Error('the bank is down', { cause: new Error(HOSTILE) }));
+      await s.step('notify', { run: () => notifyBank(), retry }).catch(() => undefined);
+      return s.waitFor('approval');
+    });
+    await using coordinator = createCoordinator({ db: memoryStore(), definitions: [refund], onError() {} });
+    await coordinator.start();
+    const input = {
+      note: undefined,
+      text: 'undefined',
+      cents: 12n,
+      at: new Date(0),
+      tags: new Set(['a']),
+      rate: NaN,
+    };
+    await coordinator.begin(refund, { id: 'it', input });
+    const inspector = createInspector({
+      token: TOKEN,
+      panels: [sagaPanel(coordinator)],
+      rights: ['sagas.signal'],
+    });
+    const { page, complaints } = await enter(await inspector.listen(0), '#Sagas');
+    await page.getByRole('link', { name: 'it', exact: true }).click();
+    await page.getByRole('button', { name: 'send signal approval' }).waitFor();
+    expect(await page.locator('.json').first().locator('.leaf, summary').allTextContents()).toEqual([
+      '{ 6 fields }',
+      'note: undefined',
+      'text: "undefined"',
+      'cents: bigint 12n',
+      'at: Date 1970-01-01T00:00:00.000Z',
+      'tags: Set [ 1 item ]',
+      '0: "a"',
+      'rate: NaN',
+    ]);
+    expect(await page.locator('.attempts strong').allTextContents()).toEqual(
+      [3, 2, 1].map((n) => `notify, attempt ${n}`),
+    );
+    expect(await page.locator('.attempts pre').innerText()).toMatch(/at notifyBank [^]*caused by <img/);
+    await page.screenshot({ path: '/tmp/health-1.png', fullPage: true }); //SHOT
+
+    await page.getByRole('button', { name: 'send signal approval' }).click();
+    await page.keyboard.type('{"by": "Zoë"}');
+    await page.screenshot({ path: '/tmp/health-2.png' }); //SHOT
+    await page.getByRole('dialog').getByRole('button', { name: 'send signal' }).click();
+    expect((await coordinator.wait<typeof refund>('it')).result).toEqual({ by: 'Zoë' });
+    expect(await page.title()).toBe('Quorate inspector');
+    expect(complaints).toEqual([]);
+    await page.close();
+    await inspector.close();
   });
 
   it('acts on all that a search finds, beyond the page, and on nothing else', async () => {

@@ -16,7 +16,7 @@ export interface NodeCondition {
 /** Elections and restarts of members end within this many milliseconds, and are not reported. */
 const ORDINARY_MS = 10_000;
 /** A write that failed counts for this long, unless a later one succeeds. */
-const FAILED_WRITE = { lapsesAfterMs: 30_000, reportAfterMs: Infinity };
+const FAILED_WRITE = { lapsesAfterMs: ORDINARY_MS, reportAfterMs: Infinity };
 
 /** A node that cannot serve calls stalls. One that serves them is at worst `degraded`, because its clients still need it. */
 export class ServiceHealth {

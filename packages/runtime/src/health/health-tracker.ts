@@ -82,6 +82,7 @@ export class HealthTracker implements HealthSource {
   readonly #problems = new Map<string | symbol, Problem>();
   #deadlines: Deadlines | undefined;
   #isStopped = false;
+  #hasGivenUp = false;
   /** When the part stopped, or lost its last problem. */
   #sinceMs: number;
   #lastError: Error | undefined;
@@ -101,7 +102,7 @@ export class HealthTracker implements HealthSource {
   /** An attempt succeeded. A part that was stopped runs again. */
   succeeded(): void {
     if (this.#isStopped) this.#sinceMs = this.#runtime.now();
-    this.#isStopped = false;
+    this.#isStopped = this.#hasGivenUp = false;
     this.#solve(ATTEMPTS);
   }
 
@@ -172,6 +173,7 @@ export class HealthTracker implements HealthSource {
     if (error !== undefined) this.#lastError = asError(error);
     if (!this.#isStopped) this.#sinceMs = this.#runtime.now();
     this.#isStopped = true;
+    this.#hasGivenUp ||= error !== undefined;
     this.#problems.clear();
     this.#deadlines?.clear();
   }
@@ -180,7 +182,12 @@ export class HealthTracker implements HealthSource {
     const [oldest] = this.#problems.values();
     if (oldest === undefined) {
       const status = this.#isStopped ? 'stalled' : 'working';
-      return { status, sinceMs: this.#sinceMs, lastError: this.#lastError };
+      return {
+        status,
+        sinceMs: this.#sinceMs,
+        lastError: this.#lastError,
+        ...(this.#hasGivenUp && { retrying: false }),
+      };
     }
     const { sinceMs, beganAt, error: lastError } = oldest;
     return this.#runtime.monotonic() - beganAt >= this.#stalledAfterMs

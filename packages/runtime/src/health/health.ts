@@ -14,7 +14,7 @@ export interface Health {
   readonly sinceMs: number;
   /** The last failure. It stays after a recovery. */
   readonly lastError?: Error | undefined;
-  /** True if the part is stalled and keeps trying, so that it recovers by itself once the cause is gone. */
+  /** Of a stalled part: true if it keeps trying and recovers once the cause is gone, and false if it has given up. */
   readonly retrying?: boolean | undefined;
 }
 
@@ -37,6 +37,6 @@ export function worstHealth(first: Health, ...others: readonly (Health | undefin
 /** The whole works since its last piece recovered, and fails since its first piece failed. A piece that gave up is the worst. */
 function isWorse(a: Health, b: Health): boolean {
   if (a.status !== b.status) return SEVERITY[a.status] > SEVERITY[b.status];
-  if (a.retrying !== b.retrying) return b.retrying === true;
+  if (a.retrying !== b.retrying) return a.retrying === false || b.retrying === true;
   return a.status === 'working' ? a.sinceMs > b.sinceMs : a.sinceMs < b.sinceMs;
 }

@@ -12,6 +12,7 @@ const MAX_CAUSES = 8;
  * its server, its disk or its peers do, so it needs a restart only for a bug, or for new secrets and connections.
  */
 export function restartMayHelp({ retrying, lastError }: Health): boolean {
+  if (retrying === false) return true;
   if (isOutage(lastError)) return false;
   if (retrying !== true) return true;
   let cause: unknown = lastError;
@@ -24,5 +25,7 @@ export function restartMayHelp({ retrying, lastError }: Health): boolean {
 
 /** `fetch` wraps the failures of its network in a `TypeError` with a cause. */
 function isBug(error: Error): boolean {
-  return error.cause === undefined && [TypeError, RangeError, ReferenceError].some((kind) => error instanceof kind);
+  return (
+    error.cause === undefined && [TypeError, RangeError, ReferenceError].some((kind) => error instanceof kind)
+  );
 }

@@ -1,5 +1,5 @@
-import { type ErrorReporter, errorCode, type Runtime } from '@quorate/runtime';
-import { describeValue } from '@quorate/runtime/internal';
+import { describeError, type ErrorReporter, errorCode, type Runtime } from '@quorate/runtime';
+import { describeValue, stackTraceOf } from '@quorate/runtime/internal';
 import { TccSagaError } from '../errors.js';
 import {
   type AttemptFailedEvent,
@@ -19,6 +19,15 @@ const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
   signal: 'a signal does not fit the step that waits for it, and is ignored',
   load: 'a stored saga cannot run, and will be tried again',
 };
+
+const isOrdinary = (error: unknown): boolean =>
+  error instanceof TccSagaError && ['BRANCH_REFUSED', 'STEP_FAILED'].includes(error.code);
+
+/** What is stored of an error that left the function of a saga. */
+export function thrownOf(error: unknown): { readonly thrown: string; readonly thrownStack?: string } {
+  const thrownStack = isOrdinary(error) ? undefined : stackTraceOf(error);
+  return { thrown: describeError(error), ...(thrownStack !== undefined && { thrownStack }) };
+}
 
 /** Tells failures that no caller sees: to the channels of this package, and to the user's `onError` or `logger`. */
 export class Failures {
@@ -65,7 +74,7 @@ export class Failures {
 
   /** An error left the function of a saga. Refusals are ordinary, and failed steps were reported at their attempts. */
   thrown(definition: string, error: unknown): void {
-    if (error instanceof TccSagaError && ['BRANCH_REFUSED', 'STEP_FAILED'].includes(error.code)) return;
+    if (isOrdinary(error)) return;
     this.#report(error, `the function of ${describeValue(definition)} threw, and its saga is compensated`);
   }
 
@@ -82,10 +91,11 @@ export class Failures {
     const reasons = Object.entries(errors).map(([branch, error]) =>
       branch === '' ? error : `${branch}: ${error}`,
     );
-    this.#report(
-      reasons.join('; ') || 'unknown',
-      `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`,
-    );
+    const reason = reasons.join('; ') || 'unknown';
+    const what = `saga ${describeValue(id)} of ${describeValue(definition)} is stuck${status === 'stuck' ? '' : ` ${status}`} after ${attempts} attempts`;
+    const cure = 'Fix the cause, then retry it with `quorate saga retry` or in the inspector';
+    this.runs.failed(definition, 'stuck', new TccSagaError('SAGA_STUCK', `${what}: ${reason}. ${cure}`));
+    this.#report(reason, what);
   }
 
   #publish(during: CoordinatorErrorEvent['during'], error: unknown, id: string | undefined): void {

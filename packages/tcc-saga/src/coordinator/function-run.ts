@@ -27,6 +27,7 @@ import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
 import { Wakeups } from './wakeups.js';
+import { thrownOf } from './failures.js';
 
 /** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const CHILDREN_MS = 1_000;
@@ -203,7 +204,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       return;
     }
     this.#table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
-    this.#record = { ...this.#record, thrown: describeError(end.error) };
+    this.#record = { ...this.#record, ...thrownOf(end.error) };
     this.host.failures.thrown(this.definition.name, end.error);
     this.#wake();
   }

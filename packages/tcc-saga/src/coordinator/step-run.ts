@@ -1,5 +1,5 @@
 import { describeError, retry } from '@quorate/runtime';
-import { UnstorableValueError } from '@quorate/runtime/internal';
+import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
 import {
   isSagaOver,
   type SagaClaim,
@@ -85,7 +85,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (!refused && !this.isStopped())
       this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, repeated);
     const retryMs = this.retryMs(attempt, limits.retry);
-    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
+    const stack = refused ? undefined : stackTraceOf(error);
+    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs, stack };
   }
 
   /** The payload of a signal as the result of a wait; undefined if `parse` refuses it. */

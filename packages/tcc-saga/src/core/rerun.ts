@@ -47,6 +47,7 @@ export function rerunOfFunction(ended: SagaRecord, rerun: SagaRerun, seed: strin
     'reason',
     'turned',
     'thrown',
+    'thrownStack',
     'halted',
     'result',
     'parent',

@@ -27,6 +27,18 @@ export interface StepPlan {
   readonly compensationAttempts: number;
 }
 
+/** An attempt at a step that failed. */
+export interface StepFailure {
+  readonly op: 'run' | 'compensate';
+  /** Its number among the attempts at that operation, from 1. A retry by a person begins at 1 again. */
+  readonly attempt: number;
+  /** When it ended, in the database's clock. */
+  readonly atMs: number;
+  readonly error: string;
+  /** The stack trace of the error and of its causes. Only the last failure of a step keeps it. */
+  readonly stack?: string;
+}
+
 /** The durable state of a step that has begun. */
 export interface StepRecord {
   /**
@@ -55,6 +67,8 @@ export interface StepRecord {
   readonly error?: string;
   /** Why the last attempt at its compensation failed. */
   readonly compensationError?: string;
+  /** Its last five failed attempts, the oldest first. They are dropped when its run succeeds or is refused. */
+  readonly failures?: readonly StepFailure[];
   /** The time at which its intent was stored, in the database's clock. */
   readonly begunMs: number;
   readonly endedMs?: number;
@@ -115,6 +129,7 @@ export interface SagaRecord {
   readonly turned?: true;
   /** The error that left the function. */
   readonly thrown?: string;
+  readonly thrownStack?: string;
   /** A mistake in the code that a replay would not show again. It lasts until somebody retries the saga. */
   readonly halted?: string;
   /** While it is stuck because a branch is half done: the steps of that branch that have a compensation. */

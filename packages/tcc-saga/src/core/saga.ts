@@ -25,7 +25,7 @@
  * multidatabase systems" (ICDCS 1992).
  */
 
-import type { SagaOp, SagaReason, SagaRecord, StepPlan, StepRecord } from './saga-record.js';
+import type { SagaOp, SagaReason, SagaRecord, StepFailure, StepPlan, StepRecord } from './saga-record.js';
 
 export type {
   SagaOp,
@@ -33,6 +33,7 @@ export type {
   SagaRecord,
   SagaRerun,
   SagaStatus,
+  StepFailure,
   StepKind,
   StepPlan,
   StepRecord,
@@ -42,7 +43,12 @@ export type {
 export type StepResult =
   | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'unstorable'; readonly error: string }
-  | { readonly outcome: 'refused' | 'failed'; readonly error: string; readonly retryMs: number }
+  | {
+      readonly outcome: 'refused' | 'failed';
+      readonly error: string;
+      readonly retryMs: number;
+      readonly stack?: string | undefined;
+    }
   | { readonly outcome: 'later'; readonly untilMs: number };
 
 /** An order from outside: by a caller, or a person at the command line. */
@@ -260,7 +266,19 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
       return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
     case 'failed': {
       const attempts = (known.attempts ?? 0) + 1;
-      return { ...known, unsure: true, attempts, error: result.error, dueMs: nowMs + result.retryMs };
+      const failures = withFailure(
+        known,
+        { op: 'run', attempt: attempts, atMs: nowMs, error: result.error },
+        result.stack,
+      );
+      return {
+        ...known,
+        unsure: true,
+        attempts,
+        failures,
+        error: result.error,
+        dueMs: nowMs + result.retryMs,
+      };
     }
     case 'later':
       return { ...known, untilMs: result.untilMs, dueMs: result.untilMs };
@@ -281,7 +299,23 @@ export function afterCompensation(
   const retryMs = 'retryMs' in result ? result.retryMs : 0;
   const attempts = (known.attempts ?? 0) + 1;
   const state = attempts >= (plan?.compensationAttempts ?? 0) ? 'stuck' : known.state;
-  return { ...known, state, attempts, compensationError, dueMs: nowMs + retryMs };
+  const failure = { op: 'compensate', attempt: attempts, atMs: nowMs, error: compensationError } as const;
+  const failures = withFailure(known, failure, 'stack' in result ? result.stack : undefined);
+  return { ...known, state, attempts, failures, compensationError, dueMs: nowMs + retryMs };
+}
+
+/** The number of failed attempts that a step remembers. */
+const KEPT_FAILURES = 5;
+
+function withFailure(
+  { failures = [] }: StepRecord,
+  latest: StepFailure,
+  stack: string | undefined,
+): StepFailure[] {
+  const earlier = failures
+    .slice(1 - KEPT_FAILURES)
+    .map(({ op, attempt, atMs, error }) => ({ op, attempt, atMs, error }));
+  return [...earlier, stack === undefined ? latest : { ...latest, stack }];
 }
 
 /** Notes why the saga has to turn back, if it still can. The first reason counts. */

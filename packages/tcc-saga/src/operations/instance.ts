@@ -56,6 +56,8 @@ export interface Instance {
   readonly result?: unknown;
   /** The error that left its function and turned it back. `error` has it too, unless something else has failed since. */
   readonly thrown?: string;
+  /** The stack trace of that error, unless it was a refusal or the failure of a step. */
+  readonly thrownStack?: string;
   /** The id of the saga whose child it is. */
   readonly parent?: string;
   /** The id of the run that goes on in its place. */
@@ -125,6 +127,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
     parent,
     continuedAs,
     thrown,
+    thrownStack,
     reseeds,
     seed = '',
     startedMs = found.nowMs ?? found.createdMs,
@@ -135,6 +138,7 @@ function fieldsOfFunction(found: StoredInstance): Partial<Instance> {
     origin: { seed, startedMs, ...(reseeds !== undefined && { reseeds }) },
     ...(result !== undefined && { result: outputOf(result) }),
     ...(thrown !== undefined && { thrown }),
+    ...(thrownStack !== undefined && { thrownStack }),
     ...(parent !== undefined && { parent }),
     ...(continuedAs !== undefined && { continuedAs }),
     ...(found.queued === true && found.endedMs === undefined && { queued: true }),
