@@ -1,4 +1,4 @@
-// Installs the toolkit into empty projects in every way that the README offers, runs the README's lock and event in each from
+// Installs the toolkit into empty projects in every way that the README offers, runs the README's snippet in each from
 // ESM and CommonJS, and prints the times. The install from git takes the last commit.
 // `npm run check:install -- git tarball single` chooses ways.
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,9 @@ const INSTALL = {
 const work = mkdtempSync(join(tmpdir(), 'quorate-install-'));
 const { devDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const clients = ['pg', 'ioredis'].map((name) => `${name}@${devDependencies[name]}`);
-const snippets = snippetsOf(readFileSync(join(root, 'README.md'), 'utf8')).map(({ code }) => code);
+const snippetsIn = (folder) =>
+  snippetsOf(readFileSync(join(root, folder, 'README.md'), 'utf8')).map(({ code }) => code);
+const snippets = snippetsIn('.');
 // `npm run` passes on the settings of this workspace, which a user does not have.
 const env = Object.fromEntries(
   Object.entries(process.env).filter(
@@ -46,7 +48,9 @@ const WAYS = {
     const some = (...names) =>
       all.filter((path) => names.some((name) => path.includes(`quorate-${name}-0.`)));
     const few = some('runtime', 'sql', 'distributed-lock', 'outbox-and-event-sync', 'inspector');
-    const scoped = snippets.map((code) => code.replaceAll("from 'quorate/", "from '@quorate/"));
+    const scoped = ['distributed-lock', 'outbox-and-event-sync'].map(
+      (name) => snippetsIn(`packages/${name}`)[0],
+    );
     for (const manager of ['npm', 'pnpm']) {
       const pair = await install(
         manager,
@@ -55,7 +59,7 @@ const WAYS = {
       );
       await inside(pair, [process.execPath, '--eval', "require('@quorate/inspector/locks')"]);
       await runSnippets(await install(manager, 'five single tarballs', few), scoped);
-      await runSnippets(await install(manager, 'all single tarballs', all), scoped);
+      await runSnippets(await install(manager, 'all single tarballs', all), [...scoped, ...snippets]);
     }
   },
 };

@@ -27,10 +27,13 @@ describe('docs/internals/journeys.md', () => {
     expect(journeys.map(({ title }) => title)).toEqual([
       'A lock',
       'A proposal',
+      'A member change',
       'An event',
       'A subscription',
+      'A partitioned group',
       'A TCC branch',
       'A saga step',
+      'A function saga',
       'A transaction over two databases',
       'A replicated write',
       'A configuration change',

@@ -23,7 +23,10 @@ const task = (text, ...names) =>
   group(text, ...names.flatMap((name) => [`packages/${name}/README.md`, ...below(`docs/${name}/`)]));
 
 const sidebar = [
-  { text: 'Start', items: entries('README.md', ...docs('start', 'which-guarantee')) },
+  {
+    text: 'Start',
+    items: entries('README.md', ...docs('start', 'tutorial', 'production', 'which-guarantee')),
+  },
   {
     text: 'Guides by task',
     items: [
@@ -41,8 +44,9 @@ const sidebar = [
       task('Place keys and order events', 'hash-ring', 'logical-clocks'),
       task('Test with faults', 'simulator', 'runtime'),
       task('Watch and debug', 'inspector', 'opentelemetry', 'flight-recorder'),
-      group('Operate', ...below('docs/guides/')),
-      group('Examples', ...below('examples/')),
+      ...entries(...docs('guides/operations')),
+      group('Examples', ...docs('guides/examples'), ...below('examples/')),
+      ...entries(...below('docs/guides/')),
     ],
   },
   {
@@ -127,6 +131,7 @@ export default defineConfig({
   themeConfig: {
     nav: [
       { text: 'Start', link: '/docs/start' },
+      { text: 'Tutorial', link: '/docs/tutorial' },
       { text: 'Which guarantee?', link: '/docs/which-guarantee' },
       { text: 'Playground', link: '/docs/internals/playground' },
       { text: 'API', link: '/api/', target: '_self' },

@@ -69,11 +69,10 @@ if (headlines.length > 0)
   await writeTable(
     join(root, 'README.md'),
     'figures',
-    ['The rate of', 'Against', 'Ratio', 'Commit'],
-    headlines.map(({ subject, what, against, ratio, commit }) => [
+    ['The rate of', 'Against', 'Ratio'],
+    headlines.map(({ subject, what, against, ratio }) => [
       `[${what}](BENCHMARKS.md#${subject})`,
       against,
       ratio,
-      commit,
     ]),
   );

@@ -4,11 +4,13 @@
 //   ```ts no-run                   a fragment. A name that it does not declare comes from the nearest block above that does,
 //                                  or from the page's package; any other name stands for the reader's code, and has no type
 //   <!-- code: one file -->        the fragments of this page are one program together
+//   <!-- code: files -->           the blocks of this page create and change the files of one project; see `filesOf`
 //   <!-- code: declarations -->    the blocks of this page are declarations without bodies
 import { existsSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import ts from 'typescript';
 import { pages, root } from '../../docs/.vitepress/pages.mjs';
+import { filesOf } from '../snippets.mjs';
 
 /** Diagnostics for a name that is not declared, and for the parameters that have no type because of it. */
 const UNDECLARED = new Set([2304, 2552, 2582, 2593, 18004, 7006, 7031]);
@@ -31,6 +33,14 @@ const { options } = ts.convertCompilerOptionsFromJson(
 function blocksOf(page) {
   const text = readFileSync(root + page, 'utf8');
   const mode = /^<!-- code: (.+) -->$/m.exec(text)?.[1];
+  if (mode === 'files')
+    return [...filesOf(text)].map(([name, { line, code }]) => ({
+      page,
+      line,
+      file: join(root, dirname(page), name),
+      code,
+      isFragment: false,
+    }));
   const blocks = [...text.matchAll(/^ *```(?:ts|js)( no-run)?\n([^]*?)^ *```$/gm)].map((match) => {
     const line = text.slice(0, match.index).split('\n').length;
     // The file seems to lie beside the page, so that it finds the same modules.

@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { build, type Plugin } from 'esbuild';
 import { afterAll, describe, expect, it } from 'vitest';
 import { environmentOf, snippetsOf, toCommonJs, toModule } from '../../scripts/snippets.mjs';
+import { bundle } from '../bundle.js';
 
 const root = join(import.meta.dirname, '../..');
 // Below the root, so that modules resolve as they do for the workspace.
@@ -31,29 +31,10 @@ const pages = [
   .map((page) => ({ page, snippets: snippetsOf(readFileSync(join(root, page), 'utf8')) }))
   .filter(({ snippets }) => snippets.length > 0);
 
-const othersStayOut: Plugin = {
-  name: 'other packages stay out',
-  setup: (bundler) =>
-    bundler.onResolve({ filter: /^[^./#]/ }, ({ path }) =>
-      /^(@quorate\/|quorate(\/|$))/.test(path) ? undefined : { path, external: true },
-    ),
-};
-
 /** Runs a program against the sources and returns what it printed; rejects when it fails. */
 async function run(file: string, program: string): Promise<string> {
   const path = join(folder, file);
-  // Takes our sources in, since loading them one by one takes longer than most snippets. `check:packages` tries the real modules.
-  await build({
-    stdin: { contents: program, resolveDir: folder },
-    outfile: path,
-    bundle: true,
-    platform: 'node',
-    format: file.endsWith('.cjs') ? 'cjs' : 'esm',
-    target: 'node20',
-    conditions: ['@quorate/source'],
-    keepNames: true,
-    plugins: [othersStayOut],
-  });
+  await bundle(program, path);
   const env = { ...process.env, ...(await environmentOf(program)) };
   const child = spawn(process.execPath, [path], {
     cwd: folder,

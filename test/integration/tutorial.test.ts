@@ -1,0 +1,115 @@
+// Runs the files of docs/tutorial.md as printed, and does what the page tells its reader to do.
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { claimPorts, freshDatabase } from '@quorate/testing';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { filesOf } from '../../scripts/snippets.mjs';
+import { bundle } from '../bundle.js';
+
+const root = join(import.meta.dirname, '../..');
+const page = readFileSync(join(root, 'docs/tutorial.md'), 'utf8');
+// Below the root, so that modules resolve as they do for the workspace.
+const folder = mkdtempSync(join(root, 'node_modules', '.tutorial-'));
+afterAll(() => {
+  rmSync(folder, { recursive: true, force: true });
+});
+
+const TOKEN = 'a-secret-of-16-characters-or-more';
+const SOON = { timeout: 60_000, interval: 100 };
+const run = promisify(execFile);
+
+/** Builds one file of the tutorial, as the reader has it on reaching the heading `before`. */
+async function built(name: string, before: string): Promise<string> {
+  expect(page).toContain(before);
+  for (const [file, { code }] of filesOf(page.slice(0, page.indexOf(before))))
+    writeFileSync(join(folder, file), code);
+  const path = join(folder, name.replace(/ts$/, 'mjs'));
+  await bundle(`import './${name}';`, path);
+  return path;
+}
+
+interface Shop {
+  readonly process: ChildProcess;
+  readonly databaseUrl: string;
+  printed(): string;
+  get(path: string): Promise<Response>;
+  order(id: string, card: string): Promise<number>;
+}
+
+async function startShop(before: string): Promise<Shop> {
+  const { url: databaseUrl } = await freshDatabase('postgres');
+  const port = String((await claimPorts(5_300, [1]))[0]);
+  const env = { ...process.env, DATABASE_URL: databaseUrl, PORT: port, INSPECTOR_TOKEN: TOKEN };
+  const child = spawn(process.execPath, [await built('server.ts', before)], { env });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  let printed = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (chunk: Buffer) => (printed += chunk.toString()));
+  await expect.poll(() => printed, SOON).toContain('The shop listens');
+  const base = `http://127.0.0.1:${port}`;
+  return {
+    process: child,
+    databaseUrl,
+    printed: () => printed,
+    get: (path) => fetch(base + path, { redirect: 'manual' }),
+    async order(id, card) {
+      const body = JSON.stringify({ id, item: 'lamp', card });
+      const headers = { 'content-type': 'application/json' };
+      return (await fetch(`${base}/orders`, { method: 'POST', headers, body })).status;
+    },
+  };
+}
+
+async function stop(shop: Shop): Promise<void> {
+  const closed = once(shop.process, 'close');
+  shop.process.kill('SIGTERM');
+  expect(await closed, shop.printed()).toEqual([0, null]);
+}
+
+it('sends one mail for an order, and none for a duplicate', { timeout: 180_000 }, async () => {
+  const shop = await startShop('## 3.');
+  expect([await shop.order('order-1', 'good'), await shop.order('order-1', 'good')]).toEqual([202, 500]);
+  await expect.poll(() => shop.printed(), SOON).toContain('Mail: we have received order-1');
+  await stop(shop);
+  expect(shop.printed().match(/Mail:/g)).toHaveLength(1);
+});
+
+it(
+  'pays one order, cancels another, runs the job and serves the inspector',
+  { timeout: 180_000 },
+  async () => {
+    const shop = await startShop('## Next');
+    const env = { ...process.env, DATABASE_URL: shop.databaseUrl, QUORATE_SCHEMA: 'quorate' };
+    const program = ['--conditions=@quorate/source', '--import', 'tsx', 'packages/quorate/bin/quorate.mjs'];
+    const quorate = async (command: string): Promise<string> => {
+      expect(page).toContain(`npx quorate ${command}`);
+      return (await run(process.execPath, [...program, ...command.split(' ')], { cwd: root, env })).stdout;
+    };
+
+    await shop.order('order-2', 'good');
+    await shop.order('order-3', 'declined');
+    const statusOf = async (id: string): Promise<string> => (await shop.get(`/orders/${id}`)).text();
+    await expect.poll(() => statusOf('order-2'), SOON).toBe('paid');
+    await expect.poll(() => statusOf('order-3'), SOON).toBe('cancelled');
+    expect(await quorate('saga show --id order-3')).toMatch(/the card was declined[^]*reserve +compensated/);
+
+    await quorate('job run --name report');
+    await expect.poll(() => shop.printed(), SOON).toContain('Report: 2 orders so far');
+
+    await expect.poll(async () => (await shop.get('/health/ready')).status, SOON).toBe(200);
+    expect((await shop.get('/inspector')).status).toBe(401);
+    expect((await shop.get(`/inspector?token=${TOKEN}`)).headers.has('set-cookie')).toBe(true);
+    await stop(shop);
+  },
+);
+
+it('passes its own test', { timeout: 180_000 }, async () => {
+  const { stdout } = await run(process.execPath, [
+    '--test-reporter=tap',
+    await built('shop.test.ts', '## 6.'),
+  ]);
+  expect(stdout).toContain('# pass 1');
+});
