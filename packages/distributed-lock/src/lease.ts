@@ -81,7 +81,7 @@ const LEASE_OVER = new Error('the lease is over');
  *      │ └─renewed every third of the lease
  *      └──not renewed in time, gone at the backend, session ended──► lost
  */
-export class HeldLease implements ReadWriteLease {
+export class LockLease implements ReadWriteLease {
   /** How long the lock stays taken after the grant, however early it is released. */
   atLeastMs = 0;
   readonly #shared: Shared;
@@ -112,7 +112,7 @@ export class HeldLease implements ReadWriteLease {
     news: ClaimNews,
     granted: Granted,
     askedAtMs: number,
-    held: Registry<HeldLease>,
+    held: Registry<LockLease>,
   ) {
     this.#shared = shared;
     this.#request = request;

@@ -23,7 +23,7 @@ import type { BackendCall, LockBackend, LockCapabilities, LockMode, LockStatus }
 import { withoutBlocking } from './deprecated.js';
 import { createElection, type Election, type ElectionOptions } from './election.js';
 import { LockClosedError, LockTimeoutError, LockUnsupportedError } from './errors.js';
-import { HeldLease, type Lease, type ReadWriteLease } from './lease.js';
+import { LockLease, type Lease, type ReadWriteLease } from './lease.js';
 import { acquireMany, type LeaseSet } from './lease-set.js';
 import { type AcquireOptions, acquireOptions, keyOption, type LocksOptions, settingsOf } from './options.js';
 import { Registry } from './registry.js';
@@ -132,7 +132,7 @@ export function createLocks(backend: LockBackend, options: LocksOptions = {}): L
 
 class LocksOverBackend implements Locks {
   readonly #shared: Shared;
-  readonly #held = new Registry<HeldLease>();
+  readonly #held = new Registry<LockLease>();
   /** Acquisitions under way, and the cleanup after those that were given up. */
   readonly #pending = new Registry<Promise<unknown>>();
   readonly #closing = new Cancellation();
@@ -294,7 +294,7 @@ class LocksOverBackend implements Locks {
   }
 
   /** Rejects with `LockTimeoutError` when the lock is not granted in time. */
-  #acquire(key: string, kind: Kind, options: AcquireOptions): Promise<HeldLease> {
+  #acquire(key: string, kind: Kind, options: AcquireOptions): Promise<LockLease> {
     const { name } = this.#shared.backend;
     return withSpan(
       () => ({
@@ -302,12 +302,12 @@ class LocksOverBackend implements Locks {
         kind: 'client',
         attributes: { 'quorate.lock.backend': name, 'quorate.lock.key': key },
       }),
-      () => this.#track(this.#claim(key, kind, options, true)) as Promise<HeldLease>,
+      () => this.#track(this.#claim(key, kind, options, true)) as Promise<LockLease>,
     );
   }
 
   /** Resolves with `undefined` if the lock is not free at once. */
-  #try(key: string, kind: Kind, options: AcquireOptions): Promise<HeldLease | undefined> {
+  #try(key: string, kind: Kind, options: AcquireOptions): Promise<LockLease | undefined> {
     return this.#track(this.#claim(key, kind, { ...options, waitMs: 0 }, false));
   }
 
@@ -316,7 +316,7 @@ class LocksOverBackend implements Locks {
     { mode, permits, total }: Kind,
     options: AcquireOptions,
     isRequired: boolean,
-  ): Promise<HeldLease | undefined> {
+  ): Promise<LockLease | undefined> {
     const shared = this.#shared;
     const { backend, settings, closing } = shared;
     const { runtime } = settings;
@@ -346,7 +346,7 @@ class LocksOverBackend implements Locks {
     const granted = await acquire(shared, claim, wait);
     if (granted === undefined && isRequired) throw new LockTimeoutError(key, wait.waitMs);
     if (granted === undefined) return undefined;
-    const lease = new HeldLease(shared, request, news, granted, askedAtMs, this.#held);
+    const lease = new LockLease(shared, request, news, granted, askedAtMs, this.#held);
     lease.atLeastMs = wait.atLeastMs;
     if (!this.#closing.isCancelled) return lease;
     await lease.shut();

@@ -24,7 +24,7 @@ import { onForwardRefused } from './core/forwarding.js';
 import { heartbeat, onHeartbeat, onHeartbeatReply, transfer } from './core/leadership.js';
 import { onApplied, onSnapshot } from './core/members.js';
 import { catchUp, onFetch, onFetched, onPrepare, onPromised, prepare } from './core/prepare.js';
-import { Progress } from './core/progress.js';
+import { PaxosProgress } from './core/progress.js';
 import { expireReads, onReadReply, onReadRequest, readBarrier, wantsRound } from './core/reads.js';
 import { onAccept, onAccepted, onForward, ownDurable, propose, replicate } from './core/sequence.js';
 import { type Dropped, PaxosState, type Role } from './core/state.js';
@@ -34,7 +34,7 @@ import { checkOptions, type PaxosOptions, type Quorums, quorumsOf } from './opti
 
 /** A leader's progress with one member. */
 export interface MemberProgress {
-  readonly state: Progress['state'];
+  readonly state: PaxosProgress['state'];
   readonly match: Index;
   readonly next: Index;
   readonly inflightMessages: number;
@@ -299,5 +299,5 @@ class Paxos implements PaxosCore {
 export const paxosClasses: Readonly<Record<string, { readonly prototype: object }>> = {
   Paxos,
   PaxosState,
-  PaxosProgress: Progress,
+  PaxosProgress,
 };

@@ -25,7 +25,7 @@ import type {
 import type { Responder } from './core/channels.js';
 import { TransportError } from './errors.js';
 import { sendOrReport } from './events.js';
-import { Progress } from './progress.js';
+import { Notifier } from './notifier.js';
 import { aborted, sessionEnded, timedOut } from './request-errors.js';
 
 /**
@@ -92,12 +92,12 @@ class FaultyPeer {
   /** Set while the queue below is known to be full. */
   room: Promise<void> | undefined;
   /** Notified when a message was released or the session ended. */
-  readonly progress = new Progress();
+  readonly progress = new Notifier();
 
   release(held: Held): void {
     if (!this.held.delete(held)) return;
     this.heldBytes -= held.bytes;
-    this.progress.made();
+    this.progress.notify();
   }
 
   end(): void {
@@ -105,7 +105,7 @@ class FaultyPeer {
     this.held.clear();
     this.heldBytes = 0;
     this.ended.abort();
-    this.progress.made();
+    this.progress.notify();
   }
 }
 

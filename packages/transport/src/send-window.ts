@@ -1,14 +1,14 @@
 import { abortable } from '@quorate/runtime';
 import type { NodeId } from './contract.js';
 import { TransportError } from './errors.js';
-import { Progress } from './progress.js';
+import { Notifier } from './notifier.js';
 
 /**
  * Counts and limits the bytes on their way to one peer in one session. Links whose medium has no back-pressure build
  * `send`, `writable` and `queuedBytes` on it.
  */
 export class SendWindow {
-  readonly #progress = new Progress();
+  readonly #progress = new Notifier();
   #queuedBytes = 0;
   /** The largest refused frame. Waking a sender for any free byte would only refuse it again. */
   #refusedBytes = 0;
@@ -50,7 +50,7 @@ export class SendWindow {
     if (bytes > this.#queuedBytes) return false;
     this.#queuedBytes -= bytes;
     if (this.#queuedBytes === 0) this.#refusedBytes = 0;
-    this.#progress.made();
+    this.#progress.notify();
     return true;
   }
 
@@ -58,7 +58,7 @@ export class SendWindow {
   end(): void {
     this.#ended = true;
     this.#queuedBytes = 0;
-    this.#progress.made();
+    this.#progress.notify();
   }
 
   /** Resolves at the next `remove` or `end`. */

@@ -32,7 +32,7 @@ export interface LogSettings<T extends object> extends RelaySettings<T> {
 }
 
 /** Hands the messages of the log to the publisher, keys side by side. */
-export class Dispatcher<T extends object> {
+export class LogDispatcher<T extends object> {
   readonly #settings: LogSettings<T>;
   readonly #isPaused: () => boolean;
   readonly #backlog = new Backlog<Fetched<T>, () => void>();

@@ -25,7 +25,7 @@ import { Failures } from '../relay/failures.js';
 import type { Message, Topics } from '../message.js';
 import { type RelayOptions, relaySettings } from '../relay/relay-options.js';
 import type { Relay, RelayStatus } from '../relay/relay.js';
-import { Dispatcher, type LogSettings } from './dispatcher.js';
+import { LogDispatcher, type LogSettings } from './dispatcher.js';
 import { textReader } from './record.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 
@@ -93,7 +93,7 @@ class LogRelay<T extends object> implements Relay {
   #paused = false;
   #stream: PgChangeStream | undefined;
   /** Present from the first transaction of a connection to its end. */
-  #dispatcher: Dispatcher<T> | undefined;
+  #dispatcher: LogDispatcher<T> | undefined;
   #loop: Loop | undefined;
   #reading: Promise<unknown> | undefined;
   #closed: Promise<void> | undefined;
@@ -232,7 +232,10 @@ class LogRelay<T extends object> implements Relay {
     this.#stream = batches;
     try {
       for await (const batch of batches) {
-        this.#dispatcher ??= new Dispatcher(this.#settings, () => this.#paused || this.#state !== 'running');
+        this.#dispatcher ??= new LogDispatcher(
+          this.#settings,
+          () => this.#paused || this.#state !== 'running',
+        );
         await this.#dispatcher.take(batch, textOf, ended.signal);
       }
     } finally {

@@ -3,7 +3,7 @@ import type { ProposalId } from '@quorate/replicated-log';
 import { members } from '@quorate/replicated-log/core';
 import type { NodeId } from '@quorate/transport';
 import type { Heartbeat, HeartbeatReply } from '../messages.js';
-import { Progress } from './progress.js';
+import { PaxosProgress } from './progress.js';
 import { answerReads } from './reads.js';
 import type { Leadership, PaxosState } from './state.js';
 
@@ -37,7 +37,7 @@ export function trackMembers(state: PaxosState, leadership: Leadership): void {
   for (const id of present) {
     if (progress.has(id)) continue;
     const { maxInflightMessages, maxInflightBytes } = options;
-    progress.set(id, new Progress(log.last + 1, state.ticks, maxInflightMessages, maxInflightBytes));
+    progress.set(id, new PaxosProgress(log.last + 1, state.ticks, maxInflightMessages, maxInflightBytes));
   }
   leadership.replicationPending = true;
 }

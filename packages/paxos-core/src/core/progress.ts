@@ -15,7 +15,7 @@ import { InflightWindow } from '@quorate/replicated-log/core';
  * that every message arrives and keeps a window of them under way. Invariants: `match < next`; the member durably holds
  * everything that the leader has up to `match`.
  */
-export class Progress {
+export class PaxosProgress {
   state: 'unknown' | 'following' | 'snapshot' = 'unknown';
   match: Index = 0;
   next: Index;

@@ -13,7 +13,7 @@ import type { Accept, Accepted, Forward } from '../messages.js';
 import { quorumsOf } from '../options.js';
 import { forward } from './forwarding.js';
 import { append, askToTakeOver } from './leadership.js';
-import type { Progress } from './progress.js';
+import type { PaxosProgress } from './progress.js';
 import type { Leadership, PaxosState } from './state.js';
 import { proposeStopSign, seals } from './stop-sign.js';
 
@@ -84,7 +84,7 @@ export function replicate(state: PaxosState, leadership: Leadership): void {
   }
 }
 
-function feed(state: PaxosState, leadership: Leadership, to: NodeId, progress: Progress): void {
+function feed(state: PaxosState, leadership: Leadership, to: NodeId, progress: PaxosProgress): void {
   const { log, effects, options } = state;
   const isKnown = progress.state === 'following';
   while (progress.state !== 'snapshot' && !progress.inflight.full) {

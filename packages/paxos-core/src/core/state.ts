@@ -17,7 +17,7 @@ import type { NodeId } from '@quorate/transport';
 import type { PaxosMessage, Promised } from '../messages.js';
 import { type CheckedOptions, type Quorums, quorumsOf } from '../options.js';
 import type { Ballot } from './ballot.js';
-import type { Progress } from './progress.js';
+import type { PaxosProgress } from './progress.js';
 
 /** The current role of a node. A learner is a follower. */
 export type Role = 'follower' | 'candidate' | 'leader';
@@ -50,7 +50,7 @@ export interface Leadership {
   /** The end of the log when this node began to lead. It covers everything that earlier leaders decided. */
   readonly base: Index;
   /** The progress of every member, this node included. */
-  readonly progress: Map<NodeId, Progress>;
+  readonly progress: Map<NodeId, PaxosProgress>;
   /** Whether this node has durably accepted its own log with this ballot. */
   ownAccepted: boolean;
   heartbeatElapsed: number;

@@ -3,7 +3,7 @@ import { systemRuntime, type Timer } from '@quorate/runtime';
 import { replayCommand } from '@quorate/simulator';
 import type { CliOptions } from './arguments.js';
 import type { FoundScenario } from './find.js';
-import { Progress, type Tally } from './progress.js';
+import { ProgressLine, type Tally } from './progress.js';
 import { STOP, type Told, type Work } from './worker.js';
 
 /** The remaining seeds of one scenario. */
@@ -26,7 +26,7 @@ export async function simulateAll(
     next: options.from,
     end: options.from + options.count,
   }));
-  const progress = new Progress(
+  const progress = new ProgressLine(
     queues.map(({ tally }) => tally),
     options.count,
   );
@@ -74,7 +74,7 @@ class Job {
   constructor(
     private readonly program: string,
     private readonly options: CliOptions,
-    private readonly progress: Progress,
+    private readonly progress: ProgressLine,
     private readonly take: () => { readonly queue: Queue; readonly work: Work } | undefined,
     private readonly failed: (queue: Queue) => void,
   ) {}

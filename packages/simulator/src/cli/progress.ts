@@ -16,7 +16,7 @@ const TERMINAL_MS = 100;
 const LOG_MS = 10_000;
 
 /** Shows the progress: one changing line on a terminal, and a line now and then in a log. */
-export class Progress {
+export class ProgressLine {
   readonly #started = systemRuntime.monotonic();
   readonly #terminal = process.stdout.isTTY;
   #shownAt = this.#started;

@@ -5,7 +5,7 @@ import type { HeldMessages } from '../held-messages.js';
 import { keyHash } from '../kafka/client.js';
 import { sizeOf } from '../record-size.js';
 import { LEFT, Link, type LinkHeader, type Order, type Report } from './link.js';
-import type { Mate, Team } from './team.js';
+import type { KnownMember, GroupView } from './group-view.js';
 
 /** A message that the broker has delivered, and the group has not finished. */
 interface Item {
@@ -19,13 +19,13 @@ interface Lane {
   readonly hash: number;
   waiting: Item[];
   sent: number;
-  worker?: Seat;
+  worker?: Assignment;
   /** The workers among which it was placed. */
-  among?: readonly Seat[];
+  among?: readonly Assignment[];
 }
 
-/** A worker as the dispatcher sees it. */
-interface Seat {
+/** The messages that the dispatcher has assigned to one worker, and the link to that worker. */
+interface Assignment {
   readonly link: Link<Order, Report>;
   readonly leaseMs: number;
   /** The messages that it has, by their numbers, in their order. */
@@ -45,29 +45,32 @@ const SURPLUS_KEYS = 8;
 
 /** Passes on the messages of one connection or lease, and acknowledges those that the workers have done. */
 export class Dispatcher {
-  readonly #seats = new Map<string, Seat>();
+  readonly #assignments = new Map<string, Assignment>();
   readonly #lanes = new Map<string, Lane>();
   /** The workers that may still run messages of the dispatcher before this one. */
-  readonly #awaited = new Set<Seat>();
+  readonly #awaited = new Set<Assignment>();
   readonly #acknowledgements = new Set<Item>();
   readonly #ended = deferred();
   readonly #listening: Timer;
   /** The workers that divide the keys, in an order that every dispatcher would choose. */
-  #working: readonly Seat[] = [];
+  #working: readonly Assignment[] = [];
   #state: 'listening' | 'open' | 'ending' = 'listening';
   #count = 0;
   /** Resolves after {@link end}, when no worker has a message any more. */
   readonly ended = this.#ended.promise;
 
   constructor(
-    readonly team: Team,
+    readonly group: GroupView,
     readonly held: HeldMessages,
   ) {
-    for (const mate of team.mates.values()) this.present(mate);
-    this.#listening = team.runtime.setTimer(Math.max(0, team.completeAtMs - team.runtime.monotonic()), () => {
-      this.#state = 'open';
-      this.#rearrange();
-    });
+    for (const member of group.members.values()) this.present(member);
+    this.#listening = group.runtime.setTimer(
+      Math.max(0, group.completeAtMs - group.runtime.monotonic()),
+      () => {
+        this.#state = 'open';
+        this.#rearrange();
+      },
+    );
   }
 
   get isEnding(): boolean {
@@ -75,18 +78,18 @@ export class Dispatcher {
   }
 
   /** Offers a link to a member that has none. */
-  present({ from, leaseMs, state, heardAtMs }: Mate): void {
-    const known = this.#seats.get(from);
+  present({ from, leaseMs, state, heardAtMs }: KnownMember): void {
+    const known = this.#assignments.get(from);
     if (state === 'gone' && known?.state === 'offered') this.#remove(known);
     else if (known?.state === 'offered') known.link.offer();
     if (state === 'gone' || known !== undefined || this.isEnding) return;
-    const { team } = this;
+    const { group } = this;
     const link = new Link<Order, Report>(
-      { link: randomId(team.runtime), from: team.id, to: 'worker' },
+      { link: randomId(group.runtime), from: group.id, to: 'worker' },
       from,
-      team,
+      group,
     );
-    const seat: Seat = {
+    const assignment: Assignment = {
       link,
       leaseMs,
       items: new Map(),
@@ -95,19 +98,23 @@ export class Dispatcher {
       unconfirmedBytes: 0,
       state: 'offered',
     };
-    this.#seats.set(from, seat);
+    this.#assignments.set(from, assignment);
     // The broker itself has taken the messages from a former dispatcher.
-    if (this.#state === 'listening' && (state === 'worker' || from === team.id)) this.#awaited.add(seat);
-    this.#renew(seat, heardAtMs);
+    if (this.#state === 'listening' && (state === 'worker' || from === group.id))
+      this.#awaited.add(assignment);
+    this.#renew(assignment, heardAtMs);
     link.offer();
   }
 
-  #renew(seat: Seat, heardAtMs: number): void {
-    const { runtime } = this.team;
-    seat.expiry?.cancel();
-    seat.expiry = runtime.setTimer(Math.max(0, heardAtMs + seat.leaseMs - runtime.monotonic()), () => {
-      this.#remove(seat);
-    });
+  #renew(assignment: Assignment, heardAtMs: number): void {
+    const { runtime } = this.group;
+    assignment.expiry?.cancel();
+    assignment.expiry = runtime.setTimer(
+      Math.max(0, heardAtMs + assignment.leaseMs - runtime.monotonic()),
+      () => {
+        this.#remove(assignment);
+      },
+    );
   }
 
   /** Takes a message from the broker. */
@@ -144,7 +151,7 @@ export class Dispatcher {
   }
 
   /** The worker of the key's hash, or the one with the fewest keys. A key in work stays, until the workers change. */
-  #workerFor({ hash, sent, worker, among }: Lane): Seat | undefined {
+  #workerFor({ hash, sent, worker, among }: Lane): Assignment | undefined {
     const working = this.#working;
     const hashed = working[hash % working.length];
     if (sent > 0) return among === working ? worker : hashed;
@@ -154,59 +161,60 @@ export class Dispatcher {
   }
 
   /** The messages of one turn of the event loop share a frame. */
-  readonly #flush = coalesce<Seat, undefined>((seats) => {
-    for (const seat of this.isEnding ? [] : seats) {
+  readonly #flush = coalesce<Assignment, undefined>((assignments) => {
+    for (const assignment of this.isEnding ? [] : assignments) {
       const messages: [number, BrokerRecord][] = [];
-      for (const { number, delivery } of seat.unsent) {
-        if (seat.unconfirmedBytes >= TRANSIT_BYTES) break;
-        seat.unconfirmedBytes += sizeOf(delivery.record);
+      for (const { number, delivery } of assignment.unsent) {
+        if (assignment.unconfirmedBytes >= TRANSIT_BYTES) break;
+        assignment.unconfirmedBytes += sizeOf(delivery.record);
         messages.push([number, delivery.record]);
       }
-      seat.unsent.splice(0, messages.length);
-      if (messages.length > 0) seat.link.send({ messages, confirm: seat.unconfirmedBytes >= TRANSIT_BYTES });
+      assignment.unsent.splice(0, messages.length);
+      if (messages.length > 0)
+        assignment.link.send({ messages, confirm: assignment.unconfirmedBytes >= TRANSIT_BYTES });
     }
     return Promise.resolve([]);
   });
 
   /** Takes a text from a worker. */
   receive(header: LinkHeader, part: string): void {
-    const seat = this.#seats.get(header.from);
-    const report = seat?.link.receive(header, part);
-    if (seat === undefined || report === undefined) return;
+    const assignment = this.#assignments.get(header.from);
+    const report = assignment?.link.receive(header, part);
+    if (assignment === undefined || report === undefined) return;
     if (report === 'broken') {
-      if (part === JSON.stringify(LEFT)) this.#remove(seat);
-      else seat.link.send({ end: 'abort' });
+      if (part === JSON.stringify(LEFT)) this.#remove(assignment);
+      else assignment.link.send({ end: 'abort' });
       return;
     }
     const { ping, confirmed, blocked = [], done = [], state } = report;
-    for (const number of done) this.#finish(seat, number);
+    for (const number of done) this.#finish(assignment, number);
     for (const key of blocked) this.held.block(key);
     if (confirmed === true) {
-      seat.unconfirmedBytes = 0;
-      void this.#flush(seat);
+      assignment.unconfirmedBytes = 0;
+      void this.#flush(assignment);
     }
     if (ping !== undefined) {
-      this.#renew(seat, this.team.runtime.monotonic());
-      seat.link.send({ pong: ping });
+      this.#renew(assignment, this.group.runtime.monotonic());
+      assignment.link.send({ pong: ping });
     }
-    if (state === 'left') this.#remove(seat);
-    else if (state === 'leaving' || seat.state === 'offered') {
-      seat.state = state ?? 'working';
-      this.#awaited.delete(seat);
+    if (state === 'left') this.#remove(assignment);
+    else if (state === 'leaving' || assignment.state === 'offered') {
+      assignment.state = state ?? 'working';
+      this.#awaited.delete(assignment);
       this.#rearrange();
     }
   }
 
-  #finish(seat: Seat, number: number): void {
-    const item = seat.items.get(number);
+  #finish(assignment: Assignment, number: number): void {
+    const item = assignment.items.get(number);
     if (item === undefined) return;
-    seat.items.delete(number);
+    assignment.items.delete(number);
     this.#acknowledgements.add(item);
     void this.#acknowledge(item);
     const { key } = item.delivery.record;
     const lane = this.#lanes.get(key);
     if (lane === undefined || --lane.sent > 0) return;
-    seat.keys--;
+    assignment.keys--;
     if (lane.waiting.length === 0) this.#lanes.delete(key);
     else this.#advance(lane);
   }
@@ -217,7 +225,7 @@ export class Dispatcher {
       await acknowledge();
     } catch (error) {
       // The brokers with mailboxes fail an acknowledgement only with its connection, and then deliver again.
-      if (!signal.aborted) this.team.request.failed(error);
+      if (!signal.aborted) this.group.request.failed(error);
     }
     item.release();
     this.#acknowledgements.delete(item);
@@ -225,12 +233,12 @@ export class Dispatcher {
   }
 
   /** Takes back the messages of a worker that has left, or whose lease has ended. */
-  #remove(seat: Seat): void {
-    seat.expiry?.cancel();
-    seat.unsent = [];
-    this.#seats.delete(seat.link.peer);
-    this.#awaited.delete(seat);
-    for (const item of [...seat.items.values()].reverse()) {
+  #remove(assignment: Assignment): void {
+    assignment.expiry?.cancel();
+    assignment.unsent = [];
+    this.#assignments.delete(assignment.link.peer);
+    this.#awaited.delete(assignment);
+    for (const item of [...assignment.items.values()].reverse()) {
       const lane = this.#lanes.get(item.delivery.record.key);
       if (lane === undefined) continue;
       lane.waiting.unshift(item);
@@ -242,7 +250,7 @@ export class Dispatcher {
 
   #rearrange(): void {
     const isOpen = this.#state === 'open' && this.#awaited.size === 0;
-    this.#working = [...this.#seats.values()]
+    this.#working = [...this.#assignments.values()]
       .filter(({ state }) => isOpen && state === 'working')
       .sort((a, b) => (a.link.peer < b.link.peer ? -1 : 1));
     for (const lane of this.#lanes.values()) this.#advance(lane);
@@ -253,15 +261,15 @@ export class Dispatcher {
     this.#state = 'ending';
     this.#listening.cancel();
     this.#working = [];
-    for (const seat of [...this.#seats.values()]) {
-      seat.link.send({ end: how });
-      if (how === 'abort' || seat.items.size === 0) this.#remove(seat);
+    for (const assignment of [...this.#assignments.values()]) {
+      assignment.link.send({ end: how });
+      if (how === 'abort' || assignment.items.size === 0) this.#remove(assignment);
     }
     this.#endIfEmpty();
   }
 
   #endIfEmpty(): void {
-    if (!this.isEnding || this.#seats.size > 0 || this.#acknowledgements.size > 0) return;
+    if (!this.isEnding || this.#assignments.size > 0 || this.#acknowledgements.size > 0) return;
     for (const { waiting } of this.#lanes.values()) for (const { release } of waiting) release();
     this.#lanes.clear();
     this.#ended.resolve();

@@ -13,7 +13,7 @@ import type { ConsumeRequest, Delivery, DriverConsumer, Mailboxes } from '../con
 import { HeldMessages } from '../held-messages.js';
 import { Dispatcher } from './dispatcher.js';
 import { Link, type LinkHeader, type Order, type Report } from './link.js';
-import { Team } from './team.js';
+import { GroupView } from './group-view.js';
 import { Worker } from './worker.js';
 
 /** The surroundings of a {@link DispatchingMember}. */
@@ -30,7 +30,7 @@ export interface DispatchOptions {
 
 /** A member that works on its share of the keys, and dispatches all of them while the broker delivers to it. */
 export class DispatchingMember implements DriverConsumer {
-  readonly #team: Team;
+  readonly #group: GroupView;
   readonly #held: HeldMessages;
   readonly #stopping = new AbortController();
   #source: DriverConsumer | undefined;
@@ -44,7 +44,7 @@ export class DispatchingMember implements DriverConsumer {
   ) {
     const { runtime, mailboxes, maxBytes } = options;
     this.#held = new HeldMessages(request.maxInFlight, request.maxBlockedBytes ?? 0);
-    this.#team = new Team(
+    this.#group = new GroupView(
       mailboxes,
       request,
       runtime,
@@ -53,7 +53,7 @@ export class DispatchingMember implements DriverConsumer {
           this.#worker?.ping();
           return this.#dispatcher?.isEnding === false ? 'dispatcher' : 'worker';
         },
-        present: (mate) => this.#dispatcher?.present(mate),
+        present: (member) => this.#dispatcher?.present(member),
         receive: (header, part) => {
           if (header.to === 'dispatcher') this.#dispatcher?.receive(header, part);
           else this.#work(header, part);
@@ -66,7 +66,7 @@ export class DispatchingMember implements DriverConsumer {
   /** Resolves once it is a member. */
   async start(): Promise<this> {
     try {
-      await this.#team.start();
+      await this.#group.start();
       this.#source = await this.options.consume({
         ...this.request,
         partitioned: false,
@@ -78,7 +78,7 @@ export class DispatchingMember implements DriverConsumer {
       return this;
     } catch (error) {
       this.#worker?.abort(error);
-      await this.#team.close().catch(() => undefined);
+      await this.#group.close().catch(() => undefined);
       throw error;
     }
   }
@@ -88,7 +88,7 @@ export class DispatchingMember implements DriverConsumer {
     const { signal, recalled } = delivery;
     if (signal !== this.#dispatchesUnder && !signal.aborted && !this.#stopping.signal.aborted) {
       this.#dispatcher?.end('abort');
-      const dispatcher = new Dispatcher(this.#team, this.#held);
+      const dispatcher = new Dispatcher(this.#group, this.#held);
       [this.#dispatcher, this.#dispatchesUnder] = [dispatcher, signal];
       onAbort(signal, () => {
         dispatcher.end('abort');
@@ -106,8 +106,8 @@ export class DispatchingMember implements DriverConsumer {
     const before = this.#worker;
     if (header.n === 0 && header.link !== before?.link.header.link) {
       const { runtime, mailboxes } = this.options;
-      const own = { link: header.link, from: this.#team.id, to: 'dispatcher' } as const;
-      const link = new Link<Report, Order>(own, header.from, this.#team);
+      const own = { link: header.link, from: this.#group.id, to: 'dispatcher' } as const;
+      const link = new Link<Report, Order>(own, header.from, this.#group);
       before?.abort();
       this.#worker = new Worker(link, this.request, mailboxes.leaseMs, runtime, before?.ended);
       if (this.#stopping.signal.aborted) this.#worker.recall();
@@ -117,7 +117,7 @@ export class DispatchingMember implements DriverConsumer {
     else if (order !== undefined) this.#worker?.receive(order);
   }
 
-  readonly health = (): Health => worstHealth(this.#team.health(), this.#source?.health?.());
+  readonly health = (): Health => worstHealth(this.#group.health(), this.#source?.health?.());
 
   readonly checkLease = (): void => {
     this.#source?.checkLease?.();
@@ -136,6 +136,6 @@ export class DispatchingMember implements DriverConsumer {
     this.#worker?.leave();
     await abortable(Promise.resolve(this.#dispatcher?.ended), this.options.drained).catch(() => undefined);
     this.#dispatcher?.end('abort');
-    await Promise.all([this.#team.close(), this.#source?.close()]);
+    await Promise.all([this.#group.close(), this.#source?.close()]);
   };
 }

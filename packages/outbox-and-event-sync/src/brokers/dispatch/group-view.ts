@@ -21,16 +21,16 @@ export interface Presence {
   readonly state: 'worker' | 'dispatcher' | 'gone';
 }
 
-/** A member, and when it was last heard of. */
-export interface Mate extends Presence {
+/** A member, with the time of its latest announcement. */
+export interface KnownMember extends Presence {
   readonly heardAtMs: number;
 }
 
-/** The callbacks of the member that a {@link Team} serves. */
-export interface TeamEvents {
+/** The callbacks of the member that a {@link GroupView} serves. */
+export interface GroupEvents {
   /** Called before each announcement. Returns the member's role. */
   readonly beat: () => Presence['state'];
-  readonly present: (mate: Mate) => void;
+  readonly present: (member: KnownMember) => void;
   readonly receive: (header: LinkHeader, part: string) => void;
 }
 
@@ -41,12 +41,12 @@ const PART_CHARACTERS = 10_000;
 /** Opening a mailbox takes several requests, each with a deadline of the driver. */
 const OPEN_MS = 120_000;
 
-/** One member's view of its team, and its way to the others. */
-export class Team {
+/** One member's view of the members that share its topics, and its connection to them. */
+export class GroupView {
   readonly id: string;
   readonly maxCharacters: number;
-  readonly mates = new Map<string, Mate>();
-  /** From then on, every member that lives has been heard of. */
+  readonly members = new Map<string, KnownMember>();
+  /** The time by which every live member has announced itself. */
   completeAtMs = Infinity;
   readonly #opened = deferred();
   readonly #beats: Loop;
@@ -61,7 +61,7 @@ export class Team {
     readonly mailboxes: Mailboxes,
     readonly request: ConsumeRequest,
     readonly runtime: Runtime,
-    readonly events: TeamEvents,
+    readonly events: GroupEvents,
     { id, maxBytes }: { readonly id: string; readonly maxBytes: number },
   ) {
     this.id = id;
@@ -114,11 +114,11 @@ export class Team {
     }
     // A server that is short of memory reads nothing, and must not get more and more connections.
     await abortable(this.#oldClosed, signal);
-    const team = createHash('sha256')
+    const name = createHash('sha256')
       .update(JSON.stringify(['team-1', request.group, request.topics.toSorted()]))
       .digest('hex')
       .slice(0, 24);
-    const mailbox = await mailboxes.open(team, this.id, (text) => {
+    const mailbox = await mailboxes.open(name, this.id, (text) => {
       this.#echoAtMs = this.#receive(text) === this.id ? runtime.monotonic() : this.#echoAtMs;
     });
     if (signal.aborted) return mailbox.close();
@@ -150,8 +150,8 @@ export class Team {
     const presence: Presence = { from: this.id, leaseMs: this.mailboxes.leaseMs, state };
     const text = `${JSON.stringify(presence)}\n`;
     const nowMs = this.runtime.monotonic();
-    for (const { from, heardAtMs, leaseMs } of this.mates.values())
-      if (nowMs - heardAtMs >= leaseMs) this.mates.delete(from);
+    for (const { from, heardAtMs, leaseMs } of this.members.values())
+      if (nowMs - heardAtMs >= leaseMs) this.members.delete(from);
     this.send(this.id, text);
     return this.#post(undefined, text);
   }
@@ -164,10 +164,10 @@ export class Team {
       if ('link' in header) this.events.receive(header, text.slice(end + 1));
       else {
         numberOption('leaseMs', header.leaseMs, { min: 1 });
-        const mate = { ...header, heardAtMs: this.runtime.monotonic() };
-        if (mate.state === 'gone') this.mates.delete(mate.from);
-        else this.mates.set(mate.from, mate);
-        this.events.present(mate);
+        const member = { ...header, heardAtMs: this.runtime.monotonic() };
+        if (member.state === 'gone') this.members.delete(member.from);
+        else this.members.set(member.from, member);
+        this.events.present(member);
       }
       return header.from;
     } catch (cause) {
