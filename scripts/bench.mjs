@@ -55,7 +55,9 @@ function runOf(folder, reported) {
     node: process.versions.node,
     machine: `${availableParallelism()} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${process.platform} ${process.arch}`,
     options: options.join(' '),
-    versions: Object.fromEntries([...servers, ...librariesOf(folder)]),
+    // Apart, because some libraries have the name of their server.
+    servers: Object.fromEntries(servers),
+    libraries: Object.fromEntries(librariesOf(folder)),
     findings: reported.filter(({ server }) => server === undefined),
   };
 }

@@ -121,9 +121,9 @@ try {
       }
     }
   }
-  // And whatever else a README tells to install, such as a library for schemas.
+  // And whatever else a README's snippet needs, such as a library for schemas.
   for (const { manifest, readme } of packages) {
-    for (const name of (readme.match(/^npm install .*$/gm) ?? []).flatMap((line) => line.split(' '))) {
+    for (const name of /The snippet also\s+needs([^]*?)\n\n/.exec(readme)?.[1].split('`') ?? []) {
       const version = manifest.devDependencies?.[name];
       if (!ours.has(name) && version !== undefined) peers.set(name, version);
     }

@@ -18,11 +18,6 @@ const manifest = {
   version: '0.0.0',
   description,
   license: 'MIT',
-  repository: {
-    type: 'git',
-    url: 'git+https://github.com/quorate/quorate.git',
-    directory: `packages/${name}`,
-  },
   type: 'module',
   sideEffects: false,
   engines: { node: '>=20' },
@@ -50,7 +45,7 @@ const manifest = {
 const files = {
   'package.json': `${JSON.stringify(manifest, null, 2)}\n`,
   'tsconfig.json': `{\n  "extends": "../../tsconfig.base.json",\n  "include": ["src", "test", "bench"]\n}\n`,
-  'README.md': `# @quorate/${name}\n\n${description}\n\n\`\`\`sh\nnpm install @quorate/${name}\n\`\`\`\n`,
+  'README.md': `# @quorate/${name}\n\n${description}\n\nThe package is not on a registry yet: [install it from a clone](../../docs/start.md#one-package-alone).\n`,
   'src/index.ts': `export {};\n`,
 };
 for (const [path, text] of Object.entries(files)) {

@@ -97,7 +97,7 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
   it('has a README that begins with its promise, how to install it, and a snippet', () => {
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');
     expect(readme).toMatch(new RegExp(`^# ${manifest.name}\\n\\n\\S`));
-    const install = readme.indexOf(`npm install ${manifest.name}`);
+    const install = readme.indexOf('[install it from a clone](../../docs/start.md#');
     const snippet = readme.indexOf('```ts\n');
     expect(install).toBeGreaterThan(0);
     expect(snippet).toBeGreaterThan(install);

@@ -1,12 +1,13 @@
-// The pages of the site are the Markdown files of the repository, where they are. Their links are written for GitHub and npm,
+// The pages of the site are the Markdown files of the repository, where they are. Their links are relative paths,
 // and are translated here.
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const root = fileURLToPath(new URL('../..', import.meta.url));
 export const base = process.env.DOCS_BASE ?? '/';
-export const REPOSITORY = 'https://github.com/quorate/quorate';
+/** Where the site finds source files. The root manifest has the address, and `npm run release:version` gives it to the packages. */
+export const REPOSITORY = JSON.parse(readFileSync(`${root}package.json`, 'utf8')).repository;
 
 const filesIn = (folder) => readdirSync(root + folder).map((name) => posix.join(folder, name));
 
@@ -28,9 +29,8 @@ export const routeOf = (page) => `/${page.replace(/README\.md$/, '').replace(/\.
 
 /** Leads a link of a page to the site if its target is there, otherwise to the repository. */
 export function translate(href, page) {
-  const local = href.replace(new RegExp(`^${REPOSITORY}/(?:blob|tree)/main`), '');
-  if (/^(?:[a-z]+:|#)/.test(local)) return href;
-  const [path, hash = ''] = local.split(/(?=#)/);
+  if (/^(?:[a-z]+:|#)/.test(href)) return href;
+  const [path, hash = ''] = href.split(/(?=#)/);
   const file = posix.resolve('/', posix.dirname(page), path).slice(1);
   const target = [file, posix.join(file, 'README.md')].find((one) => pages.includes(one));
   if (target !== undefined) return routeOf(target) + hash;

@@ -10,10 +10,13 @@ const INTRODUCTION = `# Benchmarks
 
 <!-- Written by \`npm run generate:sql-modules\` from benchmarks/. -->
 
-A benchmark measures its subject beside peers or a physical limit in one run. Contenders take turns, and a ratio is the median of
-the ratios within the rounds, so it need not equal the ratio of two medians. Servers and clients share the machine's cores. Trust
-ratios more than rates. A section's figures describe the commit that it names, and its command renews them. Run the further scripts
-that a method names, such as \`bench:gossip\`, with \`npm run SCRIPT -w @quorate/NAME\`.`;
+Each benchmark compares a package with other libraries, or with a physical limit such as the disk's, in the same run. The contenders
+take turns in rounds. A ratio is the median of the rounds' ratios, so it can differ from the ratio of the two rates that are shown.
+Servers and clients share one machine, so trust the ratios more than the rates.
+
+Each section describes its method, and names the command and the commit that produced its figures. A peer that was not installed for
+that run has no row, and a server's version is given only if the run recorded it. Some methods mention further scripts, such as
+\`bench:gossip\`. Run those with \`npm run SCRIPT -w @quorate/NAME\`.`;
 
 const capital = (text) => text.replace(/^(?!postgres|mysql|absurd)[a-z]/, (letter) => letter.toUpperCase());
 /** A cell such as `788k (0.97)` has its ratio in parentheses. */
@@ -45,12 +48,18 @@ function paragraphsOf(subject, { note, title, rows }) {
 
 function section({ name }) {
   const method = readFileSync(join(root, 'benchmarks', `${name}.md`), 'utf8').replaceAll('](../', '](');
-  const { date, commit, node, machine, options, versions, findings } = readJson(`benchmarks/${name}.json`);
-  const ran = Object.entries({ Node: node, ...versions }).map((pair) => pair.join(' '));
+  const { date, commit, node, machine, options, servers, libraries, findings } = readJson(
+    `benchmarks/${name}.json`,
+  );
+  const listed = (what, versions) => {
+    const pairs = Object.entries(versions).map((pair) => pair.join(' '));
+    return pairs.length === 0 ? '' : ` ${what}: ${pairs.join(', ')}.`;
+  };
+  const ran = `Node ${node}.${listed('Servers', servers)}${listed('npm packages', libraries)}`;
   return [
     `## ${name}`,
     method.trim(),
-    `\`${`npm run bench -- ${name} ${options}`.trim()}\` on ${date}, commit ${commit}; ${machine}; ${ran.join(', ')}.`,
+    `\`${`npm run bench -- ${name} ${options}`.trim()}\` on ${date}, commit ${commit}; ${machine}; ${ran}`,
     ...findings.flatMap((finding) => paragraphsOf(name, finding)),
   ].join('\n\n');
 }

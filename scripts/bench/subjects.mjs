@@ -14,7 +14,7 @@ const FURTHER = {
   'distributed-lock': ['postgres-locks'],
   'outbox-and-event-sync': ['members', 'sync', 'costs'],
   'raft-core': ['durable-puts'],
-  'replication-adapters': ['backup', 'plain-writes'],
+  'replication-adapters': ['backup'],
 };
 
 /** Each package or example with a script `bench`, and its further scripts. */

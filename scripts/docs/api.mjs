@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Application, Converter, ReflectionKind } from 'typedoc';
+import { REPOSITORY } from '../../docs/.vitepress/pages.mjs';
 
 const root = join(import.meta.dirname, '../..');
 process.chdir(root);
@@ -32,7 +33,7 @@ const app = await Application.bootstrapWithPlugins({
   excludePrivate: true,
   excludeInternal: true,
   disableGit: true,
-  sourceLinkTemplate: 'https://github.com/quorate/quorate/blob/main/{path}#L{line}',
+  sourceLinkTemplate: `${REPOSITORY}/blob/main/{path}#L{line}`,
   basePath: '.',
   treatWarningsAsErrors: true,
   validation: { notExported: false, invalidLink: true, notDocumented: true, invalidPath: false },

@@ -13,7 +13,6 @@ import {
   quantile,
   ratio,
   readable,
-  reportNote,
   reportTable,
   runScript,
   startEtcdCluster,
@@ -53,10 +52,12 @@ export async function benchDurable({ rounds, forMs, counts }: DurableOptions): P
     const stores: Store[] = [];
     for (const core of CORE_NAMES) stores.push(await startCore(core, join(folder, core)));
     if (etcdIsThere()) stores.push(await startOther('etcd', await startEtcdCluster(folder)));
-    else reportNote('etcd is not there, and is left out: apt-get install etcd-server');
+    else console.error('etcd is not there, and is left out: apt-get install etcd-server');
     if (zooKeeperIsThere()) stores.push(await startOther('zookeeper', await startZooKeeperCluster(folder)));
     else
-      reportNote('ZooKeeper is not there, and is left out: apt-get install zookeeper default-jre-headless');
+      console.error(
+        'ZooKeeper is not there, and is left out: apt-get install zookeeper default-jre-headless',
+      );
     const results = new Map<string, Round[][]>(stores.map(({ name }) => [name, counts.map(() => [])]));
     // Warms up, so that code is compiled and buffers are full, as on a server that has run for a while.
     for (const { client } of stores) await ask<LoadResult>(client, { clients: 64, forMs: WARM_UP_MS });

@@ -115,7 +115,7 @@ async function startOwn(): Promise<Subject[]> {
 
 async function startEtcd(): Promise<Subject[]> {
   if (!etcdIsThere()) {
-    reportNote('etcd is not there, and is left out: apt-get install etcd-server');
+    console.error('etcd is not there, and is left out: apt-get install etcd-server');
     return [];
   }
   const { servers, port } = await startEtcdCluster(folder);

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { createInterface, type Interface } from 'node:readline';
 import type { CoreRun } from './core/process.js';
-import { median, ratio, readable, reportNote, reportTable } from '@quorate/testing/bench';
+import { median, ratio, readable, reportTable } from '@quorate/testing/bench';
 
 const WINDOWS = [1, 64, 1024];
 const WARM_UP_CPU_US = 1_500_000;
@@ -101,7 +101,7 @@ function ours(): Contender[] {
 
 function ports(): Contender[] {
   if (!existsSync(join(PEERS, 'node_modules'))) {
-    reportNote(
+    console.error(
       'The npm ports are not installed, and are left out: npm ci --prefix packages/raft-core/bench/peers',
     );
     return [];
@@ -119,7 +119,9 @@ function go(folder: string): Contender[] {
     (process.env['PATH'] ?? '').split(delimiter).some((path) => existsSync(join(path, 'go'))) &&
     existsSync(join(GO_PATH, 'src/go.etcd.io/etcd/raft'));
   if (!isThere) {
-    reportNote('Go or etcd is not there, and is left out: apt-get install golang-go golang-etcd-server-dev');
+    console.error(
+      'Go or etcd is not there, and is left out: apt-get install golang-go golang-etcd-server-dev',
+    );
     return [];
   }
   const program = join(folder, 'etcd-raft');

@@ -65,7 +65,7 @@ export async function benchDurable({ rounds, forMs, counts, profile }: DurableOp
     if (etcdIsThere()) {
       stores.push(await startEtcd(folder));
     } else {
-      reportNote('etcd is not there, and is left out: apt-get install etcd-server');
+      console.error('etcd is not there, and is left out: apt-get install etcd-server');
     }
     const disk: DiskRun[] = [];
     const results = new Map<string, Round[][]>(stores.map(({ name }) => [name, counts.map(() => [])]));

@@ -110,7 +110,7 @@ async function absurd(schema: string): Promise<Contender> {
 }
 
 const schema = process.env['ABSURD_SQL'];
-if (schema === undefined) reportNote('absurd-sdk is left out, because ABSURD_SQL is not set');
+if (schema === undefined) console.error('absurd-sdk is left out, because ABSURD_SQL is not set');
 const far = delayMs > 0 ? `, ${String(delayMs)} ms added to each round trip` : '';
 await contest(`Sagas of three steps, ${String(WIDTH)} at a time${far}`, {
   'four bare commits': callers(WIDTH, await bareCommits(pool, STEPS.length)),

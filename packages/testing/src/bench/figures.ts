@@ -16,7 +16,7 @@ export function reportTable(title: string, rows: Rows): void {
   record({ title, rows });
 }
 
-/** The same for a sentence, such as a limit that was measured or a peer that was left out. */
+/** The same for a sentence, such as a limit that was measured. Advice to whoever runs the benchmark goes to `console.error`. */
 export function reportNote(note: string): void {
   console.log(note);
   record({ note });
