@@ -15,9 +15,10 @@ import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
-import { AttemptLimit, lateAttempt } from './attempt-limit.js';
+import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
 import { History } from './history.js';
+import type { PoolQueue } from './pool-queue.js';
 import { RolledBack } from '../stores/step-transaction.js';
 import type {
   BeginRow,
@@ -37,6 +38,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly poolQueue: PoolQueue;
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
@@ -297,7 +299,7 @@ export abstract class Run {
   protected async attempt<T>(
     op: BarrierOp,
     branch: string,
-    timeoutMs: number,
+    { timeoutMs, hasConnection = false }: AttemptTerms,
     call: (signal: AbortSignal, progress: () => void) => Promise<T>,
   ): Promise<T> {
     // After a pause of the process, the lease may be over although its timer has not run yet.
@@ -309,7 +311,7 @@ export abstract class Run {
       answer.reject(reason);
       controller.abort(reason);
     };
-    const timer = new AttemptLimit(this.host.runtime, timeoutMs, () => {
+    const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
       abandon(lateAttempt(this.id, op, branch, timeoutMs));
     });
     // An attempt that was asked to stop gets no more time.

@@ -93,7 +93,7 @@ export class SagaRun extends StepRun<AnySaga> {
     const known = this.#machine?.record.steps[step.name];
     const attempt = (known?.attempts ?? 0) + (known?.handOvers ?? 0) + 1;
     try {
-      return await this.attempt(op, step.name, step.timeoutMs, (signal, progress) =>
+      return await this.attempt(op, step.name, step, (signal, progress) =>
         this.#call(op, step, { attempt, signal, progress }),
       );
     } catch (error) {
