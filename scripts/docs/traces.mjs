@@ -1,4 +1,4 @@
-// Draws the diagrams of docs/internals at each build: three whole nodes run in the simulator, and each message that a core
+// Draws the diagrams of docs/internals/protocols.md at each build: three whole nodes run in the simulator, and each message that a core
 // receives becomes an arrow. A message like an earlier one of the same scene is left out, which removes most heartbeats.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
