@@ -17,7 +17,7 @@ export interface ConformancePlace<Tx> {
   readonly other: Participant<Tx>;
   /** Adds to the number inside of a transaction. */
   readonly add: (tx: Tx, amount: number) => Promise<void>;
-  /** The committed number. Must not wait for transactions under way. */
+  /** The committed number. Must not wait for transactions in progress. */
   readonly read: () => Promise<number>;
 }
 

@@ -7,7 +7,7 @@ import { decodeDecision, type DecisionRecord, encodeDecision } from './core/deci
 export interface ReplicatedDecisionsOptions {
   /**
    * How long a completed decision can still be asked for, in milliseconds. A process that was frozen for longer between
-   * its votes and its decision could decide anew.
+   * its votes and its decision could decide again.
    * @defaultValue 60_000
    */
   readonly keepMs?: number;

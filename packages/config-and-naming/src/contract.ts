@@ -28,7 +28,7 @@ export interface RemovedEntry {
 export interface HistoryMark {
   /**
    * Tells this revision from one with the same number in a store that was emptied, restored or replaced. Keep it with the
-   * revision, and pass both to a watch of the same prefix. Where a backend gives none, services read everything anew after each
+   * revision, and pass both to a watch of the same prefix. Where a backend gives none, services read everything again after each
    * reconnection.
    */
   readonly history?: string | undefined;

@@ -19,7 +19,7 @@ import type { LockBackend } from './contract.js';
 import { LockUnsupportedError } from './errors.js';
 
 /**
- * Options for taking and keeping locks. `onError` and `logger` are told of what no caller sees: renewals and releases in
+ * Options for taking and keeping locks. `onError` and `logger` receive the failures that no caller sees: renewals and releases in
  * the background that fail, and locks that are lost.
  */
 export interface LocksOptions extends ErrorReportOptions {

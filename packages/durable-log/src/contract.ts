@@ -129,7 +129,7 @@ export interface LogStorage extends AsyncDisposable {
   /** The condition of a storage on a server. */
   health?(): Health;
   /**
-   * Waits for writes under way, then releases files and the lock. Idempotent. A storage on a server gives up after `drainMs`
+   * Waits for writes in flight, then releases files and the lock. Idempotent. A storage on a server gives up after `drainMs`
    * milliseconds (default 5_000) and a second.
    */
   close(options?: { readonly drainMs?: number }): Promise<void>;

@@ -13,7 +13,7 @@ export interface PlanOptions extends ReplicaOptions {
   /**
    * Ids of nodes whose data is gone, such as a node that was killed or came back with an empty disk. Nothing is copied
    * from them, and ranges that only they held are listed as lost. If such a node is a member of `after`, it gets all
-   * its copies anew.
+   * its copies again.
    * @defaultValue none
    */
   readonly unavailable?: Iterable<string>;

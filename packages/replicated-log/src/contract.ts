@@ -48,7 +48,7 @@ export type RefusalReason =
 
 /**
  * The outcome of a proposal, a read barrier or a change of membership, as far as the core can tell. A proposal that
- * succeeds has no result: its entry is among `committed`, with its id, on every node. One that was under way when the
+ * succeeds has no result: its entry is among `committed`, with its id, on every node. One that was in progress when the
  * leader changed is settled as soon as this node sees an entry of a later term committed: as applied, as `superseded`,
  * or as `unknown-outcome` if a snapshot replaced the entries.
  */
@@ -77,7 +77,7 @@ export interface Envelope<M> {
  *    across takes; then `persisted(seq)` is called
  * 3. `sendAfterPersist` goes out once everything up to this `seq` is durable: these messages promise what was written
  * 4. `committed` is applied in order; then `applied(index)` is called. This may happen before the disk is done: an
- *    entry that a quorum holds is committed even while this node's own write is still under way
+ *    entry that a quorum holds is committed even while this node's own write is still in flight
  * 5. `results` settle at any time
  */
 export interface Effects<M> {

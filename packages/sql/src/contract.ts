@@ -49,7 +49,7 @@ export interface TransactionOptions {
    */
   readonly retry?: number | { readonly retries?: number; readonly minMs?: number; readonly maxMs?: number };
   /**
-   * Ends the waiting for a connection and between attempts, and rolls back a transaction under way; the error is
+   * Ends the waiting for a connection and between attempts, and rolls back a transaction in progress; the error is
    * its reason. During COMMIT it can no more than end the waiting, which leaves the outcome unknown.
    */
   readonly signal?: AbortSignal;
@@ -105,13 +105,13 @@ export interface SessionOptions {
   readonly statementTimeoutMs?: number | undefined;
   /**
    * Called once if the connection is lost while `work` runs, also while no statement runs on it; as early as the driver
-   * hears of it, which for a peer that vanished silently is only with the next statement. Statements fail from then
+   * learns of it, which for a peer that vanished silently is only with the next statement. Statements fail from then
    * on; let `work` end.
    */
   readonly onLost?: (error: Error) => void;
 }
 
-/** A transaction under way. */
+/** A transaction in progress. */
 export interface SqlTransaction<D extends Dialect = ServerDialect> extends SqlConnection<D> {
   /**
    * Runs `work` inside a savepoint: when it throws, its effects and no others are undone, and the error is

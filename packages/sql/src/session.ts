@@ -15,7 +15,7 @@ export interface Session {
   readonly canChain?: boolean;
   /** Whether the server, with this error, rolled back the whole transaction and goes on outside of it. */
   undoneBy(error: unknown): boolean | Promise<boolean>;
-  /** Asks the server to end the statement under way. Best effort: nobody waits for it. */
+  /** Asks the server to end the statement in flight. Best effort: nobody waits for it. */
   cancel(): void;
   /**
    * Makes the server commit each statement by itself, where its default is another, and returns what restores that

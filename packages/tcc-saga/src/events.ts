@@ -65,7 +65,7 @@ export interface LeaseLostEvent {
   readonly owner: string;
 }
 
-/** Something in the background failed and will be tried again, such as a query while the database is away. */
+/** Something in the background failed and will be tried again, such as a query while the database is unavailable. */
 export interface CoordinatorErrorEvent {
   readonly owner: string;
   readonly during: 'claim' | 'renew' | 'store' | 'release' | 'wait' | 'hook' | 'load' | 'signal';

@@ -37,7 +37,7 @@ export interface FollowOptions extends ErrorReportOptions {
   readonly prefix: string;
   /**
    * Writes changes into the tables of the database, in a transaction that commits with the position in the log. `reset` means
-   * that the database was away for so long that it gets all keys there are: delete the others.
+   * that the database was unavailable for so long that it gets all keys there are: delete the others.
    */
   readonly apply: (
     tx: SqlTransaction,

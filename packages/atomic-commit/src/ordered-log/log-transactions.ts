@@ -32,7 +32,7 @@ export interface LogTransactOptions {
   readonly retries?: number;
 }
 
-/** A transaction under way. Keys begin with the name of their database, such as `orders/7`. Values are JSON. */
+/** A transaction in progress. Keys begin with the name of their database, such as `orders/7`. Values are JSON. */
 export interface LogTransaction {
   /** The newest committed value, or the one that this transaction wrote; undefined if there is none. */
   get(key: string): Promise<unknown>;

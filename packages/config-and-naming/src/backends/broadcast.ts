@@ -95,7 +95,7 @@ export function broadcastBackend(
     const body = encodeJson(packet);
     while (transport.send(to, channel, body) === 'dropped-full') await transport.writable(to, stop.signal);
   };
-  /** A session that ends meanwhile is no error: the next one begins anew. */
+  /** A session that ends meanwhile is no error: the next one starts again. */
   const sendAll = async (to: NodeId): Promise<void> => {
     const parts = partsOf(replica.writes(runtime.monotonic()));
     for (const [index, writes] of parts.entries())

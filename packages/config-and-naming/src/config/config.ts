@@ -123,7 +123,7 @@ export interface Config<S extends Schemas> extends AsyncDisposable {
   watch(options?: { readonly signal?: AbortSignal }): AsyncIterable<ConfigChange<S>>;
   /**
    * A watch that skips nothing and can be resumed: yields every release after version `after`, in order and once, or a
-   * `resync` where they are no longer kept. Secrets stay encrypted. Throws if it needs the history while the backend is away:
+   * `resync` where they are no longer kept. Secrets stay encrypted. Throws if it needs the history while the backend is unavailable:
    * call it again with the last version, and with its `at`, which tells it from another of that number after a restore.
    */
   releases(

@@ -12,7 +12,7 @@ import type { Backend, Entry, WatchEvent } from '../contract.js';
 import { ConfigError } from '../errors.js';
 import type { Position } from '../backends/watch-changes.js';
 
-/** Keeps the last copy of a service, so that it can start while the backend is away. */
+/** Keeps the last copy of a service, so that it can start while the backend is unavailable. */
 export interface CopyStore {
   /** The text that was saved last; undefined at the first start. */
   load(): Promise<string | undefined>;
@@ -34,7 +34,7 @@ export interface MirrorOptions {
    */
   readonly startTimeoutMs?: number | undefined;
   /**
-   * The deadline of each call of the backend, in milliseconds. A watch whose next message is this late is reported and begun anew.
+   * The deadline of each call of the backend, in milliseconds. A watch whose next message is this late is reported and restarted.
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number | undefined;

@@ -89,7 +89,7 @@ export interface Naming extends AsyncDisposable {
 
 const NOBODY: readonly Instance[] = Object.freeze([]);
 
-/** Opens the registry. Resolves when the services are known: from the backend, or from the last copy if it is away. */
+/** Opens the registry. Resolves when the services are known: from the backend, or from the last copy if it is unavailable. */
 export async function openNaming(options: NamingOptions): Promise<Naming> {
   const naming = new FollowedNaming(options);
   await naming.start();

@@ -6,7 +6,7 @@ import type { Dispatcher } from 'undici';
  * Makes a dispatcher of undici 7 that calls services by name: `new Agent().compose(serviceInterceptor(naming))`. Hosts that
  * are no known service are called as they are. A request counts as load until its response has ended or failed.
  *
- * Nothing is repeated. Compose undici's `interceptors.retry()` after it, and each attempt picks anew.
+ * Nothing is repeated. Compose undici's `interceptors.retry()` after it, and each attempt picks again.
  */
 export function serviceInterceptor(
   naming: Pick<Naming, 'acquire'>,

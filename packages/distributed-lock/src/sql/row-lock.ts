@@ -41,7 +41,7 @@ export interface RowLockOptions {
 }
 
 /**
- * Locks rows of a table (SELECT … FOR UPDATE) and runs `work` with them, in a transaction that is under way; they stay
+ * Locks rows of a table (SELECT … FOR UPDATE) and runs `work` with them, in a transaction that is in progress; they stay
  * locked until it ends. `work` gets no rows where none fits, or with `skip-locked` where all are locked.
  *
  * @throws LockTimeoutError where `nowait` found a locked row, or the server's lock timeout ran out; DeadlockError where the

@@ -70,7 +70,7 @@ export interface MqttBrokerOptions extends BrokerOptions {
    */
   readonly member?: string;
   /**
-   * How long messages wait for a group that is away, in seconds. `onError` hears of a server that grants less.
+   * How long messages wait for a group that is down, in seconds. `onError` is notified of a server that grants less.
    * @defaultValue 604_800, a week
    */
   readonly sessionExpirySeconds?: number;

@@ -50,7 +50,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
    */
   readonly partitioned?: boolean;
   /**
-   * How often and how soon a message is tried again. Attempts are counted by each process anew.
+   * How often and how soon a message is tried again. Each process counts the attempts by itself.
    * @defaultValue 10 attempts, with full jitter below a bound that grows from 100 ms to 30 s
    */
   readonly retry?: BackoffOptions & { readonly attempts?: number };

@@ -36,7 +36,7 @@ export interface ReconcileOptions extends ValidationOptions<SqlRow> {
    * @defaultValue 600_000
    */
   readonly timeoutMs?: number;
-  /** Ends the repair after the rows under way. */
+  /** Ends the repair after the rows in progress. */
   readonly signal?: AbortSignal;
 }
 

@@ -28,7 +28,7 @@ export type SyncHealth = Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagM
 export interface Sync extends HealthSource, AsyncDisposable {
   /** Its condition at the moment. Asks no server, and never throws. */
   health(): SyncHealth;
-  /** Gives the batch under way `drainMs` milliseconds (default 5_000), and then abandons it. Never rejects. Idempotent. */
+  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and then abandons it. Never rejects. Idempotent. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
@@ -37,7 +37,7 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
 
 /**
  * Runs `synchronize` again and again. Each failure goes to `onError` and shows in `health()`, and the next run goes on behind
- * the last batch that was stored. The counts of `onProgress` begin anew with each run.
+ * the last batch that was stored. The counts of `onProgress` start again with each run.
  */
 export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
   const { pollMs = 1_000, onError, logger, ...steps } = options;

@@ -31,7 +31,7 @@ export interface EffectBufferOptions {
  *   log.commit ──▶ take().committed ──▶ applied() ────▶ log.applied
  * ```
  *
- * Append entries to the log itself, but truncate them or replace them by a snapshot here: writes under way then cover
+ * Append entries to the log itself, but truncate them or replace them by a snapshot here: writes in flight then cover
  * fewer entries.
  */
 export class EffectBuffer<M> {

@@ -9,13 +9,13 @@ export interface CoreLimits {
    */
   readonly maxBytesPerMessage?: number;
   /**
-   * Messages with entries under way to one peer. Danger: with few, throughput is limited by round trips; each costs 16
+   * Messages with entries in flight to one peer. Danger: with few, throughput is limited by round trips; each costs 16
    * bytes of memory for each peer.
    * @defaultValue 256
    */
   readonly maxInflightMessages?: number;
   /**
-   * Bytes of commands under way to one peer. Danger: below bandwidth times round trip the peer waits.
+   * Bytes of commands in flight to one peer. Danger: below bandwidth times round trip the peer waits.
    * @defaultValue 8 MiB
    */
   readonly maxInflightBytes?: number;

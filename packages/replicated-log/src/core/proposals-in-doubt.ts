@@ -6,7 +6,7 @@ import type { ProposalId } from '../contract.js';
  * forwarded to it, and those that this node appended before it lost leadership.
  *
  * A proposal is appended in one term only, and every leader begins with an entry of its own term. Once an entry of a
- * later term is committed, proposals that were not committed before it never will be. So a write that is under way when
+ * later term is committed, proposals that were not committed before it never will be. So a write that is in flight when
  * the leader changes is settled as soon as the next leader commits anything.
  */
 export class ProposalsInDoubt {

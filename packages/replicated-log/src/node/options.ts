@@ -58,7 +58,7 @@ export interface NodeOptions<M, S extends CoreStatus, R, Q, A> extends ErrorRepo
    */
   readonly keepEntries?: number;
   /**
-   * The size of the pieces in which a snapshot is sent to a peer, in bytes; two are under way at a time. Danger: large
+   * The size of the pieces in which a snapshot is sent to a peer, in bytes; two are in flight at a time. Danger: large
    * pieces delay the heartbeats behind them; with small ones the transfer waits for round trips.
    * @defaultValue 65_536
    */

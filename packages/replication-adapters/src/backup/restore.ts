@@ -42,7 +42,7 @@ export interface RestoreOptions {
  * with this store and with empty ones for its other members: they copy it once all have met. A group that still has
  * its data refuses the store: to replace one node, give it an empty store instead.
  *
- * If it was interrupted, also by a crash, call it again: for the same place it continues, for another one it begins anew. No
+ * If it was interrupted, also by a crash, call it again: for the same place it continues, for another one it starts again. No
  * node starts with the store before that.
  *
  * In the mode consensus, start a new group and pass the log of one node. Keep users away until the call has resolved:

@@ -17,7 +17,7 @@ export interface CallOptions {
    * @defaultValue the group's `timeoutMs`, which is 5_000
    */
   readonly timeoutMs?: number;
-  /** Cancels the wait. A write that is under way may still take effect. */
+  /** Cancels the wait. A write that is in flight may still take effect. */
   readonly signal?: AbortSignal;
 }
 

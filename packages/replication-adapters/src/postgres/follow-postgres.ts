@@ -68,7 +68,7 @@ export interface FollowPostgresOptions extends Omit<
 export interface Following extends Promise<void>, HealthSource {
   /** Its condition. While it reads, that includes the state of each table, and the lag. */
   health(): Health & Partial<Pick<PgChangesHealth, 'tables' | 'lagMs'>>;
-  /** Gives the batch under way `drainMs` milliseconds (default 5_000), and ends. Never rejects. */
+  /** Gives the batch in progress `drainMs` milliseconds (default 5_000), and ends. Never rejects. */
   close(options?: { readonly drainMs?: number }): Promise<void>;
 }
 
@@ -83,7 +83,7 @@ const REMOVING_FACTOR = 20;
  *
  * The server hears that a change is done only after the target has it, so no crash of either side loses one. If the target
  * fails, it is tried again. If the server has deleted log that was still needed, the target has lost its data, or tables have
- * changed in a way that the log does not show, the copy is made anew, while the target may go on answering from the old one. A
+ * changed in a way that the log does not show, the copy is made again, while the target may go on answering from the old one. A
  * target with `reloads` then gets only the tables that have changed.
  * @throws PgChangesError if somebody has to change the server's settings, or the server is another one; the message says how
  */

@@ -89,7 +89,7 @@ type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
  * once. A lost or silent connection is replaced, and reported to `onError`. Of several processes that read the same slot, one
  * reads and the others wait for its end.
  *
- * A slot keeps the server's log until the consumer has acknowledged it, also while the consumer is away. Set
+ * A slot keeps the server's log until the consumer has acknowledged it, also while the consumer is down. Set
  * `max_slot_wal_keep_size` on the server, or at least `maxRetainedBytes`, or the log can fill its disk; beyond that the slot
  * is lost, which is an error here.
  * From PostgreSQL 17 on, the slot survives a fail-over to standbys with `sync_replication_slots`.

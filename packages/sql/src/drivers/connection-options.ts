@@ -49,7 +49,7 @@ export function databaseOption<D extends Dialect = ServerDialect>(
 }
 
 /**
- * Checks that `value` is a transaction under way, in one of `dialects`; see {@link connectionOption}. A database or a plain
+ * Checks that `value` is a transaction in progress, in one of `dialects`; see {@link connectionOption}. A database or a plain
  * connection is refused: each of its statements would be committed on its own.
  */
 export function transactionOption<D extends Dialect = ServerDialect>(

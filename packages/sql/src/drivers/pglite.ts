@@ -27,7 +27,7 @@ export interface PgliteClient extends PgliteQueryable {
 
 /**
  * A database over PGlite, PostgreSQL inside this process. It has one connection: transactions and statements take
- * turns, and nothing can interrupt a statement under way. All its users share one session, so advisory locks do
+ * turns, and nothing can interrupt a statement in flight. All its users share one session, so advisory locks do
  * not tell them apart: never use it for locks, leaders or queues between instances of a service.
  */
 export function pgliteDatabase(pglite: PgliteClient, options: DatabaseOptions = {}): SqlDatabase {

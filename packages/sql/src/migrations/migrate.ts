@@ -30,7 +30,7 @@ import { checkOwnSession } from '../own-session.js';
 export interface MigrateOptions extends MigrationSet, ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
-  /** Ends the wait for another process that migrates, and gives up a migration under way. */
+  /** Ends the wait for another process that migrates, and gives up a migration in progress. */
   readonly signal?: AbortSignal;
   /**
    * How long the server may be silent before the call fails with a `DeadlineError`, in milliseconds. A statement of a

@@ -233,7 +233,7 @@ export interface Coordinator extends AsyncDisposable {
   /** `signal` and `wait` for one saga, with the names, payloads and result that its definition declares. It sends no query itself. */
   handle<Definition extends AnyDefinition>(definition: Definition, id: string): SagaHandle<Definition>;
   /**
-   * Asks a saga to turn back: its steps are compensated, unless its pivot is done. `wait` tells which.
+   * Cancels a saga: its steps are compensated, unless its pivot is done. `wait` tells which.
    * For a TCC that is still trying, the deadline passes now.
    * @throws SagaNotFoundError as {@link Coordinator.signal}
    */
@@ -263,7 +263,7 @@ export interface Coordinator extends AsyncDisposable {
    *
    * A saga has one rerun, however often you ask and for whichever step. For another one, rerun the rerun.
    * @throws SagaNotFoundError if there is no such saga
-   * @throws TccSagaError with the code `SAGA_NOT_ENDED` if it is under way, or is a TCC
+   * @throws TccSagaError with the code `SAGA_NOT_ENDED` if it is in progress, or is a TCC
    */
   rerun(id: string, step: string, options?: Pick<MessageOptions, 'by'>): Promise<BeginResult>;
   /** A hint that something may be due: looks now rather than at the next poll. */

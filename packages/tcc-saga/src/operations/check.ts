@@ -9,7 +9,7 @@ import { copyOf } from '../function/requests.js';
 import { storedOutput } from '../values.js';
 import { kindOf, type StepKind } from '../definition/step-kinds.js';
 
-/** An instance that is under way, as `coordinator.list` returns it or `quorate-saga export` writes it. */
+/** An unfinished instance, as `coordinator.list` returns it or `quorate saga export` writes it. */
 export type CheckedInstance = Pick<
   Instance,
   'id' | 'definition' | 'version' | 'shape' | 'stepKinds' | 'input' | 'steps' | 'branches' | 'origin'
@@ -23,7 +23,7 @@ export interface DefinitionProblem {
 }
 
 /**
- * Replays the histories of sagas that are under way against definitions that are about to be deployed, and returns those that
+ * Replays the histories of sagas that are in progress against definitions that are about to be deployed, and returns those that
  * would not go on as they began: their version is missing, its steps have changed, a wait has become something else, a compensation that they may need is
  * gone, or a step that was skipped would now run, or
  * the other way round. Steps are not run; conditions and inputs of nested sagas are asked again. It cannot see what a step does

@@ -1,6 +1,6 @@
 /**
  * A message broker, for authors of adapters: bytes on subjects, to everybody who has subscribed. Messages may be lost,
- * such as while the broker is away, and may arrive twice.
+ * such as while the broker is unavailable, and may arrive twice.
  */
 export interface Bus {
   /** The largest message that the broker accepts, in bytes. */

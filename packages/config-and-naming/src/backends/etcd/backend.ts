@@ -50,7 +50,7 @@ const LEASE_ATTEMPTS = 3;
  * of its members does. A publish takes effect once, also if the client repeats it after a lost answer. The client stays
  * yours: close it last.
  *
- * A time to live is rounded up to whole seconds and to etcd's minimum (2 s by default), and begins anew when etcd elects a
+ * A time to live is rounded up to whole seconds and to etcd's minimum (2 s by default), and starts again when etcd elects a
  * leader. A renewal never shortens it. With etcd's default `--max-txn-ops`, one publish holds 127 writes; a deletion counts twice.
  */
 export function etcdBackend(client: EtcdClient, options: EtcdBackendOptions = {}): Backend {

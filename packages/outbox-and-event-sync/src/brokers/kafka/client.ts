@@ -65,7 +65,7 @@ export interface KafkaClient {
   /** Gives up the connections of `send`, which have fallen silent. The next call opens new ones. */
   readonly reconnect?: () => void;
   readonly member: (request: KafkaJoin) => KafkaMember;
-  /** Reads the positions of a group in the partitions of a topic. Without it nobody hears of records lost to retention. */
+  /** Reads the positions of a group in the partitions of a topic. Without it nobody is notified of records lost to retention. */
   readonly positions?: (group: string, topic: string) => Promise<readonly KafkaPosition[]>;
   readonly close: () => Promise<void>;
 }
