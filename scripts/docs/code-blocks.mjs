@@ -10,7 +10,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import ts from 'typescript';
 import { pages, root } from '../../docs/.vitepress/pages.mjs';
-import { filesOf } from '../snippets.mjs';
+import { filesOf } from '../tutorial-files.mjs';
 
 /** Diagnostics for a name that is not declared, and for the parameters that have no type because of it. */
 const UNDECLARED = new Set([2304, 2552, 2582, 2593, 18004, 7006, 7031]);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { claimPorts, freshDatabase } from '@quorate/testing';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { filesOf } from '../../scripts/snippets.mjs';
+import { filesOf } from '../../scripts/tutorial-files.mjs';
 import { bundle } from '../bundle.js';
 
 const root = join(import.meta.dirname, '../..');
