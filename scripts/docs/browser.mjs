@@ -55,7 +55,7 @@ async function play(tab) {
       await tab.getByRole('button', { name }).click();
     await tab.getByLabel('Wire ab').click();
     await tab.getByLabel('Wire cd').press('Enter');
-    await tab.getByRole('button', { name: 'Share' }).click();
+    await tab.getByRole('button', { name: 'Share', exact: true }).click();
     const link = await tab.getByLabel('Link to this run').inputValue();
     const seen = await story();
     assert.match(seen.join(), /leads.*kill.*leads.*write 1 is committed.*cut a–b.*cut c–d/);
