@@ -120,12 +120,15 @@ describe.each(['postgres', 'mysql'] as const)('after a fail-over of %s', (dialec
         const options = { db, leaseMs: LONG_LEASE_MS, onError, publish: { placed } };
         await using relay = createRelay(options);
         await relay.start();
-        await vi.waitFor(() => {
-          expect(relay.status().partitions).not.toEqual([]);
-          expect(relay.status().partitions).not.toContain(partition);
-        }, WAIT);
-        if (ending !== 'takes it soon') await relay.close();
-        unlock.resolve();
+        try {
+          await vi.waitFor(() => {
+            expect(relay.status().partitions).not.toEqual([]);
+            expect(relay.status().partitions).not.toContain(partition);
+          }, WAIT);
+          if (ending !== 'takes it soon') await relay.close();
+        } finally {
+          unlock.resolve();
+        }
         await lock;
         await using next = createRelay(options);
         if (ending !== 'takes it soon') await next.start();
