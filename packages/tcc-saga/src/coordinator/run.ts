@@ -1,5 +1,4 @@
 import {
-  DeadlineError,
   deferred,
   describeError,
   QuorateError,
@@ -10,14 +9,17 @@ import {
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
+import { backoffDelayMs, type Debt, Lease } from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
+import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
 import { History } from './history.js';
+import type { PoolQueue } from './pool-queue.js';
+import { RolledBack } from '../stores/step-transaction.js';
 import type {
   BeginRow,
   CheckedRow,
@@ -36,6 +38,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly poolQueue: PoolQueue;
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
@@ -89,8 +92,11 @@ export abstract class Run {
   #hooking = false;
   /** Whether it invokes nothing more. It may still be handing the instance over. */
   #halted = false;
+  #hasEnded = false;
   #lease: Lease;
   #deadlineTimer: Timer | undefined;
+  /** Open while no attempt is in flight. */
+  #progress: Debt;
   readonly #outcome = deferred<RunEnd>();
 
   /** `claimedAt` is the monotonic time before the claim was sent. */
@@ -102,6 +108,7 @@ export abstract class Run {
     this.#claimedAt = claimedAt;
     this.#history = new History(instance, host.owner);
     this.#lease = this.#hold(claimedAt);
+    this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
   }
 
@@ -224,8 +231,8 @@ export abstract class Run {
   }
 
   /**
-   * Commits `work` with the row that it returns. Rejects if the transaction fails before there is a row. After a later failure the
-   * commit may have happened, so the run stops, and the next claim reads the answer.
+   * Commits `work` with the row that it returns. Rejects if the transaction was rolled back. If the commit may have happened, the
+   * run stops, and the next claim reads the answer.
    *
    * A transaction that cannot begin, as for want of a connection, is no failure of `work`: it is tried until it begins.
    */
@@ -254,6 +261,8 @@ export abstract class Run {
         },
       });
     } catch (error) {
+      this.#storing = false;
+      if (error instanceof RolledBack) throw error.cause;
       if (progress.sent === undefined) throw error;
       this.report('store', error);
       this.lose();
@@ -265,6 +274,8 @@ export abstract class Run {
   }
 
   protected end(end: RunEnd): void {
+    this.#hasEnded = true;
+    this.#progress.settled();
     this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
@@ -276,6 +287,8 @@ export abstract class Run {
 
   protected report(during: CoordinatorErrorEvent['during'], error: unknown): void {
     this.host.failures.error(during, error, this.id);
+    if (during !== 'signal' && during !== 'release')
+      this.host.failures.runs.failed(this.instance.definition, during, error);
   }
 
   protected retryMs(attempt: number, options: BackoffOptions): number {
@@ -286,8 +299,8 @@ export abstract class Run {
   protected async attempt<T>(
     op: BarrierOp,
     branch: string,
-    timeoutMs: number,
-    call: (signal: AbortSignal) => Promise<T>,
+    { timeoutMs, hasConnection = false }: AttemptTerms,
+    call: (signal: AbortSignal, progress: () => void) => Promise<T>,
   ): Promise<T> {
     // After a pause of the process, the lease may be over although its timer has not run yet.
     if (!this.#lease.isHeld()) this.lose();
@@ -298,18 +311,26 @@ export abstract class Run {
       answer.reject(reason);
       controller.abort(reason);
     };
-    const timer = this.host.runtime.setTimer(timeoutMs, () => {
-      const part = op === 'run' || op === 'compensate' ? 'step' : 'branch';
-      abandon(new DeadlineError(timeoutMs, `the ${op} of ${part} ${branch} of saga ${this.id}`));
+    const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
+      abandon(lateAttempt(this.id, op, branch, timeoutMs));
     });
+    // An attempt that was asked to stop gets no more time.
+    const progress = (): void => {
+      if (!controller.signal.aborted) timer.progress();
+    };
     this.#attempts.set(controller, abandon);
+    this.#progress.settled();
     this.point('invoking', branch, op);
     try {
-      this.#traced(op, branch, () => call(controller.signal)).then(answer.resolve, answer.reject);
-      return await answer.promise;
+      this.#traced(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);
+      const result = await answer.promise;
+      this.host.failures.runs.succeeded(this.instance.definition, `${op} ${branch}`);
+      return result;
     } finally {
       timer.cancel();
       this.#attempts.delete(controller);
+      if (this.#attempts.size === 0 && !this.#hasEnded)
+        this.#progress = this.host.failures.runs.owesProgress(this.instance.definition, this.id);
       this.point('returned', branch, op);
     }
   }
@@ -362,6 +383,8 @@ export abstract class Run {
   /** A write that was sent at `sentAt` is durable, and has renewed the lease. */
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
+    this.#progress.progressed();
+    this.host.failures.runs.succeeded(this.instance.definition, 'store');
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);
@@ -423,6 +446,7 @@ export abstract class Run {
       return await this.#whenUnlocked(row, (checked) =>
         this.host.store.storeWith(checked, async (tx) => {
           await hook(tx);
+          this.host.failures.runs.succeeded(this.instance.definition, 'hook');
           this.point('hooked');
         }),
       );
