@@ -118,13 +118,14 @@ where
   where
     key = $1
     and fence = $2
+    and (state = '') = $5::boolean
   returning 1
 )
 select
   pg_notify(t.channel, t.payload)
 from
   written,
-  unnest($5::text[], $6::text[]) as t (channel, payload)`,
+  unnest($6::text[], $7::text[]) as t (channel, payload)`,
   'lease-write.mysql': `update quorate_lock
 set
   fence = ?,
@@ -140,7 +141,8 @@ set
   changed_at = clock_timestamp()
 where
   key = $1
-  and fence = $2`,
+  and fence = $2
+  and (state = '') = $5::boolean`,
   'lock-1.mysql': `create table if not exists quorate_lock (
   \`key\` varbinary(255) not null primary key,
   fence bigint not null,

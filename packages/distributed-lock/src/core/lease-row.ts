@@ -96,6 +96,16 @@ export function soleHolderOf(key: string, state: string): TableClaim | undefined
   return holders.length === 1 && queue.length === 0 ? holders[0] : undefined;
 }
 
+/** The owners that have what they asked for, and those that wait, in the order of their turns. */
+export function ownersOf(key: string, state: string): { holders: string[]; waiting: string[] } {
+  const { holders, queue } = decode(key, state);
+  const owners = (claims: readonly TableClaim[]): string[] => claims.map(({ owner }) => owner);
+  return {
+    holders: owners(holders.filter(({ upgrading }) => !upgrading)),
+    waiting: owners([...holders.filter(({ upgrading }) => upgrading), ...queue]),
+  };
+}
+
 function encode(
   holders: readonly TableClaim[],
   queue: readonly TableClaim[],

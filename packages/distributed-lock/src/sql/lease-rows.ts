@@ -33,6 +33,7 @@ import { raiseFloor, warnOfSetback } from './fence-history.js';
 import { isGivenUp, type Shortcuts, shortcutsOn } from './lease-shortcuts.js';
 import { readRow, writeRow } from './lease-statements.js';
 import { asSqlLockError } from './lock-sql.js';
+import { QueueWatch } from './queue-watch.js';
 
 /**
  * Capabilities of lease rows: every kind of lock, in the order of arrival, and fences that always rise. Waiting
@@ -133,6 +134,8 @@ interface Waiting {
   readonly watches: Map<string, ClaimWatch>;
   /** Rings when something in the row runs out. */
   timer: Timer | undefined;
+  /** Takes the place of a listener. */
+  readonly queue: QueueWatch | undefined;
 }
 
 /**
@@ -203,7 +206,10 @@ class LeaseRows implements LockBackend {
 
   async close(): Promise<void> {
     this.#closing.abort(new LockClosedError());
-    for (const { timer } of this.#waiting.values()) timer?.cancel();
+    for (const { timer, queue } of this.#waiting.values()) {
+      timer?.cancel();
+      queue?.stop();
+    }
     this.#waiting.clear();
     const leave = await this.#listening?.catch(() => undefined);
     await leave?.();
@@ -221,7 +227,7 @@ class LeaseRows implements LockBackend {
     // Listens before the claim is in the row, because a hand-over may follow at once.
     if (request.wait) {
       if (this.#listener !== undefined) await this.#listen(this.#listener, call.signal);
-      const waiting = this.#waiting.get(key) ?? { watches: new Map<string, ClaimWatch>(), timer: undefined };
+      const waiting = this.#waiting.get(key) ?? this.#newWaiting(key);
       waiting.watches.set(owner, watch);
       this.#waiting.set(key, waiting);
     }
@@ -230,10 +236,19 @@ class LeaseRows implements LockBackend {
     return result;
   }
 
+  #newWaiting(key: string): Waiting {
+    const watches = new Map<string, ClaimWatch>();
+    const readState = async (): Promise<string> => (await readRow(this.#db, key)).row?.state ?? '';
+    const queue =
+      this.#listener === undefined ? new QueueWatch(key, watches, this.#runtime, readState) : undefined;
+    return { watches, timer: undefined, queue };
+  }
+
   #forget({ key, owner }: ClaimId): void {
     const waiting = this.#waiting.get(key);
     if (waiting === undefined || !waiting.watches.delete(owner) || waiting.watches.size > 0) return;
     waiting.timer?.cancel();
+    waiting.queue?.stop();
     this.#waiting.delete(key);
   }
 
@@ -293,6 +308,7 @@ class LeaseRows implements LockBackend {
         resolve(round.results[index]);
       });
       this.#ringAt(key, round.nextExpiryMs === undefined ? undefined : round.nextExpiryMs - read.nowMs);
+      this.#waiting.get(key)?.queue?.saw((round.write ?? read.row)?.state ?? '');
     } catch (error) {
       if (isRetryable(error)) return 'unwritten';
       const told = asSqlLockError(key, error);
@@ -310,7 +326,8 @@ class LeaseRows implements LockBackend {
     if (shortcut !== undefined && 'release' in shortcut) {
       const row = this.#known.heldAlone(key, shortcut.release.owner, sentAtMs);
       if (row !== undefined && (await this.#shortcuts.free({ key, row }))) {
-        this.#known.note(key, { row: { fence: row.fence + 1, state: '' }, floor: 0, nowMs: 0 }, sentAtMs);
+        // With the holder's fence: a release that a crash takes back is no setback.
+        this.#known.note(key, { row: { fence: row.fence, state: '' }, floor: 0, nowMs: 0 }, sentAtMs);
         alone?.resolve('released');
         return 'done';
       }

@@ -46,12 +46,14 @@ export async function writeRow(
     const values = postgres ? [bytes, before, fence, state] : [bytes, fence, state, before];
     return (await db.query(sql[`lease-insert.${db.dialect}`], values)).rowCount > 0;
   }
+  // A crash can take back the release that freed a row, and another write can then give the row the same fence.
+  const wasFree = row.state === '';
   if (postgres && told.length > 0) {
     const payloads = told.map(({ owner, grant }) => JSON.stringify([key, owner, grant.fence, grant.validMs]));
     const channels = told.map(({ channel }) => channel);
-    const values = [bytes, before, fence, state, channels, payloads];
+    const values = [bytes, before, fence, state, wasFree, channels, payloads];
     return (await db.query(sql['lease-tell.postgres'], values)).rowCount > 0;
   }
-  const values = postgres ? [bytes, before, fence, state] : [fence, state, bytes, before];
+  const values = postgres ? [bytes, before, fence, state, wasFree] : [fence, state, bytes, before];
   return (await db.query(sql[`lease-write.${db.dialect}`], values)).rowCount > 0;
 }

@@ -7,10 +7,11 @@ with written as (
   where
     key = $1
     and fence = $2
+    and (state = '') = $5::boolean
   returning 1
 )
 select
   pg_notify(t.channel, t.payload)
 from
   written,
-  unnest($5::text[], $6::text[]) as t (channel, payload)
+  unnest($6::text[], $7::text[]) as t (channel, payload)

@@ -6,3 +6,4 @@ set
 where
   key = $1
   and fence = $2
+  and (state = '') = $5::boolean

@@ -3,7 +3,8 @@ import { leaseRowBackend, lockSchema, pruneLeases } from '@quorate/distributed-l
 import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { countedPostgres, freshDatabase } from '@quorate/testing';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
+import { readRow, writeRow } from '../../src/sql/lease-statements.js';
 import { migrateLocks, pgClient } from './sql-worlds.js';
 
 const server = await freshDatabase('postgres');
@@ -149,4 +150,34 @@ it('reads no more rows for a lock, or for each row in a prune, with ten times as
   const [usual, large] = costs;
   expect(large?.locks).toBeLessThanOrEqual(1.5 * (usual?.locks ?? 0));
   expect(large?.prune).toBeLessThanOrEqual(1.5 * (usual?.prune ?? 0));
+});
+
+describe('a claim that waits without a listener', () => {
+  it.each(['this', 'another'])('is told of a release by %s process', async (releaser) => {
+    const backend = leaseRowBackend(db, SLOW);
+    const holder = releaser === 'this' ? backend : leaseRowBackend(db, SLOW);
+    await claim(holder, 'k');
+    const changed = vi.fn();
+    const request = { key: 'k', owner: 'next', mode: 'exclusive', permits: 1, total: 1 } as const;
+    const ask = () => backend.claim({ ...request, leaseMs: 600_000, wait: true }, call, { ...watch, changed });
+    expect(await ask()).toEqual({ state: 'waiting' });
+    expect(changed).not.toHaveBeenCalled();
+    await release(holder, 'k');
+    await expect.poll(() => changed.mock.calls.length).toBeGreaterThan(0);
+    expect(await ask()).toMatchObject({ state: 'granted' });
+    await backend.close();
+  });
+});
+
+describe('a release that a crash has taken back', () => {
+  it('does not let a client that had read the free row overwrite a later holder', async () => {
+    const backend = leaseRowBackend(db, SLOW);
+    await claim(backend, 'k');
+    await release(backend, 'k');
+    const stale = await readRow(db, 'k');
+    await db.query('update quorate_lock set fence = fence - 1');
+    expect(await claim(leaseRowBackend(db, SLOW), 'k', 'later')).toMatchObject({ fence: stale.row?.fence });
+    const round = { results: [], write: { fence: 9, state: '' }, told: [], nextExpiryMs: undefined };
+    expect(await writeRow(db, 'k', stale, round)).toBe(false);
+  });
 });
