@@ -159,7 +159,8 @@ describe('a claim that waits without a listener', () => {
     await claim(holder, 'k');
     const changed = vi.fn();
     const request = { key: 'k', owner: 'next', mode: 'exclusive', permits: 1, total: 1 } as const;
-    const ask = () => backend.claim({ ...request, leaseMs: 600_000, wait: true }, call, { ...watch, changed });
+    const ask = () =>
+      backend.claim({ ...request, leaseMs: 600_000, wait: true }, call, { ...watch, changed });
     expect(await ask()).toEqual({ state: 'waiting' });
     expect(changed).not.toHaveBeenCalled();
     await release(holder, 'k');

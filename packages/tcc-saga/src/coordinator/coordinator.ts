@@ -180,8 +180,7 @@ class TccCoordinator implements Coordinator {
     const { tx, dedupeKey } = options;
     if (tx !== undefined) transactionOption('tx', tx, ...this.#store.dialects);
     const id = options.id === undefined ? randomId(this.#runtime) : identifierOption('id', options.id);
-    // A key that the caller chose may have to wait for somebody else's commit, and no other call should wait with it.
-    const alone = options.id !== undefined || dedupeKey !== undefined;
+    const isNamed = options.id !== undefined || dedupeKey !== undefined;
     const row: Omit<BeginRow, 'lease'> = {
       ...(await firstRow(this.#runtime, definition, { id, input: options.input, paged: this.#pagedSteps })),
       dedupeKey: dedupeKey === undefined ? undefined : identifierOption('dedupeKey', dedupeKey),
@@ -189,7 +188,7 @@ class TccCoordinator implements Coordinator {
       deferred: tx !== undefined || delayMs > 0,
     };
     for (;;) {
-      const created = tx === undefined ? await this.#insert(row, alone) : await this.#enlist(row, tx);
+      const created = tx === undefined ? await this.#insert(row, isNamed) : await this.#enlist(row, tx);
       if (created) return { id: row.id, created };
       const existing = await this.#store.findBegun(tx, row);
       // Undefined when the one that stood in the way was pruned between the two statements.
@@ -413,7 +412,7 @@ class TccCoordinator implements Coordinator {
     if (this.#closing !== undefined) throw new CoordinatorClosedError(what);
   }
 
-  async #insert(row: Omit<BeginRow, 'lease'>, alone: boolean): Promise<boolean> {
+  async #insert(row: Omit<BeginRow, 'lease'>, isNamed: boolean): Promise<boolean> {
     const sentAt = this.#runtime.monotonic();
     const startsHere = row.delayMs === 0 && this.#definitionOf(row) !== undefined;
     const lease =
@@ -422,9 +421,10 @@ class TccCoordinator implements Coordinator {
         : undefined;
     let nowMs: number | undefined;
     try {
-      nowMs = await (alone
-        ? this.#store.beginIn(undefined, { ...row, lease })
-        : this.#store.begin({ ...row, lease }));
+      const leased = { ...row, lease };
+      nowMs = await (isNamed
+        ? (this.#store.beginNamed?.(leased) ?? this.#store.beginIn(undefined, leased))
+        : this.#store.begin(leased));
       if (nowMs !== undefined) this.#begun(row);
       return nowMs !== undefined;
     } finally {

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { coalesce } from '@quorate/runtime/internal';
-import { type Dialect, isDataError, type SqlConnection, type SqlDatabase } from '@quorate/sql';
+import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
@@ -37,6 +37,11 @@ const BATCHES = { maxItems: 256, oneToBlame: isDataError };
 
 const withHistory = (text: string): string => text.replace('{history}', HISTORY_SQL.postgres);
 const BEGIN = withHistory(sql.begin);
+/** Gives up instead of waiting for somebody else's open transaction that has inserted the same id or dedupe key. */
+const BEGIN_AT_ONCE = BEGIN.replace(
+  'on conflict',
+  `where set_config('lock_timeout', '20ms', true) is not null\non conflict`,
+);
 const CLAIM = withHistory(sql.claim);
 const STORE = withHistory(sql.store);
 
@@ -62,6 +67,7 @@ interface InstanceRow {
 export class PostgresStore implements Store {
   readonly dialects = ['postgres'] as const;
   readonly begin: Store['begin'];
+  readonly beginNamed: Store['begin'];
   readonly store: Store['store'];
   readonly storeWith: Store['storeWith'];
   readonly storeAfter: Store['storeAfter'];
@@ -73,6 +79,12 @@ export class PostgresStore implements Store {
     this.#options = options;
     this.#db = db;
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows), BATCHES);
+    const atOnce = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows, BEGIN_AT_ONCE), BATCHES);
+    this.beginNamed = (row) =>
+      atOnce(row).catch((error: unknown) => {
+        if (!isLockTimeout(error)) throw error;
+        return this.beginIn(undefined, row);
+      });
     // A write renews the lease.
     const urgent: SqlConnection = {
       dialect: db.dialect,
@@ -238,8 +250,12 @@ export class PostgresStore implements Store {
     return (await this.#db.query(sql.prune, [olderThanMs, limit, ids ?? null])).rowCount;
   }
 
-  #insert(connection: SqlConnection<Dialect>, rows: readonly BeginRow[]): Promise<(number | undefined)[]> {
-    return insertRows(connection, rows, (server) => (this.server = server));
+  #insert(
+    connection: SqlConnection<Dialect>,
+    rows: readonly BeginRow[],
+    statement = BEGIN,
+  ): Promise<(number | undefined)[]> {
+    return insertRows(connection, statement, rows, (server) => (this.server = server));
   }
 }
 
@@ -253,6 +269,7 @@ function instanceOf(row: InstanceRow): Omit<ClaimedInstance, 'fence' | 'nowMs' |
 
 async function insertRows(
   connection: SqlConnection<Dialect>,
+  statement: string,
   rows: readonly BeginRow[],
   onServer: (server: string) => void,
 ): Promise<(number | undefined)[]> {
@@ -272,7 +289,7 @@ async function insertRows(
     rows.map((row) => queueKeyOf(row) ?? null),
   ];
   const result = await withSchema('tccSagaSchema', () =>
-    connection.query<{ id: string; now_ms: Numeric; server: string }>(BEGIN, values),
+    connection.query<{ id: string; now_ms: Numeric; server: string }>(statement, values),
   );
   if (result.rows[0] !== undefined) onServer(result.rows[0].server);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));

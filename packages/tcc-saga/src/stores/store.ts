@@ -213,6 +213,11 @@ export interface Store {
   readonly server?: string | undefined;
   /** Inserts an instance, and returns the time; undefined when its id or dedupe key is taken. */
   readonly begin: (row: BeginRow) => Promise<number | undefined>;
+  /**
+   * Like `begin`, for an id or dedupe key that the caller chose. Such a row may have to wait for somebody else's commit, and
+   * no other row may wait with it. Where a store lacks this, those rows go alone.
+   */
+  readonly beginNamed?: (row: BeginRow) => Promise<number | undefined>;
   /** Like `begin`, but alone: in a transaction of the caller's, or without one in a statement of its own. */
   beginIn(connection: SqlConnection<Dialect> | undefined, row: BeginRow): Promise<number | undefined>;
   /** Writes an instance's state; undefined when the fence has moved on, or the basis is gone. */

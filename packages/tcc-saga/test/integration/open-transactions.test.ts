@@ -4,7 +4,7 @@ import { openDatabase } from '@quorate/sql/internal/open-database';
 import { createCoordinator, participant, saga, tccSagaEvents, tccSagaSchema } from '@quorate/tcc-saga';
 import { freshDatabase } from '@quorate/testing';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { deferred, nextEvent, sagaServer } from './support.js';
+import { CountingDatabase, deferred, nextEvent, sagaServer } from './support.js';
 
 const done = { run: () => 1, compensate: 'none' } as const;
 
@@ -51,13 +51,35 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
         );
         asked.resolve();
         await writing;
-        const other = await coordinator.begin(quick, { input: null });
-        expect((await coordinator.wait(other.id)).status).toBe('completed');
+        for (const named of [{}, { id: `beside ${before}` }, { dedupeKey: before }]) {
+          const other = await coordinator.begin(quick, { ...named, input: null });
+          expect((await coordinator.wait(other.id)).status).toBe('completed');
+        }
       });
       expect(await twin).toMatchObject({ created: false });
       expect((await coordinator.wait(id)).status).toBe('completed');
     },
   );
+
+  if (kind === 'postgres')
+    it('sagas with ids that begin together share a statement, and none waits for an open twin of another', async () => {
+      const order = saga('together').step('a', done);
+      const db = new CountingDatabase(server.db);
+      await using coordinator = createCoordinator({ db, definitions: [order], timeoutMs: 600_000 });
+      const begin = async (id: string) =>
+        (await coordinator.begin(order, { id, input: null, delayMs: 600_000 })).created;
+      expect(await Promise.all(['a', 'b', 'a', 'c'].map(begin))).toEqual([true, true, false, true]);
+      expect(db.statements.filter((text) => text.startsWith('insert'))).toHaveLength(1);
+
+      let twin: Promise<boolean> | undefined;
+      await using outside = await openDatabase(server.url);
+      await outside.database.transaction(async (tx) => {
+        await coordinator.begin(order, { id: 'open', input: null, tx });
+        twin = begin('open');
+        expect(await Promise.all(['d', 'e'].map(begin))).toEqual([true, true]);
+      });
+      expect(await twin).toBe(false);
+    });
 
   it('a signal finds a saga that began in the same transaction', async () => {
     const order = saga('order').waitFor('ok');
