@@ -18,9 +18,14 @@ function entries(...members) {
 }
 
 const group = (text, ...members) => ({ text, collapsed: true, items: entries(...members) });
-/** A task's pages: the README and the manual of each of its packages. */
-const task = (text, ...names) =>
-  group(text, ...names.flatMap((name) => [`packages/${name}/README.md`, ...below(`docs/${name}/`)]));
+/** A package's README, and then the pages of its manual in the order of the README's list. */
+function pagesOf(name) {
+  const readme = `packages/${name}/README.md`;
+  const text = read(readme);
+  return [readme, ...below(`docs/${name}/`).sort((a, b) => text.lastIndexOf(a) - text.lastIndexOf(b))];
+}
+
+const task = (text, ...names) => group(text, ...names.flatMap(pagesOf));
 
 const sidebar = [
   {
