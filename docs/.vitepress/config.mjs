@@ -18,12 +18,20 @@ function entries(...members) {
 }
 
 const group = (text, ...members) => ({ text, collapsed: true, items: entries(...members) });
-/** A task's pages: the README and the manual of each of its packages. */
-const task = (text, ...names) =>
-  group(text, ...names.flatMap((name) => [`packages/${name}/README.md`, ...below(`docs/${name}/`)]));
+/** A package's README, and then the pages of its manual in the order of the README's list. */
+function pagesOf(name) {
+  const readme = `packages/${name}/README.md`;
+  const text = read(readme);
+  return [readme, ...below(`docs/${name}/`).sort((a, b) => text.lastIndexOf(a) - text.lastIndexOf(b))];
+}
+
+const task = (text, ...names) => group(text, ...names.flatMap(pagesOf));
 
 const sidebar = [
-  { text: 'Start', items: entries('README.md', ...docs('start', 'which-guarantee')) },
+  {
+    text: 'Start',
+    items: entries('README.md', ...docs('start', 'tutorial', 'production', 'which-guarantee')),
+  },
   {
     text: 'Guides by task',
     items: [
@@ -41,8 +49,9 @@ const sidebar = [
       task('Place keys and order events', 'hash-ring', 'logical-clocks'),
       task('Test with faults', 'simulator', 'runtime'),
       task('Watch and debug', 'inspector', 'opentelemetry', 'flight-recorder'),
-      group('Operate', ...below('docs/guides/')),
-      group('Examples', ...below('examples/')),
+      ...entries(...docs('guides/operations')),
+      group('Examples', ...docs('guides/examples'), ...below('examples/')),
+      ...entries(...below('docs/guides/')),
     ],
   },
   {
@@ -127,6 +136,7 @@ export default defineConfig({
   themeConfig: {
     nav: [
       { text: 'Start', link: '/docs/start' },
+      { text: 'Tutorial', link: '/docs/tutorial' },
       { text: 'Which guarantee?', link: '/docs/which-guarantee' },
       { text: 'Playground', link: '/docs/internals/playground' },
       { text: 'API', link: '/api/', target: '_self' },
