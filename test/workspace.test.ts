@@ -104,6 +104,14 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
   });
 });
 
+it('the root manifest has the libraries of all packages, as `npm run pack` and an install from git need', () => {
+  const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest;
+  const libraries = published
+    .flatMap(({ manifest }) => Object.entries(manifest.dependencies ?? {}))
+    .filter(([name]) => !name.startsWith('@quorate/'));
+  expect(dependencies).toEqual(Object.fromEntries(libraries));
+});
+
 it('the floors in docs/architecture.md are those in the manifests', () => {
   const page = readFileSync(join(root, 'docs/architecture.md'), 'utf8');
   const rows = [...page.matchAll(/^\| (\d) +\| ((?:`[a-z-]+`(?:, )?)+) +\|/gm)].flatMap(([, floor, names]) =>
