@@ -164,7 +164,7 @@ function signalsOf({ id, status, steps, stepKinds = {} }: Instance): ItemAction[
 function attemptsOf({ steps, thrown, thrownStack }: Instance): FailedAttempt[] {
   const ofSteps: FailedAttempt[] = Object.entries(steps)
     .flatMap(([name, { failures = [] }]) => failures.map((failure) => ({ name, ...failure })))
-    .sort((a, b) => a.atMs - b.atMs)
+    .sort((a, b) => a.atMs - b.atMs || b.op.localeCompare(a.op))
     .map(({ name, op, attempt, atMs, error, stack }) => ({
       label: `${op === 'run' ? name : `compensation of ${name}`}, attempt ${attempt}`,
       at: new Date(atMs),

@@ -142,7 +142,7 @@ it('offers each signal that a saga waits for, and sends it with its payload', as
   await expect(send('{yes}')).rejects.toThrow(/payload must be JSON/);
   await send('{"yes": true}');
   await send(' ');
-  expect(await after(1_000)).toMatchObject({ data: { Result: [{ yes: true }, undefined] }, actions: [] });
+  expect(await after(1_000)).toMatchObject({ data: { Result: [{ yes: true }, null] }, actions: [] });
 });
 
 it('shows the failed attempts of steps, of the function and of compensations in their order', async () => {
@@ -166,7 +166,7 @@ it('shows the failed attempts of steps, of the function and of compensations in 
 
 it('shows the failed attempts of a TCC that this process has seen', async () => {
   const pay = { try: () => Promise.reject(new Error('it is down')), confirm: () => 1, cancel: () => 1 };
-  const { after } = await panelOn(defineTcc({ name: 'order', branches: { pay } }));
+  const { after } = await panelOn(defineTcc({ name: 'order', deadlineMs: 60_000, branches: { pay } }));
   const { attempts = [] } = await after(20_000);
   expect(attempts).toHaveLength(5);
   expect(attempts[4]).toMatchObject({

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { atomicCommitEvents } from '@quorate/atomic-commit';
 import { createLocks } from '@quorate/distributed-lock';
 import { memoryBackend } from '@quorate/distributed-lock/memory';
-import { createFileLog } from '@quorate/durable-log';
+import { createFileLog } from '@quorate/durable-log/file';
 import type { QuorateInstrumentation } from '@quorate/opentelemetry';
 import { createOutbox, createRelay, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { nodeEvents, ReplicatedLogError } from '@quorate/replicated-log';
@@ -34,7 +34,7 @@ export async function busyDay(
   const relay = createRelay({
     db,
     ...quiet,
-    retry: { attempts: 1 },
+    maxAttempts: 1,
     publish: { good: () => undefined, bad: fail },
   });
   instrumentation.setConfig({ outbox: () => outbox.status(db), parts: () => ({ relay, later: undefined }) });

@@ -33,6 +33,7 @@ function answersOf(name: string, load: () => Promise<Calls>): Store<Facts> {
 export const answerStores: Store[] = [
   answersOf('probes', async () => (await routes()).probes),
   answersOf('inspector', async () => (await routes()).inspector),
+  answersOf('inspector-panels', async () => (await import('../answers/panels.js')).panels),
   answersOf('config-api', async () => (await routes()).configApi),
   answersOf('config-commands', async () => (await routes()).configCommands),
   answersOf('saga-commands', async () => (await commands()).sagas),

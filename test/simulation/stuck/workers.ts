@@ -172,6 +172,7 @@ export const rows: StuckRow[] = [
     coordinator((stage, done) =>
       defineTcc({
         name: 'order',
+        deadlineMs: 60_000,
         branches: { pay: { try: () => fails(stage), confirm: done, cancel: () => undefined } },
       }),
     ),

@@ -28,12 +28,17 @@ export class RunHealth {
 
   /** `piece` is a step, or what a run did when it failed, such as `hook`. */
   failed(definition: string, piece: string, error: unknown): void {
-    const lapsesAfterMs = piece === 'store' ? WRITE_LAPSE_MS : LAPSE_MS;
+    const lapsesAfterMs = piece.startsWith('store') ? WRITE_LAPSE_MS : LAPSE_MS;
     this.#failures.lacks(`${definition}\n${piece}`, error, { lapsesAfterMs });
   }
 
   succeeded(definition: string, piece: string): void {
     if (this.#failures.hasProblems) this.#failures.has(`${definition}\n${piece}`);
+  }
+
+  /** A write succeeded. It does not end the failure of another kind of write, which is the piece `store <why>`. */
+  stored(definition: string, why: string): void {
+    if (this.#failures.hasProblems) for (const piece of ['store', `store ${why}`]) this.succeeded(definition, piece);
   }
 
   /** A run must write or begin a step every minute. Steps have time limits of their own, and do not count. */

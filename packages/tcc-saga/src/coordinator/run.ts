@@ -285,10 +285,11 @@ export abstract class Run {
     this.#deadlineTimer?.cancel();
   }
 
-  protected report(during: CoordinatorErrorEvent['during'], error: unknown): void {
+  /** `piece` names the success that ends this failure in the coordinator's health. */
+  protected report(during: CoordinatorErrorEvent['during'], error: unknown, piece: string = during): void {
     this.host.failures.error(during, error, this.id);
     if (during !== 'signal' && during !== 'release')
-      this.host.failures.runs.failed(this.instance.definition, during, error);
+      this.host.failures.runs.failed(this.instance.definition, piece, error);
   }
 
   protected retryMs(attempt: number, options: BackoffOptions): number {
@@ -384,7 +385,7 @@ export abstract class Run {
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
     this.#progress.progressed();
-    this.host.failures.runs.succeeded(this.instance.definition, 'store');
+    this.host.failures.runs.stored(this.instance.definition, row.why);
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);
@@ -426,7 +427,7 @@ export abstract class Run {
         attempts: Infinity,
         signal: this.#stopped.signal,
         onRetry: (error) => {
-          this.report('store', error);
+          this.report('store', error, `store ${last.why}`);
         },
       });
       if (stored === undefined || !isDecision) return stored;
