@@ -12,6 +12,9 @@ import {
   type StoredInstance,
 } from '../stores/store.js';
 
+/** The number of queries after which a walk leaves a shortcut. */
+const LONG_WALK = 8;
+
 /** The way from one id to the latest run. */
 interface Walk {
   readonly from: string;
@@ -23,7 +26,8 @@ interface Walk {
 
 /**
  * The latest run of each of these sagas, by the given id. One that is gone is left out. Each run of a loop names the first, and the
- * first names a recent one, so the number of queries does not grow with the loop.
+ * first names a recent one, so the number of queries does not grow with the loop. A loop that an earlier release began has no such
+ * shortcuts, and gets one here.
  */
 export async function latestRuns(
   store: Store,
@@ -32,7 +36,10 @@ export async function latestRuns(
 ): Promise<Map<string, StoredInstance>> {
   const latest = new Map<string, StoredInstance>();
   const read = new Map<string, StoredInstance>();
-  for (let walks = ids.map((id): Walk => ({ from: id, at: id })); walks.length > 0;) {
+  const far: string[] = [];
+  let walks = ids.map((id): Walk => ({ from: id, at: id }));
+  for (let hops = 0; walks.length > 0; hops++) {
+    if (hops === LONG_WALK && tx === undefined) far.push(...walks.map(({ from }) => from));
     const unread = [...new Set(walks.map(({ at }) => at))].filter((id) => !read.has(id));
     if (unread.length > 0)
       for (const found of await store.find({ ids: unread, limit: unread.length }, tx))
@@ -50,15 +57,23 @@ export async function latestRuns(
       return [{ from, at: shortcut, otherwise: continuedAs, hasJumped: true }];
     });
   }
+  for (const from of far) {
+    const run = latest.get(from);
+    if (run !== undefined) await noteRecentRun(store, from, run.id);
+  }
   return latest;
 }
 
 /** Notes a recent run in the first run of its loop. It has no transaction in common with the run, whose lock senders take last. */
 export async function noteRecentRun(store: Store, firstRun: string, recentRun: string): Promise<void> {
-  const [first] = await store.find({ ids: [firstRun], limit: 1 });
-  if (first === undefined) return;
-  const record: InstanceRecord & Pick<SagaRecord, 'recentRun'> = { ...first.record, recentRun };
-  await store.amendEnded(firstRun, record);
+  try {
+    const [first] = await store.find({ ids: [firstRun], limit: 1 });
+    if (first === undefined) return;
+    const record: InstanceRecord & Pick<SagaRecord, 'recentRun'> = { ...first.record, recentRun };
+    await store.amendEnded(firstRun, record);
+  } catch {
+    // Without the note, the way to the latest run is only longer.
+  }
 }
 
 /** The end of a child as the result of its parent's step. */

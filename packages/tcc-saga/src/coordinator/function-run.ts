@@ -23,6 +23,7 @@ import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, lookAtChildren, rowOfHeld, type Wanted } from './child-steps.js';
 import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
 import { type Beginning, derivedId } from './first-row.js';
+import { park, unpark } from './parked-replays.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
@@ -66,10 +67,11 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     this.#isKnown = true;
     const { seed = '', reseeds, startedMs = 0 } = this.#record;
     const start = { id: this.id, input: inputOf(this.instance), seed, reseeds, startedMs };
-    this.#replay = new Replay(start, (error) => {
+    this.#replay = unpark(this.host, start, this.#table) ?? new Replay(start);
+    this.#replay.onOutside = (error) => {
       this.#record = { ...this.#record, halted: describeError(error) };
       this.#wake();
-    });
+    };
     if (claim.late) this.#table.wantTurn('deadline');
     this.onMail(this.mail.slice(record.read ?? 0).flatMap(({ order }) => order ?? []));
   }
@@ -387,6 +389,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>, waits: Waits): Promise<void> {
     const { end } = this.#replay;
     this.#record = without(this.#record, 'halfDone');
+    if (core.openChildren(this.#state()).length > 0) park(this.host, this.id, this.#replay);
     if (move.type === 'pause') return this.#write('retry', this.#changes(), move.untilMs);
     if (move.type === 'stick') {
       if (move.why === 'compensation') return this.#stick(undefined, NEVER_MS);
@@ -402,10 +405,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const facts = { input: end.next, parent, firstRun };
     const next = await this.#rowOf('next run', { name: this.definition.name, version: end.version }, facts);
     if (next === undefined) return this.#stick(this.#mistake());
-    if (firstRun !== this.id)
-      await noteRecentRun(this.host.store, firstRun, this.id).catch((error: unknown) => {
-        this.report('store', error);
-      });
+    if (firstRun !== this.id) await noteRecentRun(this.host.store, firstRun, this.id);
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
       beginNextRun(this.host.store, tx, this.id, next, waits.taken),
     );

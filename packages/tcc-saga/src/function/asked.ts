@@ -3,6 +3,14 @@ import { AsyncResource } from 'node:async_hooks';
 import { type Deferred, deferred } from '@quorate/runtime';
 import type { Request } from './requests.js';
 
+/** Learns what the function does with its steps. */
+export interface AskedObserver {
+  /** It waits for a step that has no outcome yet. */
+  readonly awaited: (step: Asked) => void;
+  /** It has abandoned a step, or waits for it again. */
+  readonly changed: (step: Asked) => void;
+}
+
 /** A step that the function has asked for. It is the promise that the function gets, so that it knows who waits for it. */
 export class Asked implements Promise<unknown> {
   readonly [Symbol.toStringTag] = 'Promise';
@@ -15,12 +23,14 @@ export class Asked implements Promise<unknown> {
   watchers = 0;
   /** Whether anybody ever waited for it. */
   awaited = false;
-  readonly #changed: (step: Asked) => void;
+  /** Whether the function has got its outcome. */
+  isAnswered = false;
+  readonly #observer: AskedObserver;
 
-  constructor(name: string, request: Request, changed: (step: Asked) => void) {
+  constructor(name: string, request: Request, observer: AskedObserver) {
     this.name = name;
     this.request = request;
-    this.#changed = changed;
+    this.#observer = observer;
     this.answer.promise.catch(() => undefined);
   }
 
@@ -33,7 +43,8 @@ export class Asked implements Promise<unknown> {
     const was = this.isAbandoned;
     this.watchers += change;
     this.awaited = true;
-    if (was !== this.isAbandoned) this.#changed(this);
+    if (change === 1 && !this.isAnswered) this.#observer.awaited(this);
+    if (was !== this.isAbandoned) this.#observer.changed(this);
   }
 
   then<Value = unknown, Other = never>(

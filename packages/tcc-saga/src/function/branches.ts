@@ -6,9 +6,10 @@
  * - Is a branch half done? It is if a promise still waits, and follows from a step that the function's result does not follow from.
  *
  * V8's promise hooks are on only during a turn of some function, and ignore all promises that the function did not cause. A runtime
- * without these hooks sees no branches.
+ * without these hooks has `lineage.ts`.
  */
 import v8 from 'node:v8';
+import { causesApart } from './lineage.js';
 
 /** A promise of the function. */
 class Link {
@@ -51,10 +52,13 @@ export class Branches {
   readonly #failedLosers: Link[] = [];
   #result: Link | undefined;
   #isInternal = false;
+  /** Whether the runtime has promise hooks. It is known from the first turn on. */
+  hasHooks = false;
 
   /** Watches promises until `turn` has settled. Calls may overlap. */
   async watch<T>(turn: () => Promise<T>): Promise<T> {
     if (turns++ === 0) stopHooks = Branches.#startHooks();
+    this.hasHooks = stopHooks !== undefined;
     try {
       return await turn();
     } finally {
@@ -116,9 +120,10 @@ export class Branches {
 
   /** The steps of the branches that still wait, or that failed after they had lost a race. */
   stranded(): string[] {
-    const seen = new Set<Link>();
-    collectCauses(this.#result === undefined ? [] : [this.#result], seen);
-    return collectCauses([...this.#waiting, ...this.#failedLosers], seen).flatMap(({ step }) => step ?? []);
+    return causesApart(
+      [...this.#waiting, ...this.#failedLosers],
+      this.#result === undefined ? [] : [this.#result],
+    );
   }
 
   static #startHooks(): (() => void) | undefined {
@@ -198,17 +203,4 @@ function within<T>(inner: Frame | undefined, call: () => T): T {
   } finally {
     frame = outer;
   }
-}
-
-/** These links and all their causes, except those that were `seen`. It adds them to `seen`. */
-function collectCauses(from: readonly Link[], seen: Set<Link>): Link[] {
-  const found: Link[] = [];
-  const left = [...from];
-  for (let link = left.pop(); link !== undefined; link = left.pop()) {
-    if (seen.has(link)) continue;
-    seen.add(link);
-    found.push(link);
-    for (const cause of link.causes) left.push(cause);
-  }
-  return found;
 }

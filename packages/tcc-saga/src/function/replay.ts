@@ -10,12 +10,14 @@ import { asError, describeError, integerOption, optionNames } from '@quorate/run
 import { describeValue } from '@quorate/runtime/internal';
 import type { Leftovers } from '../core/function.js';
 import type { SagaRecord, StepRecord } from '../core/saga.js';
+import type { StepTable } from '../core/step-table.js';
 import { BranchRefused, StepFailedError, TccSagaError } from '../errors.js';
 import { outputOf, type StoredOutput, storedOutput } from '../values.js';
-import { Asked } from './asked.js';
+import { Asked, type AskedObserver } from './asked.js';
 import { Branches } from './branches.js';
 import { type Lanes, map, race } from './combinators.js';
 import { type Continuation, CONTINUES, type FunctionSaga, type SagaContext, TIMED_OUT } from './contract.js';
+import { Lineage } from './lineage.js';
 import {
   childRequest,
   copyOf,
@@ -28,6 +30,7 @@ import {
 
 /** The most steps, waits and children of one run. */
 const MAX_FUNCTION_STEPS = 10_000;
+const STEP_WEIGHT = 1_000;
 
 /** The facts of a run that its function can see. */
 export interface ReplayStart {
@@ -53,32 +56,64 @@ export class Replay {
   end: FunctionEnd | undefined;
   /** The first mistake of the code. The function gets nothing more after it. */
   mistake: Error | undefined;
-  /** The number of outcomes that the function has got. */
-  delivered = 0;
+  /** Learns of a call on the context that came between two turns. */
+  onOutside: (error: Error) => void = () => undefined;
   /** Whether the function has read the time. */
   usedClock = false;
   /** Whether a rerun has drawn a UUID of the saga that it repeats. */
   repeatsUuid = false;
 
   readonly #start: ReplayStart;
-  readonly #onOutside: (error: Error) => void;
+  /** The outcomes that the function has got. */
+  readonly #outcomes: (readonly [name: string, step: StepRecord])[] = [];
   /** How often each name was used, and in which turn last. */
   readonly #uses = new Map<string, { readonly count: number; readonly turn: number }>();
   readonly #branches = new Branches();
+  readonly #lineage = new Lineage();
+  readonly #observer: AskedObserver = {
+    awaited: ({ name }) => {
+      if (!this.#branches.hasHooks) this.#lineage.awaited(name);
+    },
+    changed: (step) => this.news.push(step),
+  };
+  readonly #weighed = { outcomes: 0, characters: 0 };
+  #hasBegun = false;
+  #wasCalledOutside = false;
   readonly #failedMaps = new Set<Lanes>();
   #inTurn = false;
   #nowMs: number;
   #draws = 0;
 
-  /** `onOutside` learns of a call on the context that came between two turns. */
-  constructor(start: ReplayStart, onOutside: (error: Error) => void = () => undefined) {
+  constructor(start: ReplayStart) {
     this.#start = start;
     this.#nowMs = start.startedMs;
-    this.#onOutside = onOutside;
+  }
+
+  /** The number of outcomes that the function has got. */
+  get delivered(): number {
+    return this.#outcomes.length;
+  }
+
+  /** Whether the function is without fault and unfinished, and has got just what it would get from this stored saga. */
+  isOnTheWay({ seed, startedMs }: ReplayStart, { settled, steps }: StepTable): boolean {
+    if (this.#wasCalledOutside || (this.end ?? this.mistake) !== undefined) return false;
+    // A database that has lost commits may hold another outcome of a step, which then has another time.
+    const isStored = ([name, { endedMs, failure }]: readonly [string, StepRecord], at: number): boolean =>
+      settled[at] === name && steps.get(name)?.endedMs === endedMs && steps.get(name)?.failure === failure;
+    return seed === this.#start.seed && startedMs === this.#start.startedMs && this.#outcomes.every(isStored);
+  }
+
+  /** A measure of the memory that it holds: the characters of its outcomes, and a fixed amount for each step. */
+  weight(): number {
+    const weighed = this.#weighed;
+    weighed.characters += JSON.stringify(this.#outcomes.slice(weighed.outcomes)).length;
+    weighed.outcomes = this.delivered;
+    return weighed.characters + STEP_WEIGHT * this.asked.size;
   }
 
   /** The first turn. */
   begin({ body }: FunctionSaga): Promise<void> {
+    this.#hasBegun = true;
     return this.#turn(() => {
       this.#branches.enter(() => {
         new Promise((resolve) => {
@@ -97,9 +132,12 @@ export class Replay {
 
   /** A turn with the outcome of a step. */
   deliver(name: string, step: StepRecord): Promise<void> {
-    this.delivered++;
+    this.#outcomes.push([name, step]);
+    if (!this.#branches.hasHooks) this.#lineage.delivering(name);
     this.#nowMs = Math.max(this.#nowMs, step.endedMs ?? 0);
-    const answer = this.asked.get(name)?.answer;
+    const asked = this.asked.get(name);
+    if (asked !== undefined) asked.isAnswered = true;
+    const answer = asked?.answer;
     const { failure, error = '' } = step;
     return this.#turn(() => {
       if (failure === 'refused') answer?.reject(new BranchRefused(error.replace(/^BRANCH_REFUSED: /, '')));
@@ -108,14 +146,14 @@ export class Replay {
     });
   }
 
-  /** Runs the function through a stored history. Returns how it departs from it, if it does. */
+  /** Runs the function through a stored history, or through the rest of it. Returns how it departs from it, if it does. */
   catchUp(definition: FunctionSaga, steps: ReadonlyMap<string, StepRecord>): Promise<string | undefined> {
     return this.#branches.watch(() => this.#catchUp(definition, steps));
   }
 
   /** The work that the function has left open, once it has returned. The lists cost a walk over the whole run, when they are read. */
   leftovers(): Leftovers {
-    const [branches, asked] = [this.#branches, this.asked];
+    const [branches, asked] = [this.#follower(), this.asked];
     return {
       hasOpenItems: [...this.#failedMaps].some(({ open }) => open > 0),
       get hasUncaught() {
@@ -134,7 +172,7 @@ export class Replay {
 
   /** Takes the uncaught error of a branch for the end of the function. A step that a branch never awaited is a mistake. */
   failByBranch(): void {
-    const uncaught = this.#branches.uncaught();
+    const uncaught = this.#follower().uncaught();
     if (uncaught === undefined) this.mistake ??= forgotten(this.asked);
     else this.end = uncaught;
   }
@@ -143,9 +181,12 @@ export class Replay {
     definition: FunctionSaga,
     steps: ReadonlyMap<string, StepRecord>,
   ): Promise<string | undefined> {
-    const settled = [...steps].filter(([, { seq }]) => seq !== undefined);
+    const { delivered } = this;
+    const settled = [...steps].filter(([, { seq = -1 }]) => seq >= delivered);
     settled.sort(([, a], [, b]) => (a.seq ?? 0) - (b.seq ?? 0));
-    await this.begin(definition);
+    if (!this.#hasBegun) await this.begin(definition);
+    // The intents of these steps may not be in this history.
+    else for (const asked of this.asked.values()) if (!asked.isAnswered) this.news.push(asked);
     for (const [name, step] of settled) {
       const difference = this.#difference(name, step, steps);
       if (difference !== undefined) return difference;
@@ -176,6 +217,10 @@ export class Replay {
     return 'error' in this.end ? `throws ${describeError(this.end.error)}` : 'returns without it';
   }
 
+  #follower(): Branches | Lineage {
+    return this.#branches.hasHooks ? this.#branches : this.#lineage;
+  }
+
   #turn(begin: () => void): Promise<void> {
     return this.#branches.watch(async () => {
       this.#inTurn = true;
@@ -187,7 +232,7 @@ export class Replay {
   }
 
   #returned(value: unknown): void {
-    this.#branches.returned();
+    this.#follower().returned();
     try {
       const mistake = forgotten(this.asked);
       if (mistake !== undefined) throw mistake;
@@ -213,9 +258,9 @@ export class Replay {
       child: (...call: Parameters<typeof childRequest>) => this.#ask(call[0], () => childRequest(...call)),
       sleep: (name: string, delayMs: number) => this.#ask(name, () => sleepRequest(name, delayMs)),
       waitFor: (name: string, options = {}) => this.#ask(name, () => signalRequest(name, options)),
-      race: (entrants: Parameters<typeof race>[0]) => this.#checked(() => this.#race(entrants)),
+      race: (entrants: Parameters<typeof race>[0]) => this.#combined(() => this.#race(entrants)),
       map: (items: Iterable<unknown>, work: () => unknown, options?: object) =>
-        this.#checked(() => map((lanes) => this.#failedMaps.add(lanes), items, work, options)),
+        this.#combined(() => map((lanes) => this.#failedMaps.add(lanes), items, work, options)),
       now: () => {
         this.#refuseOutside('s.now()');
         this.usedClock = true;
@@ -233,10 +278,14 @@ export class Replay {
     return context as SagaContext;
   }
 
+  #combined(call: () => Promise<unknown>): Promise<unknown> {
+    return this.#branches.hasHooks ? this.#checked(call) : this.#lineage.guarded(this.#checked(call));
+  }
+
   #race(entrants: Parameters<typeof race>[0]): Promise<unknown> {
     return this.#branches.internally(() =>
       race(entrants, () => {
-        this.#branches.loserFailed();
+        this.#follower().loserFailed();
       }),
     );
   }
@@ -264,10 +313,7 @@ export class Replay {
         );
       this.#uses.set(given, { count: count + 1, turn: this.delivered });
       const name = count === 0 ? given : `${given}#${String(count + 1)}`;
-      const step = this.#branches.answerOf(
-        name,
-        () => new Asked(name, request, (changed) => this.news.push(changed)),
-      );
+      const step = this.#branches.answerOf(name, () => new Asked(name, request, this.#observer));
       this.asked.set(name, step);
       this.news.push(step);
       return step;
@@ -299,7 +345,8 @@ export class Replay {
       'CALL_OUTSIDE_FUNCTION',
       `${what} was asked for inside another step, or after an await of something that is no step; ask for it in the saga's function, and move other awaits into steps`,
     );
-    this.#onOutside(error);
+    this.#wasCalledOutside = true;
+    this.onOutside(error);
     throw error;
   }
 }

@@ -1,11 +1,20 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
-import { type ForcedEnd, type InstanceRecord, type OldInstance, recordOf, stateOf } from './store.js';
+import {
+  type ForcedEnd,
+  type InstanceRecord,
+  type OldInstance,
+  type OldPosition,
+  recordOf,
+  stateOf,
+} from './store.js';
 
 const DIALECTS = {
   postgres: {
     ended: 'ended_at',
+    endedMs: 'floor(extract(epoch from ended_at) * 1000)::float8',
+    time: 'to_timestamp(?::float8 / 1000)',
     now: 'clock_timestamp()',
     before: "statement_timestamp() - ?::float8 * interval '1 millisecond'",
     state: 'state::text',
@@ -13,6 +22,8 @@ const DIALECTS = {
   },
   mysql: {
     ended: 'ended_ms',
+    endedMs: 'ended_ms',
+    time: '?',
     now: NOW_MS.mysql,
     before: `${NOW_MS.mysql} - ?`,
     state: 'state',
@@ -20,6 +31,8 @@ const DIALECTS = {
   },
   sqlite: {
     ended: 'ended_ms',
+    endedMs: 'ended_ms',
+    time: '?',
     now: NOW_MS.sqlite,
     before: `${NOW_MS.sqlite} - ?`,
     state: 'state',
@@ -31,20 +44,25 @@ const DIALECTS = {
 export async function oldest(
   db: SqlDatabase<Dialect>,
   olderThanMs: number,
-  skip: number,
+  from: OldPosition,
   limit: number,
 ): Promise<OldInstance[]> {
-  const { ended, before, state } = DIALECTS[db.dialect];
+  const { ended, endedMs, time, before, state } = DIALECTS[db.dialect];
   const isTied = `version < 0 and (${state} like '%"continuedAs":%' or ${state} like '%"parent":%')`;
   const { rows } = await withSchema('tccSagaSchema', () =>
-    ask<{ id: string | Uint8Array; status: string; state: string | null }>(
+    ask<{ id: string | Uint8Array; status: string; state: string | null; at: number | string }>(
       db,
-      `select id, status, case when ${isTied} then ${state} end as state from saga_instance
-       where ${ended} < ${before} order by ${ended} limit ${String(limit)} offset ${String(skip)}`,
+      `select id, status, ${endedMs} as at, case when ${isTied} then ${state} end as state from saga_instance
+       where ${ended} < ${before} and ${ended} >= ${time} order by ${ended} limit ${String(limit)} offset ${String(from.skip)}`,
       olderThanMs,
+      from.endedMs,
     ),
   );
-  return rows.map((row) => ({ id: textOf(row.id), record: recordOf(row.status, null, row.state ?? '{}') }));
+  return rows.map((row) => ({
+    id: textOf(row.id),
+    endedMs: Number(row.at),
+    record: recordOf(row.status, null, row.state ?? '{}'),
+  }));
 }
 
 /** `Store.amendEnded` in a database. */

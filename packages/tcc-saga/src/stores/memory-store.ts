@@ -13,6 +13,7 @@ import {
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -124,8 +125,9 @@ export class MemoryStore implements Store {
     return nowMs;
   }
 
-  beginIn(_connection: unknown, row: BeginRow): Promise<number | undefined> {
-    return this.begin(row);
+  beginIn(connection: unknown, row: BeginRow): Promise<number | undefined> {
+    // A child or a next run is part of the write that records it. An access of its own could fail alone.
+    return connection === NO_TRANSACTION ? Promise.resolve(this.#insert(row)) : this.begin(row);
   }
 
   storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
@@ -312,11 +314,14 @@ export class MemoryStore implements Store {
     return Promise.resolve(old.length);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+  oldest(olderThanMs: number, { endedMs, skip }: OldPosition, limit: number): Promise<OldInstance[]> {
     return Promise.resolve(
       this.#endedBefore(olderThanMs)
+        .map((row) => ({ row, endedMs: row.endedMs ?? 0 }))
+        .filter((one) => one.endedMs >= endedMs)
+        .sort((a, b) => a.endedMs - b.endedMs)
         .slice(skip, skip + limit)
-        .map(read),
+        .map((one) => ({ ...read(one.row), endedMs: one.endedMs })),
     );
   }
 

@@ -34,6 +34,7 @@ import {
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   type Renewal,
   renewalTimeoutMs,
@@ -278,8 +279,8 @@ export class PortableStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
-    return oldest(this.#db, olderThanMs, skip, limit);
+  oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, from, limit);
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {

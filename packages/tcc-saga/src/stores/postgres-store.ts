@@ -19,6 +19,7 @@ import {
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -172,8 +173,8 @@ export class PostgresStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
-    return oldest(this.#db, olderThanMs, skip, limit);
+  oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, from, limit);
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {

@@ -161,7 +161,13 @@ export interface StoredInstance extends Omit<
 }
 
 /** An instance that has ended. Its record has the fields that tie it to other sagas, and may lack all others. */
-export type OldInstance = Pick<StoredInstance, 'id' | 'record'>;
+export type OldInstance = Pick<StoredInstance, 'id' | 'record'> & { readonly endedMs: number };
+
+/** A position among the instances that have ended: a whole millisecond, and the number to pass from there. */
+export interface OldPosition {
+  readonly endedMs: number;
+  readonly skip: number;
+}
 
 /** The end of an instance by force, with the message that records it. */
 export interface ForcedEnd {
@@ -270,8 +276,8 @@ export interface Store {
   find(filter: InstanceFilter, connection?: SqlConnection<Dialect>): Promise<StoredInstance[]>;
   /** Deletes up to `limit` instances that ended longer ago, and returns how many. With `ids`, only these. */
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number>;
-  /** The instances that ended longer ago, in the order of their ends, after the first `skip` of them. */
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]>;
+  /** The instances that ended longer ago, in the order of their ends, from a position on. */
+  oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]>;
   /** Replaces the state of an instance that has ended. */
   amendEnded(id: string, record: InstanceRecord): Promise<void>;
   /** Ends an instance as it stands; false if it has ended already. */

@@ -1,156 +1,214 @@
-// Runs one random program through kills, downtime, prunes and a cancellation in virtual time, and judges it by a ledger.
+// Runs one random program through kills, deployments, downtime, prunes, signals and a cancellation, and has it judged.
 import { seededRandom } from '@quorate/runtime';
-import { createVirtualRuntime } from '@quorate/runtime/virtual';
-import {
-  BranchRefused,
-  createCoordinator,
-  defineSaga,
-  type FunctionSaga,
-  memoryStore,
-  type SagaContext,
-} from '@quorate/tcc-saga';
-import { drawProgram, has, interpret, type Program, smaller, type Statement } from './programs.js';
+import { type Coordinator, createCoordinator, type Instance } from '@quorate/tcc-saga';
+import { judge } from './oracle.js';
+import { ASK_MS, Books, definitionsOf, type Job } from './program-sagas.js';
+import { drawProgram, type Program, type Sending, smaller, statementsOf } from './programs.js';
+import { simulatedWorld, type World } from './worlds.js';
 
-/** The sagas that run programs. Their effects are the entries of `ledger`. */
-function sagasOf(ledger: Set<string>): [FunctionSaga<Program>, FunctionSaga<{ room: string; ms: number }>] {
-  const effect = (s: SagaContext, entry: string) =>
-    s.step(entry, {
-      run: () => void ledger.add(entry),
-      compensate: () => ledger.delete(entry),
-      retry: { attempts: 99 },
-    });
-  const book = defineSaga('book', async (s, { room, ms }: { room: string; ms: number }) => {
-    await s.sleep('look', ms);
-    await effect(s, room);
-  });
-  const namesIn = (program: Program): string[] =>
-    program.flatMap((one) => ('body' in one ? namesIn(one.body) : [one.name]));
-  const undo = (program: Program) => () => {
-    const names = namesIn(program);
-    for (const entry of ledger) if (names.includes(entry.split(' ')[1] ?? '')) ledger.delete(entry);
-  };
+const FAULTY_ROUNDS = 16;
+const MAX_ROUNDS = 2_000;
 
-  async function one(s: SagaContext, statement: Statement): Promise<void> {
-    const { name } = statement;
-    if (statement.is === 'transfer') {
-      await effect(s, `debit ${name}`);
-      await s.sleep(`settle ${name}`, statement.ms);
-      await effect(s, `credit ${name}`);
-    } else if (statement.is === 'book') {
-      const at = (room: string, ms: number) =>
-        s.child(room, book, { input: { room, ms }, compensate: () => ledger.delete(room) });
-      await s.race({ near: at(`near ${name}`, 0), far: at(`far ${name}`, statement.ms) });
-    } else if (statement.is === 'refuse') {
-      await s.step(name, { run: () => Promise.reject(new BranchRefused('no')), retry: { attempts: 99 } });
-    } else if (statement.is === 'map') {
-      await s.map(statement.body, (item) => all(s, [item]));
-    } else if (statement.is === 'child') {
-      await s.child(name, main, { input: statement.body, compensate: undo(statement.body) });
-    } else {
-      await all(s, statement.body).catch(() => undefined);
+/** The processes that work on sagas. */
+class Workers {
+  #version = 1;
+  #running: { readonly coordinator: Coordinator; isAlive: boolean }[] = [];
+
+  constructor(
+    private readonly world: World,
+    private readonly books: Books,
+    private readonly count: number,
+  ) {}
+
+  /** Starts those that are missing. */
+  start(): void {
+    const { runtime, slowness, connect } = this.world;
+    while (this.#running.length < this.count) {
+      const coordinator = createCoordinator({
+        db: connect(() => worker.isAlive),
+        definitions: definitionsOf(this.world, this.books, this.#version),
+        ...{ runtime, leaseMs: 300 * slowness, pollMs: 100 * slowness, onError: () => undefined },
+      });
+      const worker = { coordinator, isAlive: true };
+      this.#running.push(worker);
+      void coordinator.start().then(undefined, () => undefined);
     }
   }
-  async function all(s: SagaContext, program: Program): Promise<void> {
-    const late: Promise<void>[] = [];
-    for (const statement of program) {
-      if (statement.is === 'late') late.push(all(s, statement.body));
-      else if (statement.is === 'forget') void all(s, statement.body);
-      else await one(s, statement);
+
+  kill(count = this.count): void {
+    for (const worker of this.#running.splice(0, count)) {
+      worker.isAlive = false;
+      void worker.coordinator.close({ drainMs: 0 });
     }
-    for (const helper of late) await helper;
   }
-  const main: FunctionSaga<Program> = defineSaga('main', all);
-  return [main, book];
+
+  /** Closes all in order, so that the next ones have a new version. */
+  async retire(drainMs: number): Promise<void> {
+    const closing = new Set(this.#running.splice(0));
+    for (const worker of closing)
+      void worker.coordinator.close({ drainMs }).then(() => closing.delete(worker));
+    while (closing.size > 0) await this.world.pass(20);
+    this.#version++;
+  }
+}
+
+/** Sends each signal at its time, and knows by the clock which way its wait must go. */
+class Sender {
+  /** Whether the signal came in time; undefined if it came too close to the limit to tell. One that is missing was never sent. */
+  readonly #sent = new Map<string, boolean | undefined>();
+  readonly #seen = new Set<string>();
+  readonly #plans = new Map<string, Sending>();
+
+  constructor(
+    private readonly world: World,
+    private readonly client: Coordinator,
+    private readonly program: Program,
+  ) {
+    for (const one of statementsOf(program)) if (one.is === 'ask') this.#plans.set(one.name, one.sent);
+  }
+
+  /** Sends the early signals of the outermost saga. Those of its children count as in time. */
+  async sendEarly(): Promise<void> {
+    for (const { name } of statementsOf(this.program, ({ is }) => is !== 'child'))
+      if (this.#plans.get(name) === 'early') await this.#send('it', name, Infinity);
+  }
+
+  /** Whether one of these sagas has begun to wait since the last look. */
+  seesNewWait(sagas: readonly Instance[]): boolean {
+    const before = this.#seen.size;
+    for (const { name } of this.#waits(sagas)) this.#seen.add(name);
+    return this.#seen.size > before;
+  }
+
+  async sendDue(sagas: readonly Instance[]): Promise<void> {
+    const { runtime, marginMs } = this.world;
+    for (const { id, name, limitMs } of this.#waits(sagas)) {
+      const plan = this.#plans.get(name);
+      const isDue = plan === 'late' ? runtime.now() > limitMs + marginMs : plan !== 'never';
+      if (isDue && !this.#sent.has(name)) await this.#send(id, name, limitMs);
+    }
+  }
+
+  /** Returns a wait that went the wrong way, if any. */
+  judge(answers: ReadonlyMap<string, boolean>): string | undefined {
+    for (const [name, hasCome] of answers)
+      if ((this.#sent.has(name) ? this.#sent.get(name) : false) === !hasCome)
+        return `${name} ${hasCome ? 'took a signal that came too late' : 'timed out although its signal came in time'}`;
+    return undefined;
+  }
+
+  #waits(sagas: readonly Instance[]): { id: string; name: string; limitMs: number }[] {
+    return sagas.flatMap(({ id, input, steps }) =>
+      Object.entries(steps)
+        .filter(([name, { state }]) => this.#plans.has(name) && state === 'running')
+        .map(([name, wait]) => ({
+          // A loop is addressed by its first id.
+          id: (input as Job).run === undefined ? id : 'it',
+          name,
+          limitMs: (steps[`limit ${name}`] ?? wait).untilMs ?? 0,
+        })),
+    );
+  }
+
+  async #send(id: string, name: string, limitMs: number): Promise<void> {
+    const { runtime, marginMs } = this.world;
+    const isLate = runtime.now() > limitMs + marginMs;
+    const send = () => unlessEnded(this.client.signal(id, name, null, { dedupeKey: 'once' }));
+    if (!(await send())) return;
+    this.#sent.set(name, isLate ? false : runtime.now() < limitMs - marginMs || undefined);
+    await send();
+  }
+}
+
+/** Whether a saga took a message. */
+function unlessEnded(sent: Promise<void>): Promise<boolean> {
+  return sent.then(
+    () => true,
+    (error: unknown) => {
+      if ((error as { code?: string }).code !== 'SAGA_NOT_FOUND') throw error;
+      return false;
+    },
+  );
 }
 
 /** Returns what is wrong, if anything. */
-export async function trial(seed: number, program: Program): Promise<string | undefined> {
-  const [runtime, random, ledger] = [
-    createVirtualRuntime({ seed }),
-    seededRandom(seed + 1),
-    new Set<string>(),
-  ];
-  const definitions = sagasOf(ledger);
-  const store = memoryStore({ runtime });
-  const options = { definitions, runtime, leaseMs: 300, pollMs: 100, onError: () => undefined };
-  const client = createCoordinator({ ...options, db: store });
-  /** Starts a worker, and returns the function that cuts it off for good. */
-  const start = (): (() => void) => {
-    let isAlive = true;
-    const db = store.behind(async (_, access) => {
-      await new Promise<void>((resolve) => runtime.setTimer(random() * 10, resolve));
-      return isAlive ? access() : new Promise<never>(() => undefined);
-    });
-    const worker = createCoordinator({ ...options, db });
-    void worker.start();
-    return () => {
-      isAlive = false;
-      void worker.close({ drainMs: 0 });
-    };
-  };
-  await client.begin(definitions[0], { id: 'it', input: program });
-  let [kill, isCancelled, wasStuck] = [start(), false, false];
-  let found = await client.status('it');
-  for (let round = 0; found?.endedAt === undefined; round++) {
-    if (round > 600) return `it does not end: ${String(found?.status)}, ${String(found?.error)}`;
-    const fault = round < 12 ? random() : 1;
-    if (fault < 0.15) {
-      kill();
-      await runtime.advance(20 + random() * 500);
-      kill = start();
-    } else if (fault < 0.17 && !isCancelled) {
-      isCancelled = await client.cancel('it').then(
-        () => true,
-        () => false,
-      );
+export async function trial(world: World, seed: number, program: Program): Promise<string | undefined> {
+  const [random, books] = [seededRandom(seed + 1), new Books()];
+  const { runtime, db, slowness } = world;
+  const [main] = definitionsOf(world, books, 1);
+  await using client = createCoordinator({ db, runtime, definitions: [main] });
+  const workers = new Workers(world, books, random() < 0.7 ? 1 : 2);
+  const sender = new Sender(world, client, program);
+  await client.begin(main, { id: 'it', input: { program, run: 0 } });
+  await sender.sendEarly();
+  let [isCancelled, wasStuck, downUntilMs] = [false, false, 0];
+  try {
+    for (let round = 0; ; round++) {
+      const sagas = await client.list({ unfinished: true });
+      if (!sagas.some(({ input }) => (input as Job).run !== undefined)) {
+        if (sagas.length > 0) return 'a child outlives its parent';
+        break;
+      }
+      if (round > MAX_ROUNDS) return `it does not end: ${JSON.stringify(sagas)}`;
+      for (const { id, error = '' } of sagas.filter(({ status }) => status === 'stuck')) {
+        if (!error.startsWith('BRANCH_NOT_FINISHED')) return `${id} is stuck: ${error}`;
+        wasStuck = true;
+        await unlessEnded(client.cancel(id));
+      }
+
+      const fault = round < FAULTY_ROUNDS ? random() : 1;
+      // Half of the waits begin just before a downtime that outlasts their limit.
+      const outlasts = sender.seesNewWait(sagas) && random() < 0.5;
+      if (outlasts || fault < 0.08) {
+        workers.kill();
+        downUntilMs = runtime.now() + (outlasts ? 2 * ASK_MS : random() * 500) * slowness;
+      } else if (fault < 0.14) {
+        workers.kill(1);
+      } else if (fault < 0.2) {
+        await workers.retire(random() < 0.5 ? 0 : 30);
+      } else if (fault < 0.215) {
+        isCancelled ||= await unlessEnded(client.cancel('it'));
+      }
+      await sender.sendDue(sagas);
+      if (random() < 0.2) await client.prune({ olderThanMs: 0 });
+      if (runtime.now() >= downUntilMs) workers.start();
+      await world.pass(random() * 150 * slowness);
     }
-    await runtime.advance(random() * 150);
-    found = await client.status('it');
-    if (found?.endedAt === undefined && random() < 0.3) await client.prune({ olderThanMs: 0 });
-    for (const { id, error = '' } of await client.list({ statuses: ['stuck'] })) {
-      if (!error.startsWith('BRANCH_NOT_FINISHED')) return `${id} is stuck: ${error}`;
-      wasStuck = true;
-      await client.cancel(id);
-    }
+  } finally {
+    workers.kill();
   }
-  if ((await client.list({ unfinished: true })).length > 0) return 'a child outlives its parent';
-  if (isCancelled && found.status === 'completed') return 'it completed although it was cancelled';
-  return judge(program, found.status, ledger, { isCancelled, wasStuck });
+  if (books.end === undefined) return 'it is gone, and has not ended';
+  const ledger = new Set(books.ledger);
+  for (const [entry, balance] of await world.balances()) {
+    if (balance === 1) ledger.add(entry);
+    else if (balance !== 0) return `${entry} was committed ${String(balance)} times`;
+  }
+  for (const entry of ledger) if (books.undone.has(entry.split(' ')[1] ?? '')) ledger.delete(entry);
+  return (
+    books.faults[0] ??
+    sender.judge(books.answers) ??
+    judge(program, { ...books.end, ledger, isCancelled, wasStuck })
+  );
 }
 
-function judge(
-  program: Program,
-  status: string,
-  ledger: ReadonlySet<string>,
-  { isCancelled, wasStuck }: { isCancelled: boolean; wasStuck: boolean },
-): string | undefined {
-  // A helper is left behind if it is forgotten, or if an error comes before its await.
-  const mayStray = has(program, 'forget') || (has(program, 'late') && has(program, 'refuse'));
-  if (wasStuck && !mayStray) return 'it was stuck although it awaits all its helpers';
-  if (!mayStray && !isCancelled) {
-    const { throws, done } = interpret(program);
-    if (throws !== (status === 'compensated')) return `it is ${status}`;
-    const lost = done.find(
-      (name) => !['credit', 'near', 'far'].some((what) => ledger.has(`${what} ${name}`)),
-    );
-    if (!throws && lost !== undefined) return `${lost} had no effect`;
-  }
-  for (const entry of ledger) {
-    const [what, name = ''] = entry.split(' ');
-    if (status === 'compensated') return `it is compensated, and ${entry} stands`;
-    if (what === 'debit' && !ledger.has(`credit ${name}`)) return `${name} is debited and never credited`;
-    if (what === 'near' && ledger.has(`far ${name}`)) return `${name} keeps both rooms`;
-  }
-  return undefined;
+/** Options of {@link failureOf}. */
+export interface Conditions {
+  /** Makes the world for one trial. */
+  readonly open?: (seed: number) => World | Promise<World>;
+  /** Whether programs may have helpers that are awaited late or never. */
+  readonly helpers?: boolean;
 }
 
 /** Runs the program of a seed. Returns the smallest variant that fails, and why. */
-export async function failureOf(seed: number): Promise<string | undefined> {
-  let program = drawProgram(seededRandom(seed));
-  let wrong = await trial(seed, program);
+export async function failureOf(
+  seed: number,
+  { open = simulatedWorld, helpers = true }: Conditions = {},
+): Promise<string | undefined> {
+  let program = drawProgram(seededRandom(seed), helpers);
+  let wrong = await trial(await open(seed), seed, program);
   for (let left = wrong === undefined ? [] : smaller(program); left.length > 0;) {
     const variant = left.shift() ?? [];
-    const still = await trial(seed, variant);
+    const still = await trial(await open(seed), seed, variant);
     if (still !== undefined) [program, wrong, left] = [variant, still, smaller(variant)];
   }
   return wrong && `seed ${String(seed)}: ${wrong}\n${JSON.stringify(program)}`;

@@ -1,15 +1,51 @@
 // Random function sagas against a ledger: `npm run fuzz -- sagas --seed 1 --runs 1000`. An unhandled rejection ends the run.
+//
+// `--database postgres|mysql|sqlite` runs them in real time, `--lanes` of them side by side; a seed then fixes the program, but not
+// the timing. `--no-helpers` leaves out the helpers that are awaited late or never, for runtimes without promise hooks.
 import { parseArgs } from 'node:util';
-import { failureOf } from './saga-trial.js';
+import { choiceOption, integerOption } from '@quorate/runtime';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { type Conditions, failureOf } from './saga-trial.js';
+import { databaseLane } from './worlds.js';
 
 const { values } = parseArgs({
-  options: { seed: { type: 'string', default: '1' }, runs: { type: 'string', default: '1000' } },
+  options: {
+    seed: { type: 'string', default: '1' },
+    runs: { type: 'string', default: '1000' },
+    database: { type: 'string', default: 'memory' },
+    lanes: { type: 'string', default: '16' },
+    'no-helpers': { type: 'boolean', default: false },
+  },
 });
-const [first, runs] = [Number(values.seed), Number(values.runs)];
-for (let seed = first; seed < first + runs; seed++) {
-  const failure = await failureOf(seed);
-  if (failure === undefined) continue;
-  console.error(failure);
-  process.exit(1);
+const [first, runs] = [
+  integerOption('--seed', Number(values.seed)),
+  integerOption('--runs', Number(values.runs)),
+];
+const database = choiceOption('--database', values.database, ['memory', 'postgres', 'mysql', 'sqlite']);
+let [next, failures] = [first, 0];
+
+async function work(conditions: Conditions): Promise<void> {
+  while (next < first + runs && failures < 3) {
+    const seed = next++;
+    const failure = await failureOf(seed, { ...conditions, helpers: !values['no-helpers'] });
+    if (failure !== undefined) console.error(failure);
+    failures += Number(failure !== undefined);
+    if ((seed + 1 - first) % 250 === 0) console.log(`at seed ${String(seed)}`);
+  }
 }
-console.log(`${String(runs)} programs from seed ${String(first)} agree with the ledger`);
+
+if (database === 'memory') {
+  await work({});
+} else {
+  const { stores } = await import('../integration/open-stores.js');
+  const store = await stores[database]?.();
+  const lanes: Conditions[] = [];
+  while (lanes.length < integerOption('--lanes', Number(values.lanes), { min: 1 }))
+    lanes.push({ open: await databaseLane(store?.db as SqlDatabase<Dialect>, lanes.length) });
+  await Promise.all(lanes.map(work));
+  await store?.close();
+}
+console.log(
+  `${String(next - first)} programs from seed ${String(first)} on ${database}: ${String(failures)} failed`,
+);
+process.exit(failures === 0 ? 0 : 1);

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import v8 from 'node:v8';
 import { defineSaga, type FunctionSaga, saga, type SagaContext } from '@quorate/tcc-saga';
-import { describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { fleet, refuse } from './support.js';
 
 /** A bank whose transfers debit, wait and credit. */
@@ -26,23 +27,36 @@ async function begin(definition: FunctionSaga, ...others: FunctionSaga[]) {
   return { ...world, worker };
 }
 
-describe('a branch of a function saga', () => {
-  it('may fail before it is awaited, and compensates the saga if nobody catches its error', async () => {
-    for (const catches of [true, false]) {
-      const { open, debit, transfer } = bank();
-      const { after } = await begin(
-        defineSaga('late', async (s) => {
-          const branch = transfer(s, 'closed');
-          await debit(s, 'a');
-          await s.sleep('cool off', 1_000);
-          if (catches) await branch.catch(() => undefined);
-        }),
-      );
-      expect([(await after(5_000)).status, open.size]).toEqual(
-        catches ? ['completed', 1] : ['compensated', 0],
-      );
-    }
+describe.each([true, false])('a branch of a function saga, with promise hooks: %s', (hasHooks) => {
+  beforeEach(() => {
+    // As on Bun.
+    if (!hasHooks) vi.spyOn(v8.promiseHooks, 'createHook').mockImplementation(refuse);
   });
+  afterEach(() => vi.restoreAllMocks());
+
+  const kinds = hasHooks ? (['helper', 'map', 'race'] as const) : (['map', 'race'] as const);
+  it.each(kinds)(
+    'may fail before it is awaited, and compensates the saga if nobody catches its error: %s',
+    async (kind) => {
+      for (const catches of [true, false]) {
+        const { open, debit, transfer } = bank();
+        const { after } = await begin(
+          defineSaga('late', async (s) => {
+            const helper = () => transfer(s, 'closed');
+            const branch = { helper, map: () => s.map([0], helper), race: () => s.race({ one: helper() }) }[
+              kind
+            ]();
+            await debit(s, 'a');
+            await s.sleep('cool off', 1_000);
+            if (catches) await branch.catch(() => undefined);
+          }),
+        );
+        expect([(await after(5_000)).status, open.size]).toEqual(
+          catches ? ['completed', 1] : ['compensated', 0],
+        );
+      }
+    },
+  );
 
   it('runs to its end after a caught error of s.map', async () => {
     const { open, transfer } = bank();
@@ -64,6 +78,17 @@ describe('a branch of a function saga', () => {
     expect([(await after(2_000)).status, open.size]).toEqual(
       order === 'cancel' ? ['compensated', 0] : ['completed', 1],
     );
+  });
+
+  it('makes the saga stuck when it was started by forEach', async () => {
+    const { transfer } = bank();
+    const { after } = await begin(
+      defineSaga('each', async (s) => {
+        ['a', 'b'].forEach((to) => void transfer(s, to));
+        await s.step('note', { run: () => 0, compensate: () => 0 });
+      }),
+    );
+    expect((await after(9_000)).error).toMatch(/^BRANCH_NOT_FINISHED.* did "debit [ab]", "debit [ab]" still/);
   });
 
   it('ends at its wait if it has nothing to undo', async () => {
