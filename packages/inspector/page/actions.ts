@@ -12,7 +12,9 @@ export interface Question {
   readonly title: string;
   readonly extent: string;
   readonly warning: string | undefined;
-  readonly answer: (isYes: boolean) => void;
+  readonly fields: ActionView['fields'];
+  /** Gets the values of the fields by their keys in the query; undefined for a no. */
+  readonly answer: (values: Readonly<Record<string, string>> | undefined) => void;
 }
 
 /** The actions of a view. */
@@ -31,16 +33,19 @@ export function useActions(panel: string, onDone: (failed: readonly string[]) =>
   const [question, setQuestion] = useState<Question>();
   const [result, setResult] = useState<Acting['result']>();
 
-  async function run({ label, title = label, warning }: ActionView, target: Target): Promise<void> {
+  async function run({ label, title = label, warning, fields }: ActionView, target: Target): Promise<void> {
     const common = { panel, action: label };
     const failures: ActionOutcome['failures'][number][] = [];
     let [done, more] = [0, false];
     try {
-      if (warning !== undefined || 'query' in target) {
+      if ((warning ?? fields) !== undefined || 'query' in target) {
         const extent = await extentOf(common, target);
-        const isYes = await new Promise<boolean>((answer) => setQuestion({ title, extent, warning, answer }));
+        const values = await new Promise<Parameters<Question['answer']>[0]>((answer) =>
+          setQuestion({ title, extent, warning, fields, answer }),
+        );
         setQuestion(undefined);
-        if (!isYes) return;
+        if (values === undefined) return;
+        Object.assign(common, values);
       }
       setResult({ text: `${title} …`, failures: [] });
       for (const query of queriesOf(common, target)) {

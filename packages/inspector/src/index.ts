@@ -3,6 +3,7 @@ export { createInspector, type Inspector, type InspectorOptions } from './inspec
 export { listPanel, type ListPanelOptions } from './list-panel.js';
 export type { SourceOptions, Sources } from './sources.js';
 export {
+  type ActionField,
   type FilterChoice,
   type FilterValues,
   type Finding,

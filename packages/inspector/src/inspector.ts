@@ -19,6 +19,7 @@ import { web } from './web.gen.js';
 import { Overview } from './overview.js';
 import type { Panel, PanelAction } from './panel.js';
 import {
+  answersOf,
   describePanel,
   pauseAfter,
   readFollowed,
@@ -250,7 +251,7 @@ export function createInspector(options: InspectorOptions): Inspector {
         await setImmediate();
         try {
           closing.signal.throwIfAborted();
-          await action.run(id);
+          await (action.fields === undefined ? action.run(id) : action.run(id, answersOf(action, query)));
         } catch (error) {
           failures.push({ id, error: describeError(error) });
         }

@@ -158,12 +158,24 @@ export interface PanelPage {
   readonly note?: string | undefined;
 }
 
+/** Something that the person has to enter before an action. It is never optional. */
+export interface ActionField {
+  /** Its key among the answers. */
+  readonly name: string;
+  /** The text beside it. */
+  readonly label: string;
+  /** The values to choose from; the first is chosen at the start. @defaultValue any text that is not empty */
+  readonly choices?: readonly string[];
+}
+
 /** Something that can be done with a row. */
 export interface PanelAction {
   /** The right that it takes, such as `outbox.retry`: see the option `rights` of `createInspector`. */
   readonly right: string;
   /** Does it with one row. A rejection is shown beside the row's id, and the other selected rows go on. */
-  readonly run: (id: string) => Promise<unknown>;
+  readonly run: (id: string, answers?: Readonly<Record<string, string>>) => Promise<unknown>;
+  /** The page asks for these first, and `run` gets the answers by their names. @defaultValue none */
+  readonly fields?: readonly ActionField[];
   /** Gives each row a button of its own, instead of one for the selection. @defaultValue false */
   readonly inRow?: boolean;
   /** The text of its button. @defaultValue its name */

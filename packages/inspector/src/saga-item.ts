@@ -53,13 +53,14 @@ export function rowOf(instance: Instance): PanelRow {
 /** An instance as a page. */
 export function itemOf(instance: Instance): PanelItem {
   const { id, definition, version, status, reason, dedupeKey, steps, branches, input, rerun } = instance;
-  const { parent, continuedAs, result } = instance;
+  const { parent, continuedAs, result, forced } = instance;
   const children = Object.values(steps).flatMap(({ child }) => child ?? []);
   const results = Object.entries<{ readonly output?: unknown }>({ ...steps, ...branches }).flatMap(
     ([name, { output }]) => (output === undefined ? [] : [[name, output] as const]),
   );
   const notBegun = Object.keys(instance.stepKinds ?? {}).filter((name) => !Object.hasOwn(steps, name));
   const skips = Object.entries(steps).flatMap(([name, step]) => skipOf(instance, name, step) ?? []);
+  const mayForce = instance.endedAt === undefined && Object.keys(branches).length === 0;
   return {
     status,
     tone: toneOf(instance),
@@ -71,7 +72,8 @@ export function itemOf(instance: Instance): PanelItem {
       begun: instance.createdAt,
       ended: instance.endedAt,
       'next attempt': nextAttemptOf(instance),
-      'undone because': reason,
+      'undone because': forced === undefined ? reason : undefined,
+      'ended by force': forced && `${forced.by}: ${forced.why}`,
       coordinator: instance.owner,
       'rerun of': rerun?.of,
       'child of': parent,
@@ -86,7 +88,11 @@ export function itemOf(instance: Instance): PanelItem {
       Result: result,
       Results: results.length > 0 ? Object.fromEntries(results) : undefined,
     },
-    actions: [...actionsOf(instance).map((name) => ({ name })), ...skips],
+    actions: [
+      ...actionsOf(instance).map((name) => ({ name })),
+      ...skips,
+      ...(mayForce ? [{ name: 'force-end' }] : []),
+    ],
     keys: [id, dedupeKey, parent, continuedAs, ...children.slice(-MAX_CHILDREN)].filter(
       (key) => key !== undefined,
     ),
@@ -159,6 +165,8 @@ function skipOf({ id, status, endedAt }: Instance, name: string, step: StepRecor
 }
 
 function adviceOf(instance: Instance): string | undefined {
+  if (instance.forced !== undefined)
+    return 'It was ended by force. The effects of its steps were left as they stood.';
   if (instance.status === 'stuck')
     return 'Nothing more happens until somebody acts. Fix the cause and retry, or do the work by hand and skip it.';
   if (instance.queued === true) return 'It waits for its turn under the limit of its definition.';

@@ -4,6 +4,7 @@ import type {
   Finding,
   PageRequest,
   Panel,
+  PanelAction,
   PanelPage,
   PanelReport,
 } from '@quorate/inspector';
@@ -48,15 +49,18 @@ const isEnd = (word: string): boolean => ENDS.some((ends) => ends.includes(word 
  * A panel of the sagas and TCCs that `coordinator` can see, whichever process works on them: unfinished ones the oldest first,
  * ended ones the newest first, each with its timeline. The search finds any by its id, its status, or a part of its input, results
  * or errors. `retry` (right `sagas.retry`) tries at once what waits for another attempt; `compensate` (right `sagas.compensate`)
- * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done.
+ * asks a saga to compensate; `skip` (right `sagas.skip`) takes a failing step or compensation for done; `force-end` (right
+ * `sagas.force-end`) ends a hopeless saga as it stands, and asks who does so and why.
  */
 export function sagaPanel(
-  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> & Partial<Pick<Coordinator, 'status' | 'skip'>>,
+  coordinator: Pick<Coordinator, 'list' | 'retry' | 'cancel'> &
+    Partial<Pick<Coordinator, 'status' | 'skip' | 'forceEnd'>>,
 ): Panel {
   const survey = surveySagas(coordinator);
   const minutes = lastHour(survey);
   const by = { by: 'inspector' };
   const skip = coordinator.skip?.bind(coordinator);
+  const forceEnd = coordinator.forceEnd?.bind(coordinator);
   return {
     name: 'Sagas',
     columns: ['id', 'definition', 'status', 'steps', 'attempts', 'begun', 'error'],
@@ -94,7 +98,25 @@ export function sagaPanel(
         run: (id) => coordinator.cancel(id, by),
       },
       ...(skip && { skip: { right: 'sagas.skip', run: async (id: string) => skip(...stepOf(id), by) } }),
+      ...(forceEnd && { 'force-end': forcedEnd(forceEnd) }),
     },
+  };
+}
+
+/** Only the page of a saga offers it, so that no selection ends many at once. */
+function forcedEnd(forceEnd: Coordinator['forceEnd']): PanelAction {
+  return {
+    right: 'sagas.force-end',
+    title: 'end by force',
+    warning:
+      'The saga ends as it stands, and its running children are cancelled. No step, compensation or hook runs: settle its effects by hand.',
+    fields: [
+      { name: 'as', label: 'End it as', choices: ['compensated', 'completed'] },
+      { name: 'by', label: 'Your name' },
+      { name: 'why', label: 'Reason' },
+    ],
+    run: (id, { as, by = '', why = '' } = {}) =>
+      forceEnd(id, { by: `${by} (inspector)`, why, as: as === 'completed' ? as : 'compensated' }),
   };
 }
 

@@ -1,5 +1,11 @@
 // Reads what a request's query asks of the panels: a list, the page of a row, or all that belongs to a key.
-import { describeError, integerOption, InvalidOptionError, type Runtime } from '@quorate/runtime';
+import {
+  choiceOption,
+  describeError,
+  integerOption,
+  InvalidOptionError,
+  type Runtime,
+} from '@quorate/runtime';
 import { withDeadline } from '@quorate/runtime/internal';
 import { itemView, writePage } from './page-json.js';
 import type { PageRequest, Panel, PanelAction, PanelItem, PanelPage, PanelRow } from './panel.js';
@@ -41,6 +47,7 @@ export function describePanel(panel: Panel, mayRun: (action: PanelAction) => boo
       label,
       title: action.title,
       warning: action.warning,
+      fields: action.fields,
       right: action.right,
       inRow: action.inRow === true,
       allowed: mayRun(action),
@@ -106,6 +113,17 @@ export async function selection(
       .flatMap(({ id, actions }) => (actions?.includes(action) === false ? [] : [id])),
     more: next !== undefined || rows.length >= MAX_ROWS,
   };
+}
+
+/** The answers to the fields of an action. Throws if one is missing, or is not among its choices. */
+export function answersOf({ fields = [] }: PanelAction, query: URLSearchParams): Record<string, string> {
+  return Object.fromEntries(
+    fields.map(({ name, choices }) => {
+      const [key, given] = [`field.${name}`, query.get(`field.${name}`)?.trim() ?? ''];
+      if (given === '') throw new InvalidOptionError(key, given, 'a text that is not empty');
+      return [name, choices === undefined ? given : choiceOption(key, given, choices)];
+    }),
+  );
 }
 
 function readPage(panel: Panel, text: string, request: PageRequest): PanelPage | Promise<PanelPage> {

@@ -1,5 +1,5 @@
 // The JSON that the service sends to the page. Both sides are compiled against these types.
-import type { Finding, ItemAction, PanelFilter, TimelineSpan, Tone } from './panel.js';
+import type { ActionField, Finding, ItemAction, PanelFilter, TimelineSpan, Tone } from './panel.js';
 
 /** A value as a cell shows it. */
 export type Cell = string | number;
@@ -12,6 +12,7 @@ export interface ActionView {
   readonly label: string;
   readonly title: string | undefined;
   readonly warning: string | undefined;
+  readonly fields: readonly ActionField[] | undefined;
   readonly right: string;
   readonly inRow: boolean;
   readonly allowed: boolean;

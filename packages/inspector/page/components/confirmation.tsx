@@ -2,25 +2,46 @@ import type { JSX } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../actions.js';
 
-/** Asks before an action. The focus begins on "Cancel", so a second Enter destroys nothing. */
-export function Confirmation({ title, extent, warning, answer }: Question): JSX.Element {
+/** Asks before an action. The focus begins on the first field or on "Cancel", so a second Enter destroys nothing. */
+export function Confirmation({ title, extent, warning, fields = [], answer }: Question): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), []);
+  const inputs = (): (HTMLInputElement | HTMLSelectElement)[] => [
+    ...(dialog.current?.querySelectorAll<HTMLInputElement | HTMLSelectElement>('input, select') ?? []),
+  ];
+  const values = (): Record<string, string> =>
+    Object.fromEntries(inputs().map(({ name, value }) => [`field.${name}`, value]));
   return (
     <dialog
       ref={dialog}
       aria-labelledby="question"
-      onClose={({ currentTarget }) => answer(currentTarget.returnValue === 'yes')}
+      onClose={({ currentTarget }) => answer(currentTarget.returnValue === 'yes' ? values() : undefined)}
     >
       <h2 id="question">{title}?</h2>
       <p>
         This touches <strong>{extent}</strong>. {warning}
       </p>
+      {fields.map(({ name, label, choices }) => (
+        <label key={name}>
+          {label}
+          {choices === undefined ? (
+            <input name={name} required />
+          ) : (
+            <select name={name}>
+              {choices.map((choice) => (
+                <option key={choice}>{choice}</option>
+              ))}
+            </select>
+          )}
+        </label>
+      ))}
       <div>
         <button onClick={() => dialog.current?.close()}>Cancel</button>
         <button
           class={warning === undefined ? 'primary' : 'primary final'}
-          onClick={() => dialog.current?.close('yes')}
+          onClick={() => {
+            if (inputs().every((input) => input.reportValidity())) dialog.current?.close('yes');
+          }}
         >
           {title}
         </button>

@@ -356,6 +356,21 @@ describe('the night of an incident', () => {
     await expect.poll(() => incident.config.get('limit')).toBe(5);
   });
 
+  it('ends a saga by force once it has a name and a reason, and shows both as text', async () => {
+    const approval = incident.coordinator.register(saga('approval').waitFor('never'));
+    await incident.coordinator.begin(approval, { id: 'hopeless', input: null });
+    await visit('#Sagas/hopeless');
+    await page.getByRole('button', { name: 'end by force' }).click();
+    const dialog = page.getByRole('dialog');
+    await dialog.getByLabel('Your name').fill('anna');
+    await dialog.getByRole('button', { name: 'end by force' }).click();
+    await dialog.getByLabel('Reason').fill(HOSTILE);
+    await dialog.getByLabel('End it as').selectOption('completed');
+    await dialog.getByRole('button', { name: 'end by force' }).click();
+    await expect.poll(texts('.heading .badge')).toEqual(['completed']);
+    expect(await texts('dd')()).toContain(`anna (inspector): ${HOSTILE}`);
+  });
+
   it('has a page for a lock, and shows a part that has stalled', async () => {
     await link('Locks').click();
     await link('nightly/report').click();

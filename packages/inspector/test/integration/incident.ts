@@ -120,6 +120,7 @@ export async function startIncident(token: string, note: string) {
     rights: [
       'sagas.retry',
       'sagas.skip',
+      'sagas.force-end',
       'outbox.retry',
       'outbox.skip',
       'consumers.redrive',

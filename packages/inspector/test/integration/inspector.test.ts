@@ -258,6 +258,27 @@ describe('panels', () => {
     await coordinator.close();
   });
 
+  it('end a saga by force only with the right, a name and a reason, and never all that match', async () => {
+    const order = saga('order').waitFor('never');
+    await using coordinator = createCoordinator({ db: memoryStore(), definitions: [order] });
+    await coordinator.begin(order, { id: 'lost', input: null });
+    const open = (right: string) => listening({ panels: [sagaPanel(coordinator)], rights: [right] });
+    const [address, weaker] = [await open('sagas.force-end'), await open('sagas.compensate')];
+    const force = 'panel=Sagas&action=force-end&field.by=anna';
+    const whole = `${force}&field.as=completed&field.why=paid+in+cash`;
+    expect((await act(weaker, `${whole}&id=lost`)).status).toBe(403);
+    expect(await (await act(address, `${whole}&matching=`)).json()).toMatchObject({ done: 0 });
+    for (const [fields, wrong] of [
+      ['field.as=completed&field.why=+', 'field.why'],
+      ['field.as=done&field.why=paid', 'field.as'],
+    ] as const)
+      expect(await (await act(address, `${force}&${fields}&id=lost`)).text()).toContain(wrong);
+    expect((await coordinator.status('lost'))?.status).toBe('running');
+    await act(address, `${whole}&id=lost`);
+    const forced = { by: 'anna (inspector)', why: 'paid in cash' };
+    expect(await coordinator.status('lost')).toMatchObject({ status: 'completed', forced });
+  });
+
   it('show the events of every package, and rare ones in spite of frequent ones', async () => {
     const address = await listening({ panels: [eventFeed({ perChannel: 3 })] });
     const locks = createLocks(memoryBackend());

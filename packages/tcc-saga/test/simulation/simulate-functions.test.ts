@@ -1,4 +1,5 @@
 import { runSeed } from '@quorate/simulator';
+import { defineSaga, type SagaContext } from '@quorate/tcc-saga';
 import { sagaScenario, simulateSaga } from '@quorate/tcc-saga/simulate';
 import { expect, it } from 'vitest';
 import { type Flaw, tripWorld } from './trip-world.js';
@@ -23,6 +24,22 @@ it.each<[Flaw, RegExp]>([
 ])('finds a %s', async (flaw, what) => {
   const { broken } = await simulateSaga((tools) => tripWorld(tools, flaw));
   expect(broken?.what).toMatch(what);
+});
+
+it.each<[string, (s: SagaContext, transfer: (to: string) => Promise<void>) => Promise<unknown>]>([
+  ['forEach', (s, transfer) => (['a', 'b'].forEach((to) => void transfer(to)), s.sleep('think', 10))],
+  ['a lost race', (s, transfer) => s.race({ pay: transfer('a'), limit: s.sleep('limit', 100) })],
+])('finds a branch that %s leaves half done', async (_, body) => {
+  const step = { run: () => 0, compensate: () => 0 };
+  const saga = defineSaga('pay', (s) =>
+    body(s, async (to) => {
+      await s.step(`debit ${to}`, step);
+      await s.sleep(`settle ${to}`, 5_000);
+      await s.step(`credit ${to}`, step);
+    }),
+  );
+  const { broken } = await simulateSaga(() => ({ saga, inputs: [null], check: () => undefined }));
+  expect(broken?.what).toMatch(/^BRANCH_NOT_FINISHED: .*"debit a"/);
 });
 
 it('says which calls of a function never ran', async () => {
