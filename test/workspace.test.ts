@@ -97,11 +97,19 @@ describe.each(published)('packages/$folder', ({ folder, manifest }) => {
   it('has a README that begins with its promise, how to install it, and a snippet', () => {
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');
     expect(readme).toMatch(new RegExp(`^# ${manifest.name}\\n\\n\\S`));
-    const install = readme.indexOf(`npm install ${manifest.name}`);
+    const install = readme.indexOf('[install it from a clone](../../docs/start.md#');
     const snippet = readme.indexOf('```ts\n');
     expect(install).toBeGreaterThan(0);
     expect(snippet).toBeGreaterThan(install);
   });
+});
+
+it('the root manifest has the libraries of all packages, as `npm run pack` and an install from git need', () => {
+  const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Manifest;
+  const libraries = published
+    .flatMap(({ manifest }) => Object.entries(manifest.dependencies ?? {}))
+    .filter(([name]) => !name.startsWith('@quorate/'));
+  expect(dependencies).toEqual(Object.fromEntries(libraries));
 });
 
 it('the floors in docs/architecture.md are those in the manifests', () => {

@@ -2,13 +2,21 @@
 import { DeadlineError, type Runtime, type Timer } from '@quorate/runtime';
 import type { BarrierOp } from '../core/barrier.js';
 
+/** The limit of an attempt. One that `hasConnection` waits for no pool, so the pool's queue gives it no more time. */
+export interface AttemptTerms {
+  readonly timeoutMs: number;
+  readonly hasConnection?: boolean;
+}
+
+type Clock = Pick<Runtime, 'monotonic' | 'setTimer'>;
+
 /** Calls `onLate` when `timeoutMs` have passed since the start, or since the last report of progress. */
 export class AttemptLimit {
-  readonly #runtime: Runtime;
+  readonly #runtime: Clock;
   #timer: Timer;
   #reportedMs: number | undefined;
 
-  constructor(runtime: Runtime, timeoutMs: number, onLate: () => void) {
+  constructor(runtime: Clock, timeoutMs: number, onLate: () => void) {
     this.#runtime = runtime;
     // A report only notes the time, so that a step may report for each of a million rows.
     const check = (): void => {

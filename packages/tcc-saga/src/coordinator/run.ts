@@ -9,15 +9,16 @@ import {
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { backoffDelayMs, Lease } from '@quorate/runtime/internal';
+import { backoffDelayMs, type Debt, Lease } from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
 import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
-import { AttemptLimit, lateAttempt } from './attempt-limit.js';
+import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
 import { History } from './history.js';
+import type { PoolQueue } from './pool-queue.js';
 import { RolledBack } from '../stores/step-transaction.js';
 import type {
   BeginRow,
@@ -37,6 +38,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly poolQueue: PoolQueue;
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
@@ -90,8 +92,11 @@ export abstract class Run {
   #hooking = false;
   /** Whether it invokes nothing more. It may still be handing the instance over. */
   #halted = false;
+  #hasEnded = false;
   #lease: Lease;
   #deadlineTimer: Timer | undefined;
+  /** Open while no attempt is in flight. */
+  #progress: Debt;
   readonly #outcome = deferred<RunEnd>();
 
   /** `claimedAt` is the monotonic time before the claim was sent. */
@@ -103,6 +108,7 @@ export abstract class Run {
     this.#claimedAt = claimedAt;
     this.#history = new History(instance, host.owner);
     this.#lease = this.#hold(claimedAt);
+    this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
   }
 
@@ -268,6 +274,8 @@ export abstract class Run {
   }
 
   protected end(end: RunEnd): void {
+    this.#hasEnded = true;
+    this.#progress.settled();
     this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
@@ -279,6 +287,8 @@ export abstract class Run {
 
   protected report(during: CoordinatorErrorEvent['during'], error: unknown): void {
     this.host.failures.error(during, error, this.id);
+    if (during !== 'signal' && during !== 'release')
+      this.host.failures.runs.failed(this.instance.definition, during, error);
   }
 
   protected retryMs(attempt: number, options: BackoffOptions): number {
@@ -289,7 +299,7 @@ export abstract class Run {
   protected async attempt<T>(
     op: BarrierOp,
     branch: string,
-    timeoutMs: number,
+    { timeoutMs, hasConnection = false }: AttemptTerms,
     call: (signal: AbortSignal, progress: () => void) => Promise<T>,
   ): Promise<T> {
     // After a pause of the process, the lease may be over although its timer has not run yet.
@@ -301,7 +311,7 @@ export abstract class Run {
       answer.reject(reason);
       controller.abort(reason);
     };
-    const timer = new AttemptLimit(this.host.runtime, timeoutMs, () => {
+    const timer = new AttemptLimit(hasConnection ? this.host.runtime : this.host.poolQueue, timeoutMs, () => {
       abandon(lateAttempt(this.id, op, branch, timeoutMs));
     });
     // An attempt that was asked to stop gets no more time.
@@ -309,13 +319,18 @@ export abstract class Run {
       if (!controller.signal.aborted) timer.progress();
     };
     this.#attempts.set(controller, abandon);
+    this.#progress.settled();
     this.point('invoking', branch, op);
     try {
       this.#traced(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);
-      return await answer.promise;
+      const result = await answer.promise;
+      this.host.failures.runs.succeeded(this.instance.definition, `${op} ${branch}`);
+      return result;
     } finally {
       timer.cancel();
       this.#attempts.delete(controller);
+      if (this.#attempts.size === 0 && !this.#hasEnded)
+        this.#progress = this.host.failures.runs.owesProgress(this.instance.definition, this.id);
       this.point('returned', branch, op);
     }
   }
@@ -368,6 +383,8 @@ export abstract class Run {
   /** A write that was sent at `sentAt` is durable, and has renewed the lease. */
   #confirmed(row: CheckedRow, sentAt: number): void {
     this.#history.confirmed(row);
+    this.#progress.progressed();
+    this.host.failures.runs.succeeded(this.instance.definition, 'store');
     if (this.#lease.isHeld()) this.#lease.renewed(sentAt);
     // The fence held, so nobody has taken the instance while the lease was out.
     else if (!this.#halted) this.#lease = this.#hold(sentAt);
@@ -429,6 +446,7 @@ export abstract class Run {
       return await this.#whenUnlocked(row, (checked) =>
         this.host.store.storeWith(checked, async (tx) => {
           await hook(tx);
+          this.host.failures.runs.succeeded(this.instance.definition, 'hook');
           this.point('hooked');
         }),
       );
