@@ -46,7 +46,8 @@ const EVICTION = {
  * taken, by another row or by a key of ours such as `product:rows`, is `product:#["rows"]`: its key as JSON.
  *
  * The changes of a batch and the position in PostgreSQL's log are written in one atomic step. The position is in
- * `<prefix>postgres:position`; it does not cover a table that waits for its reload. While a copy is made anew, the old rows stay until they are replaced. If Redis has
+ * `<prefix>postgres:position`, and stays where it is while a table waits for its reload. While a copy is made anew, the old rows stay
+ * until they are replaced. If Redis has
  * lost its data or gone back in time, the next batch rejects with `COPY_LOST`, and `followPostgres` makes a new copy.
  *
  * Keep `maxmemory-policy` at `noeviction` or one that begins with `volatile`: with others the server may delete rows, which
@@ -88,10 +89,17 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
   let steps = 0;
   /** The tables of the last batch, joined. */
   let followed: string | undefined;
+  /** The position of the last whole transaction. It is stored once no table is outdated. */
+  let reached: string | undefined;
 
   /** Writes rows in place and marks them, and at the end removes those without a mark. */
   async function reload(
-    { reload: { step, tables: names }, first, checkpoint }: Required<Pick<Batch, 'reload'>> & Batch,
+    {
+      reload: { step, tables: names },
+      first,
+      checkpoint,
+      outdated = [],
+    }: Required<Pick<Batch, 'reload'>> & Batch,
     changes: readonly RowChange[],
     signal: AbortSignal | undefined,
   ): Promise<void> {
@@ -102,7 +110,8 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
     await run({ ...call(), changes }, signal);
     if (step !== 'end') return;
     for (const table of tables) await sweep(table, call, signal);
-    await run({ copying: false, reload: { tables, step: steps, ends: true }, checkpoint }, signal);
+    const position = outdated.length === 0 ? reached : undefined;
+    await run({ copying: false, reload: { tables, step: steps, ends: true }, position, checkpoint }, signal);
   }
 
   /** Removes the rows of tables that are no longer read. */
@@ -126,7 +135,7 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
         string | null
       )[];
       expected = checkpoint ?? '';
-      followed = undefined;
+      [followed, reached] = [undefined, undefined];
       return (position ?? copying) === null ? undefined : expected;
     },
     async apply(batch, signal) {
@@ -162,7 +171,9 @@ export function redisTarget(client: Redis, options: RedisTargetOptions = {}): Po
           await sweep(table, () => ({ copying }), signal);
         call = { copying };
       }
-      await run({ ...call, position: position?.toString(), checkpoint }, signal);
+      reached = position?.toString() ?? reached;
+      const isWhole = position !== undefined && skipped.length === 0;
+      await run({ ...call, position: isWhole ? reached : undefined, checkpoint }, signal);
     },
   };
 }
