@@ -1,38 +1,20 @@
-// A copy of pgbench's tables beside PostgreSQL's own subscription: `npm run bench:sync -w @quorate/outbox-and-event-sync`.
-// Both servers wait for the disk. `SCALE=0.02` makes a quick run.
-import { systemRuntime } from '@quorate/runtime';
+// A copy works off a backlog of pgbench's transactions, beside PostgreSQL's own subscription:
+// `npm run bench:sync -w @quorate/outbox-and-event-sync`. Both servers wait for the disk. `SCALE=0.02` makes a quick run.
 import { startPostgres } from '@quorate/testing';
 import { readable, reportTable } from '@quorate/testing/bench';
-import pg from 'pg';
-import { follower, pgbench, sql, until } from './sync-stage.js';
+import { DURABLE, fill, follower, pgbench, scaled, secondsUntil, sql } from './sync-stage.js';
 
-const scaled = (count: number): number => Math.ceil(count * Number(process.env['SCALE'] ?? 1));
 const SIZES = [scaled(200_000), 10 * scaled(200_000)];
 const CLIENTS = 4;
 const TRANSACTIONS = CLIENTS * scaled(12_500);
 const MARKER = 'create table marker (id int primary key)';
 
-const settings = {
-  fsync: 'on',
-  full_page_writes: 'on',
-  shared_buffers: '512MB',
-  max_wal_size: '4GB',
-  wal_retrieve_retry_interval: '10ms',
-};
+const settings = DURABLE;
 await using origin = await startPostgres({ settings, databases: SIZES.map((rows) => `source${rows}`) });
 await using copies = await startPostgres({
   settings,
   databases: SIZES.flatMap((rows) => [`own${rows}`, `theirs${rows}`]),
 });
-
-/** Seconds from now until a query on `url` has a row. */
-async function secondsUntil(url: string, query: string): Promise<number> {
-  const began = systemRuntime.monotonic();
-  const client = new pg.Client(url);
-  await client.connect();
-  await until(async () => (await client.query(query)).rowCount !== 0, 10).finally(() => client.end());
-  return (systemRuntime.monotonic() - began) / 1_000;
-}
 
 const figures: Record<string, Record<string, string>> = {};
 function print(what: string, count: number, own: number, theirs: number, megabytes: number): void {
@@ -50,28 +32,16 @@ for (const rows of SIZES) {
     copies.database(`own${rows}`),
     copies.database(`theirs${rows}`),
   ];
-  await pgbench(source, '-i', '-q', '-s', String(Math.ceil(rows / 100_000)));
-  await sql(
-    source,
-    `delete from pgbench_accounts where aid > ${rows}; ${MARKER}; create publication p for all tables`,
-  );
+  await fill(source, rows);
+  await sql(source, `${MARKER}; create publication p for all tables`);
   for (const url of [own, theirs]) await pgbench(url, '-i', '-I', 'dtp').then(() => sql(url, MARKER));
   await sql(source, 'checkpoint');
 
   let running = await follower(source, own, `own${rows}`);
-  const ownLoad = await secondsUntil(
-    source,
-    `select from pg_replication_slots where slot_name = 'own${rows}'`,
-  );
-  const loadMegabytes = await running.stop();
+  await secondsUntil(source, `select from pg_replication_slots where slot_name = 'own${rows}'`);
+  await running.stop();
   await sql(own, 'checkpoint');
   await sql(theirs, `create subscription theirs${rows} connection '${source}' publication p`);
-  const theirLoad = await secondsUntil(
-    theirs,
-    `select from pg_subscription_rel having bool_and(srsubstate in ('s', 'r'))`,
-  );
-  print(`first load, ${readable(rows)} rows`, rows, ownLoad, theirLoad, loadMegabytes);
-
   await secondsUntil(theirs, `select from pg_subscription_rel having bool_and(srsubstate = 'r')`);
   await sql(theirs, `alter subscription theirs${rows} disable`);
   await pgbench(
@@ -99,4 +69,4 @@ for (const rows of SIZES) {
   );
   await sql(theirs, `drop subscription theirs${rows}`);
 }
-reportTable("A copy of pgbench's tables", figures);
+reportTable("A backlog of pgbench's transactions", figures);

@@ -16,3 +16,5 @@ export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js'
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';
+export { copyIn } from './drivers/pg-copy.js';
+export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';

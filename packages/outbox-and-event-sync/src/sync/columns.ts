@@ -33,6 +33,8 @@ export interface Column {
   readonly kind: Kind;
   /** Its type as SQL. In PostgreSQL it has no length, because a cast to a length cuts without an error. */
   readonly type: string;
+  /** In PostgreSQL: its type with the length. */
+  readonly declared?: string;
   /** The digits after the point that it keeps; for `bits` in MySQL, their number. */
   readonly scale: number | undefined;
   /** The characters that a `varchar` keeps. */
@@ -169,7 +171,7 @@ export function toParameter(column: Column, value: unknown, table: string): unkn
 }
 
 /** Whether PostgreSQL itself refuses every text that the column cannot hold exactly. */
-function takesAnyText({ kind, scale, length }: Column): boolean {
+export function takesAnyText({ kind, scale, length }: Column): boolean {
   return (
     scale === undefined && length === undefined && kind !== 'date' && kind !== 'float4' && kind !== 'float8'
   );

@@ -98,6 +98,8 @@ export interface SyncRun {
   readonly watch: (connection: HealthSource) => void;
   /** Present if the target merges a new load into its records: only `whole` ones, or also single `tables` beside the changes. */
   readonly reloads?: 'whole' | 'tables';
+  /** The target's `batchSize`. */
+  readonly batchSize?: number;
   /** The `id`s of the tables whose copy the target found wrong, with the reasons. The source loads them again. */
   readonly differing?: ReadonlyMap<string, string>;
 }
@@ -148,4 +150,6 @@ export interface SyncTarget<Row> {
   ) => Promise<readonly Conflict<Row>[]>;
   /** Says that `receiveWhole` understands the `reload` and `outdated` of batches, as those of `sqlTables` and `sqlTable` do. */
   readonly reloads?: boolean;
+  /** The number of changes in a batch that suits it best. `pgTablesSource` takes it as the default of `maxChanges`. */
+  readonly batchSize?: number;
 }

@@ -13,3 +13,12 @@ export class CopyDiffersError extends OutboxError {
     super('COPY_DIFFERS', `the copy of ${tables.join(', ')} has to be loaded again: ${reason}`, { cause });
   }
 }
+
+/** The target cannot take a reload of single tables now. The run goes on with a new load of all. */
+export class ReloadRefusedError extends OutboxError {
+  static override readonly brand: string = '@quorate/outbox-and-event-sync#ReloadRefusedError';
+
+  constructor(why: string) {
+    super('SYNC_INTERRUPTED', `the target cannot reload single tables: ${why}`);
+  }
+}

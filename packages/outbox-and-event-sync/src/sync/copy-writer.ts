@@ -86,7 +86,7 @@ class CopyWriter implements Writer {
     const [table] = copy.tables;
     if (this.hooks.merge !== undefined && table !== undefined)
       return this.hooks.merge(tx, table, batch.changes);
-    await loadRows(tx, copy, batch.changes);
+    await loadRows(tx, copy, batch);
     return [];
   }
 

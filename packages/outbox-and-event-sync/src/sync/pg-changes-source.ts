@@ -9,6 +9,7 @@ import {
   type PgChangeStream,
   type PgPublishedTable,
 } from '@quorate/sql/pg-changes';
+import { unreadText, withText } from '@quorate/sql/internal';
 import type { ChangeBatch, SyncSource } from './contract.js';
 import { idOf, LogTable, pickTable } from './log-table.js';
 
@@ -59,7 +60,7 @@ export function pgTablesSource(options: PgTablesSourceOptions): SyncSource<SqlRo
   const { tables, ...stream } = options;
   if (tables !== undefined && (!Array.isArray(tables) || tables.length === 0))
     throw new InvalidOptionError('tables', tables, 'an array of at least one name');
-  return logSource({ maxChanges: 5_000, ...stream }, 'many', (published) => {
+  return logSource(stream, 'many', (published) => {
     const picked = options.tables?.map((name) => pickTable(published, name)) ?? published;
     if (picked.length === 0)
       throw new OutboxError(
@@ -86,6 +87,7 @@ function logSource(
       let isReload = false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
       const batches: PgChangeStream = pgChanges({
+        ...(form === 'many' && { maxChanges: run?.batchSize ?? 5_000 }),
         ...stream,
         ...(signal && { signal }),
         timeZone: 'UTC',
@@ -111,21 +113,30 @@ function logSource(
           return tables.map((table) => table.published);
         },
       });
+      const withChanges = (
+        batch: PgChangeBatch,
+        fields: Omit<ChangeBatch<SqlRow>, 'changes'>,
+      ): ChangeBatch<SqlRow> => {
+        const known = tables;
+        const text = form === 'many' && options.types === undefined ? unreadText(batch) : undefined;
+        return text === undefined
+          ? { ...changesOf(batch, known, form), ...fields }
+          : withText(fields, text, () => changesOf(batch, known, form).changes);
+      };
       run?.watch(batches);
       for await (const batch of batches) {
         const outdated = batch.outdated?.map(idOf);
         const described = tables.map((table) => table.describe());
         if (batch.reload !== undefined) {
           const { step } = batch.reload;
-          yield {
-            ...changesOf(batch, tables, form),
+          yield withChanges(batch, {
             reload: { step, tables: batch.reload.tables.map(idOf) },
             ...(outdated && { outdated }),
             more: step !== 'end',
             log: step === 'rows' ? 'rows' : 'changes',
             tables: described,
             position: batch.checkpoint ?? position ?? '',
-          };
+          });
           batch.acknowledge();
           continue;
         }
@@ -134,8 +145,7 @@ function logSource(
         if (begins) isReload = position !== undefined && !position.includes(' copying ');
         // A publication that leaves out deletions makes an archive, whose surplus rows a reload would remove.
         const isMirror = (tables[0]?.published.unpublished ?? []).length === 0;
-        yield {
-          ...changesOf(batch, tables, form),
+        yield withChanges(batch, {
           // Rows of an earlier load may have been deleted since, and no change will say so.
           ...(begins && position !== undefined && { reset: true }),
           ...(begins &&
@@ -151,7 +161,7 @@ function logSource(
             isMirror &&
             !batch.snapshot && { repairable: true }),
           position: (position = batch.checkpoint ?? ''),
-        };
+        });
         batch.acknowledge();
       }
     },

@@ -11,7 +11,10 @@ import {
   sqlStateOf,
   type SqlTransaction,
 } from '@quorate/sql';
-import type { Change, Conflict } from './contract.js';
+import { unreadText } from '@quorate/sql/internal';
+import { bulkInsert, passText } from './bulk-insert.js';
+import type { Change, ChangeBatch, Conflict } from './contract.js';
+import { idOf } from './log-table.js';
 import { uniqueConflict } from './merge-rows.js';
 import { deleteOne, deleteRows, insertRows, moveRow, readRows, updateRows } from './table-rows.js';
 import type { Table } from './table.js';
@@ -21,7 +24,7 @@ type Changes = readonly Change<SqlRow>[];
 /** The tables of a copy, parents first, and the way from a change to its table. */
 export interface Copy {
   readonly tables: readonly Table[];
-  readonly tableOf: (change: Change<SqlRow>) => Table;
+  readonly tableOf: (change: Pick<Change<SqlRow>, 'table'>) => Table;
 }
 
 /** The last state of a row, and whether the copy has an earlier one. */
@@ -47,7 +50,7 @@ export function isCyclic(tables: readonly Table[]): boolean {
 export async function loadRows(
   tx: SqlTransaction,
   { tables, tableOf }: Copy,
-  changes: Changes,
+  batch: ChangeBatch<SqlRow>,
 ): Promise<void> {
   // In a cycle of foreign keys no order of rows is right. The source has checked them.
   const hasCycle = isCyclic(tables);
@@ -58,14 +61,19 @@ export async function loadRows(
         // The rows may still come in an order that the keys accept.
         if (sqlStateOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       });
-  const byTable = new Map(tables.map((table): [Table, Change<SqlRow>[]] => [table, []]));
-  for (const change of changes) byTable.get(tableOf(change))?.push(change);
-  for (const [table, rows] of byTable) {
-    if (rows.length === 0) continue;
-    await insertRows(tx, hasCycle ? table.unchecked() : table, rows).catch((error: unknown) => {
+  const explained = <T>(table: Table, work: Promise<T>): Promise<T> =>
+    work.catch((error: unknown) => {
       throw isUniqueViolation(error) ? uniqueConflict(table.path, error) : error;
     });
+  const text = unreadText(batch);
+  if (text !== undefined) {
+    const table = tableOf({ table: idOf(text.table) });
+    if (await explained(table, passText(tx, table, text))) return;
   }
+  const byTable = new Map(tables.map((table): [Table, Change<SqlRow>[]] => [table, []]));
+  for (const change of batch.changes) byTable.get(tableOf(change))?.push(change);
+  for (const [table, rows] of byTable)
+    if (rows.length > 0) await explained(table, bulkInsert(tx, hasCycle ? table.unchecked() : table, rows));
 }
 
 /**

@@ -242,7 +242,8 @@ export function sqlTable(options: TableOptions): SqlTable {
     return {
       failed: (error) => ofLog.failed?.(error),
       write(batch) {
-        if (batch.log !== undefined) return ofLog.write({ tables: [], ...batch });
+        if (batch.log !== undefined)
+          return ofLog.write(batch.tables === undefined ? { ...batch, tables: [] } : batch);
         // A column that the source gains may be new in the copy, too.
         const described = JSON.stringify(batch.tables);
         if (described !== sourceColumns) [known, sourceColumns] = [undefined, described];

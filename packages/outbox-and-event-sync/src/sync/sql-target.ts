@@ -159,6 +159,7 @@ export function sqlTarget(
     receiveWhole: (name, batches, after, call) =>
       receive(name, batches, after, { ...limits(call), retry: 0 }),
     reloads: true,
+    batchSize: db.dialect === 'postgres' ? 25_000 : 5_000,
   };
 }
 

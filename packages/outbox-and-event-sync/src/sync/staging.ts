@@ -1,8 +1,10 @@
 /** A new load of some tables, collected in temporary tables until it is merged into the copy. It lives in one transaction. */
 import type { SqlConnection, SqlRow, SqlTransaction } from '@quorate/sql';
+import { unreadText } from '@quorate/sql/internal';
 import { clearTables } from './clear-tables.js';
 import type { ChangeBatch } from './contract.js';
 import type { CopyTables } from './copy-tables.js';
+import { idOf } from './log-table.js';
 import { mergeLoad } from './merge-load.js';
 import { type Copy, loadRows, replayChanges } from './replay-log.js';
 import { listOf } from './statements.js';
@@ -55,7 +57,8 @@ export class Staging {
   }
 
   /** Stores rows of the load, or changes that were made since it began. */
-  async add(tx: SqlTransaction, { log, changes, reset, truncated = [] }: ChangeBatch<SqlRow>): Promise<void> {
+  async add(tx: SqlTransaction, batch: ChangeBatch<SqlRow>): Promise<void> {
+    const { log, reset, truncated = [] } = batch;
     const [only] = this.staged.values();
     const stagedOf = ({ table }: { readonly table?: string }): Staged => {
       const found = table === undefined ? only : this.staged.get(table);
@@ -63,7 +66,10 @@ export class Staging {
         throw new RangeError(`a load has a row of ${String(table)}, which is not one of its tables`);
       return found;
     };
-    for (const change of changes) {
+    const text = unreadText(batch);
+    if (text !== undefined)
+      for (const { name } of text.table.columns) stagedOf({ table: idOf(text.table) }).given.add(name);
+    for (const change of text === undefined ? batch.changes : []) {
       const { given } = stagedOf(change);
       for (const name in change.row) given.add(name);
     }
@@ -71,11 +77,11 @@ export class Staging {
       tables: [...this.staged.values()].map(({ scratch }) => scratch),
       tableOf: (change) => stagedOf(change).scratch,
     };
-    if (log === 'rows') return loadRows(tx, copy, changes);
+    if (log === 'rows') return loadRows(tx, copy, batch);
     await clearTables(tx, copy.tables, { reset: reset === true }, (table) =>
       truncated.some((id) => this.staged.get(id)?.scratch === table),
     );
-    await replayChanges(tx, copy, changes);
+    await replayChanges(tx, copy, batch.changes);
   }
 
   /** Whether the copy's tables still have the keys and types that the rows were converted to. */

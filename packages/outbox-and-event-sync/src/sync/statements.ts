@@ -114,14 +114,19 @@ function arrayOf(table: Table, column: Column, rows: readonly (readonly unknown[
     const text = toParameter(column, row[index], table.path) as string | null;
     if (text === null) return 'NULL';
     if (!SPECIAL.test(text)) return `"${text}"`;
-    if (HALF_CHARACTER.test(text))
-      throw new OutboxError(
-        'VALUE_DOES_NOT_FIT',
-        `column ${column.name} of ${table.path} cannot hold ${describeValue(text)}; remove its half of a surrogate pair`,
-      );
+    checkWholeCharacters(table, column, text);
     return `"${text.replace(/["\\]/g, '\\$&')}"`;
   });
   return `{${elements.join()}}`;
+}
+
+/** Refuses half of a surrogate pair, which UTF-8 would replace in silence. */
+export function checkWholeCharacters(table: Table, column: Column, text: string): void {
+  if (HALF_CHARACTER.test(text))
+    throw new OutboxError(
+      'VALUE_DOES_NOT_FIT',
+      `column ${column.name} of ${table.path} cannot hold ${describeValue(text)}; remove its half of a surrogate pair`,
+    );
 }
 
 /** Parts are powers of two, so that the client prepares few statements. */

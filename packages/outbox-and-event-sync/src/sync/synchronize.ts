@@ -21,8 +21,9 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { CLOSE_GRACE_MS, settleWithin, withDeadline } from '@quorate/runtime/internal';
+import { amended, unreadText } from '@quorate/sql/internal';
 import type { ChangeBatch, Conflict, SyncRun, SyncSource, SyncTarget, TargetCall } from './contract.js';
-import { CopyDiffersError } from './copy-differs.js';
+import { CopyDiffersError, ReloadRefusedError } from './copy-differs.js';
 import { type ValidationOptions, validator } from './validation.js';
 import { WholeCall } from './whole-call.js';
 
@@ -85,7 +86,7 @@ const OPTIONS = {
   runtime: true,
 } as const;
 const EMPTYING_FACTOR = 20;
-/** Targets that timed out during a reload, as one with a single connection does. Their next load is a whole one. */
+/** Targets that refused a reload, or timed out during one, as one with a single connection does. Their next load is a whole one. */
 const crowded = new WeakSet<object>();
 
 /** One call of {@link synchronize}. */
@@ -125,6 +126,10 @@ export class Run<Row> {
       try {
         return await this.#follow();
       } catch (error) {
+        if (error instanceof ReloadRefusedError && !crowded.has(this.#options.to)) {
+          crowded.add(this.#options.to);
+          continue;
+        }
         const found =
           error instanceof CopyDiffersError ? error.tables.filter((id) => !this.#differing.has(id)) : [];
         if (found.length === 0) throw error;
@@ -137,11 +142,15 @@ export class Run<Row> {
   /** Stores the batches behind the target's position. */
   async #follow(): Promise<SyncProgress> {
     const { name, from, to, onConflict, signal } = this.#options;
+    const position = async (): Promise<string | undefined> =>
+      this.#parts === undefined
+        ? (this.#position = await this.#ask((call) => to.position(name, call)))
+        : this.#position;
+    // A remote target learns from this answer what it can do.
+    const after = await position();
     const run: SyncRun = {
-      position: async () =>
-        this.#parts === undefined
-          ? (this.#position = await this.#ask((call) => to.position(name, call)))
-          : this.#position,
+      position,
+      ...(to.batchSize !== undefined && { batchSize: to.batchSize }),
       history: () => this.#ask(async (call) => to.history?.(name, call)),
       watch: (connection) => (this.connection = connection),
       ...(to.reloads === true &&
@@ -149,7 +158,7 @@ export class Run<Row> {
       differing: new Map(this.#differing),
     };
     using collecting = linkSignals(signal, this.#abandon);
-    const source = from.collect(await run.position(), collecting.signal, run);
+    const source = from.collect(after, collecting.signal, run);
     const batches = (async function* () {
       yield* source;
     })();
@@ -185,7 +194,7 @@ export class Run<Row> {
     } else if (reload !== undefined) {
       this.#reload ??= this.#open(timeoutMs);
       conflicts = await this.#reload.add(
-        { ...batch, reload: { ...reload, after: this.#position } },
+        amended(batch, { reload: { ...reload, after: this.#position } }),
         timeoutMs,
       );
       if (more) return conflicts;
@@ -217,18 +226,15 @@ export class Run<Row> {
   }
 
   async #validated(batch: ChangeBatch<Row>): Promise<ChangeBatch<Row>> {
-    const changes = await this.#valid(batch.changes);
-    this.#counts.collected += batch.changes.length;
-    this.#counts.received += changes.length;
-    // A copy that lacks refused rows differs from its source on purpose.
+    const count = unreadText(batch)?.count ?? batch.changes.length;
     const isFiltered = (this.#options.schema ?? this.#options.validate) !== undefined;
-    return {
-      ...batch,
-      changes,
-      ...(isFiltered &&
-        batch.repairable === true &&
-        (batch.outdated ?? []).length === 0 && { repairable: false }),
-    };
+    const changes = isFiltered ? await this.#valid(batch.changes) : undefined;
+    this.#counts.collected += count;
+    this.#counts.received += changes?.length ?? count;
+    if (changes === undefined) return batch;
+    // A copy that lacks refused rows differs from its source on purpose.
+    const isExempt = batch.repairable === true && (batch.outdated ?? []).length === 0;
+    return { ...batch, changes, ...(isExempt && { repairable: false }) };
   }
 
   #ask<T>(work: (call: TargetCall) => Promise<T>, timeoutMs = this.#timeoutMs): Promise<T> {

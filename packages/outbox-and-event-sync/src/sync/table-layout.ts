@@ -55,6 +55,8 @@ export interface Layout {
   readonly isFiltered: boolean;
   /** Whether other tables inherit from it. Partitions do not count. */
   readonly isInherited: boolean;
+  /** Whether PostgreSQL's COPY does what an insert does. It refuses views and row-level security, and ignores rules. */
+  readonly takesCopy: boolean;
   /** The names of the triggers that a write fires, without those of foreign keys. */
   readonly triggers: readonly string[];
 }
@@ -116,6 +118,7 @@ const POSTGRES = `
       from pg_constraint k where k.confrelid = c.oid and k.conparentid = 0),
     'nullable', array(select attname from pg_attribute where attrelid = c.oid and attnum > 0 and not attnotnull and not attisdropped),
     'stamp', ${STAMP},
+    'takesCopy', c.relkind in ('r', 'p') and not c.relhasrules and not row_security_active(c.oid),
     'isInherited', c.relkind = 'r' and exists (select from pg_inherits where inhparent = c.oid),
     'triggers', array(select distinct tgname from pg_trigger where not tgisinternal and tgenabled in ('O', 'A')
       and c.relkind <> 'v' and (tgrelid = c.oid or tgrelid in (select relid from pg_partition_tree(c.oid)))),
@@ -179,7 +182,8 @@ async function postgresLayout(db: SqlConnection, path: string): Promise<Layout |
     ...rest,
     primaryKey: keys.find(({ isPrimary }) => isPrimary)?.columns ?? [],
     uniqueKeys: keys.map((key) => key.columns),
-    columns: columns.map(({ declared, ...column }) => {
+    columns: columns.map((column) => {
+      const { declared } = column;
       const kind = kindOf('postgres', column.type);
       const digits = /^(?:numeric\(\d+,|time(?:stamp)?\(|interval[a-z ]*\()(-?\d+)\)/.exec(declared)?.[1];
       const scale = digits === undefined || kind === 'array' ? undefined : Number(digits);
@@ -253,6 +257,7 @@ async function mysqlLayout(
     stamp: '',
     isFiltered: false,
     isInherited: false,
+    takesCopy: false,
     triggers: triggers.flat(),
     columns: columns.map(([name = '', type = '', extra = '']) => {
       const quoted = quoteIdentifier('mysql', name);

@@ -120,6 +120,7 @@ export class Table {
       ...this.layout,
       ...unrelated,
       id: name,
+      takesCopy: this.dialect === 'postgres',
       columns,
       primaryKey: key,
       uniqueKeys: [key],

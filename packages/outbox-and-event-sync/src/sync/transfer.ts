@@ -1,64 +1,161 @@
 /** The transfer step: a target in another process, over anything that answers bytes with bytes. */
-import { functionOption } from '@quorate/runtime';
+import { OutboxError } from '@quorate/outbox-and-event-sync';
+import { functionOption, systemRuntime } from '@quorate/runtime';
 import { isIdentifier } from '@quorate/runtime/internal';
 import type { ChangeBatch, Conflict, SyncTarget } from './contract.js';
+import { CopyDiffersError, ReloadRefusedError } from './copy-differs.js';
 import { exactText, remember } from './exact-values.js';
 import { decodeFrame, encodeFrame } from './frame.js';
+import { type LoadPart, ServedLoads } from './served-loads.js';
 
 /** Sends a request and resolves with its answer: a POST, or `request` of `@quorate/transport`. */
 export type Exchange = (request: Uint8Array) => Promise<Uint8Array>;
 
-/** Without a batch it asks for the position. */
+/** Without a batch it asks for the position. An earlier release ignores `about`, `load` and `part`, and answers with the position. */
 interface Request<Row> {
   readonly name: string;
   readonly batch?: ChangeBatch<Row>;
   readonly after?: string | undefined;
   /** Asks for the history instead. An earlier release answers with the position. */
   readonly history?: true;
+  /** Asks for an {@link About} instead. */
+  readonly about?: true;
+  /** Belongs to a load that stays open between requests. Without a `part` it gives the load up. */
+  readonly load?: LoadPart;
+  readonly part?: ChangeBatch<Row>;
   /** The server's text of parsed values: the index of the change, the column, the text. */
   readonly texts?: readonly (readonly [number, string, string])[];
 }
+
+/** The position, and what the serving process can do. */
+interface About {
+  readonly position: string | undefined;
+  /** Names the process. Present if its target merges new loads. */
+  readonly server: string | undefined;
+}
+
+type Conflicts<Row> = readonly Conflict<Row>[];
+
+/** A load is merged if so many requests in a row reach the same process. */
+const PROBES = 12;
+const DEFAULT_TIMEOUT_MS = 600_000;
+
+const randomId = (): string => Buffer.from(systemRuntime.randomBytes(12)).toString('hex');
 
 /**
  * A target that {@link serveTarget} serves elsewhere. Batches travel compressed and one at a time, so a slow target slows the
  * source. When a request or its answer is lost, run `synchronize` again: it asks the target where to go on. The parts of a large
  * transaction are stored one by one.
  *
+ * A new load is merged into the rows, as by `sqlTables` itself, if all requests reach the same process. Otherwise it empties the tables first.
+ *
  * Rejects with the errors of `exchange`, with `BATCH_TOO_LARGE` above 64 MiB before compression, and with `MALFORMED_FRAME`.
  */
 export function remoteTarget<Row>(exchange: Exchange): SyncTarget<Row> {
   functionOption('exchange', exchange);
   const ask = async (request: Request<Row>): Promise<Uint8Array> => exchange(await encodeFrame(request));
-  return {
-    position: async (name) => decodeFrame(await ask({ name }), isOptionalText),
+
+  async function about(name: string): Promise<About> {
+    const answer = await decodeFrame(await ask({ name, about: true }), isAbout);
+    return typeof answer === 'object' ? answer : { position: answer, server: undefined };
+  }
+
+  async function isOneProcess(name: string): Promise<boolean> {
+    const { server } = await about(name);
+    for (let probe = 1; probe < PROBES && server !== undefined; probe++)
+      if ((await about(name)).server !== server) return false;
+    return server !== undefined;
+  }
+
+  async function send(request: Request<Row>): Promise<Conflicts<Row>> {
+    const texts = textsOf(request.batch ?? request.part);
+    const answer = await decodeFrame(await ask({ ...request, texts }), isAnswer<Row>);
+    if (typeof answer !== 'object')
+      throw new OutboxError(
+        'SYNC_INTERRUPTED',
+        'the serving process has given the load up, or was replaced; synchronize again to begin it anew',
+      );
+    if ('differing' in answer) throw new CopyDiffersError(answer.differing, answer.reason);
+    return answer;
+  }
+
+  const receiveWhole: Required<SyncTarget<Row>>['receiveWhole'] = async (name, batches, first, call) => {
+    const conflicts: Conflict<Row>[] = [];
+    let [after, load] = [first, undefined as LoadPart | undefined];
+    try {
+      for await (const batch of batches) {
+        const isReload = batch.reload !== undefined;
+        if (load !== undefined) load = { ...load, number: load.number + 1 };
+        else if ((isReload || (batch.log === 'rows' && batch.reset === true)) && (await isOneProcess(name)))
+          load = { id: randomId(), number: 0, timeoutMs: call?.timeoutMs ?? DEFAULT_TIMEOUT_MS };
+        else if (isReload) throw new ReloadRefusedError('requests reach several processes');
+        for (const conflict of await send({ name, after, ...(load ? { load, part: batch } : { batch }) }))
+          conflicts.push(conflict);
+        after = batch.position;
+      }
+      return conflicts;
+    } catch (error) {
+      // Without this request the load ends at its deadline, or with the next one.
+      if (load !== undefined) ask({ name, load }).catch(() => undefined);
+      throw error;
+    }
+  };
+
+  const target: SyncTarget<Row> = {
+    async position(name) {
+      const { position, server } = await about(name);
+      Object.assign(target, server === undefined ? { reloads: false } : { reloads: true, receiveWhole });
+      return position;
+    },
     async history(name) {
       const { history } = fieldsOf(await decodeFrame(await ask({ name, history: true }), isAnything));
       return typeof history === 'string' ? history : undefined;
     },
-    receive: async (name, batch, after) =>
-      decodeFrame(await ask({ name, batch, after, texts: textsOf(batch) }), areConflicts<Row>),
+    receive: (name, batch, after) => send({ name, batch, after }),
   };
+  return target;
 }
 
 /**
- * Answers the requests of {@link remoteTarget}. Callers can change every record, so authenticate them first. Rejects with the
- * target's errors, and with `MALFORMED_FRAME`.
+ * Answers the requests of {@link remoteTarget}. Call it once for a target, because it keeps a new load open between requests.
+ * Callers can change every record, so authenticate them first. Rejects with the target's errors, and with `MALFORMED_FRAME`.
  */
 export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
-  return async (request) => {
-    const { name, batch, after, history, texts = [] } = await decodeFrame(request, isRequest<Row>);
-    if (history === true) return encodeFrame({ history: await target.history?.(name) });
-    for (const [index, column, text] of texts) remember(fieldsOf(batch?.changes[index]?.row)[column], text);
-    return encodeFrame(
-      await (batch === undefined ? target.position(name) : target.receive(name, batch, after)),
-    );
+  const loads = new ServedLoads(target, systemRuntime);
+  const id = randomId();
+
+  async function answer({ name, batch, after, history, about, load, part }: Request<Row>): Promise<unknown> {
+    if (history === true) return { history: await target.history?.(name) };
+    if (load !== undefined)
+      return part === undefined ? loads.cancel(name, load.id) : loads.add(name, load, part, after);
+    if (batch !== undefined) {
+      loads.cancelWhole(name);
+      return target.receive(name, batch, after);
+    }
+    const position = await target.position(name);
+    const merges = target.reloads === true && target.receiveWhole !== undefined;
+    return about === true ? { position, server: merges ? id : undefined } : position;
+  }
+
+  return async (bytes) => {
+    const request = await decodeFrame(bytes, isRequest<Row>);
+    const { changes = [] } = request.batch ?? request.part ?? {};
+    for (const [index, column, text] of request.texts ?? [])
+      remember(fieldsOf(changes[index]?.row)[column], text);
+    try {
+      return await encodeFrame(await answer(request));
+    } catch (error) {
+      // Only a batch that is `repairable` or belongs to a reload meets this error, and no earlier release sends one.
+      if (!(error instanceof CopyDiffersError)) throw error;
+      return encodeFrame({ differing: error.tables, reason: error.reason });
+    }
   };
 }
 
 const fieldsOf = (value: unknown): Record<string, unknown> => Object(value) as Record<string, unknown>;
 
-function textsOf<Row>({ changes }: ChangeBatch<Row>): [number, string, string][] {
-  return changes.flatMap(({ row }, index) =>
+function textsOf<Row>(batch: ChangeBatch<Row> | undefined): [number, string, string][] {
+  return (batch?.changes ?? []).flatMap(({ row }, index) =>
     Object.entries(typeof row === 'object' ? fieldsOf(row) : {}).flatMap(
       ([column, value]): [number, string, string][] => {
         const text = exactText(value);
@@ -76,21 +173,51 @@ function isOptionalText(value: unknown): value is string | undefined {
   return value === undefined || typeof value === 'string';
 }
 
-function isRequest<Row>(value: unknown): value is Request<Row> {
-  const { name, batch, after, texts = [] } = fieldsOf(value);
-  const { changes, position, reset = false } = fieldsOf(batch);
-  const isBatch =
+function isAbout(value: unknown): value is About | string | undefined {
+  const { position, server } = fieldsOf(value);
+  return (
+    isOptionalText(value) ||
+    (typeof value === 'object' && 'position' in fieldsOf(value) && [position, server].every(isOptionalText))
+  );
+}
+
+function isAnswer<Row>(
+  value: unknown,
+): value is Conflict<Row>[] | { readonly differing: string[]; readonly reason: string } | string | undefined {
+  const { differing, reason } = fieldsOf(value);
+  const isDiffering =
+    Array.isArray(differing) &&
+    [reason, ...(differing as unknown[])].every((text) => typeof text === 'string');
+  return isOptionalText(value) || isDiffering || areConflicts(value);
+}
+
+function isBatch(value: unknown): boolean {
+  const { changes, position, reset = false } = fieldsOf(value);
+  return (
     typeof position === 'string' &&
     typeof reset === 'boolean' &&
     Array.isArray(changes) &&
-    changes.every(isChange);
+    changes.every(isChange)
+  );
+}
+
+function isLoadPart(value: unknown): boolean {
+  const { id, number, timeoutMs } = fieldsOf(value);
+  return (
+    typeof id === 'string' && Number.isInteger(number) && typeof timeoutMs === 'number' && timeoutMs >= 1
+  );
+}
+
+function isRequest<Row>(value: unknown): value is Request<Row> {
+  const { name, batch, after, load, part, texts = [] } = fieldsOf(value);
   return (
     typeof name === 'string' &&
     isIdentifier(name) &&
     isOptionalText(after) &&
     Array.isArray(texts) &&
     texts.every((one) => Array.isArray(one) && typeof one[2] === 'string') &&
-    (batch === undefined || isBatch)
+    [batch, part].every((one) => one === undefined || isBatch(one)) &&
+    (load === undefined || isLoadPart(load))
   );
 }
 

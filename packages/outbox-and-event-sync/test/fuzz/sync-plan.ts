@@ -29,6 +29,8 @@ export interface Plan {
   /** The tables that only the copy has. Each refers to the first rows of a copied one, which the source never deletes. */
   readonly own: readonly { readonly parent: string; readonly action: string }[];
   readonly maxChanges: number;
+  /** The target is called directly, after something has read the rows, or behind `remoteTarget`. */
+  readonly route: 'direct' | 'read' | 'remote';
   readonly steps: readonly Step[];
 }
 
@@ -57,7 +59,7 @@ const VALUES: Readonly<Record<string, readonly string[]>> = {
   int: ['0', '-7', '10115', '2147483647'],
   bigint: ['5000000000', '-9223372036854775808', '3'],
   'varchar(5)': [`''`, `'a b '`, `'ä😀'`],
-  'varchar(50)': [`'longer than five'`, `'NULL'`],
+  'varchar(50)': [`'longer than five'`, `'NULL'`, `E'\\\\N'`, `E'\\t\\r\\\\.\\b'`],
   text: [`'01067'`, `'no'`, `'{"a", \\}'`, `E'two\\nlines'`, `'2024-06-01T10:00:00+02:00'`, LARGE, LARGE],
   'numeric(8,2)': ['1.25', '-0.10', '0'],
   'numeric(10,4)': ['1.2345', '7'],
@@ -122,7 +124,9 @@ class Generator {
     ];
     const steps = this.some(8, 24, () => this.#step());
     if (this.chance(0.06)) steps.push(this.#provocation());
-    return { schema, source, own, maxChanges: this.pick([2, 7, 5_000]), steps };
+    const maxChanges = this.pick([2, 7, 5_000]);
+    const route = this.pick(['direct', 'direct', 'direct', 'read', 'remote'] as const);
+    return { schema, source, own, maxChanges, route, steps };
   }
 
   #column(): Column {

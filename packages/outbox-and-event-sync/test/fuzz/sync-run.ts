@@ -1,13 +1,16 @@
 // Plays a plan on two PostgreSQL servers. The judge is plain SQL, and shares no code with the copy.
 import {
   pgTablesSource,
+  remoteTarget,
+  serveTarget,
   sqlTables,
   startSync,
   type Sync,
   syncSchema,
+  type SyncSource,
 } from '@quorate/outbox-and-event-sync/sync';
 import { describeError, errorCode, sleep, systemRuntime } from '@quorate/runtime';
-import { migrate } from '@quorate/sql';
+import { migrate, type SqlRow } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import type { Instance } from '@quorate/testing';
 import pg from 'pg';
@@ -24,6 +27,13 @@ const wait = (ms: number): Promise<void> => sleep(systemRuntime, ms);
 /** The server is away, has cut the connection, or chose the statement to end a deadlock. */
 const isPassing = (error: unknown): boolean =>
   !/^(?!08|57|40P01|55006)[0-9P]\w{4}$/.test(errorCode(error) ?? '');
+
+/** Rows that were read no longer travel as the source's text. */
+const withRowsRead = (source: SyncSource<SqlRow>): SyncSource<SqlRow> => ({
+  async *collect(...args) {
+    for await (const batch of source.collect(...args)) yield { ...batch };
+  },
+});
 
 class Side {
   readonly pool: pg.Pool;
@@ -144,19 +154,21 @@ class World {
       replication: 'database',
       application_name: 'copy',
     };
-    const { maxChanges } = this.plan;
+    const { maxChanges, route } = this.plan;
     const connect = (): pg.Client => new pg.Client(config);
+    const from = pgTablesSource({
+      connect,
+      slot: 'fuzz',
+      publication: 'p',
+      timeoutMs: TIMEOUT_MS,
+      maxChanges,
+      onError,
+    });
+    const to = sqlTables({ db: pgDatabase(this.#target.pool) });
     return (this.#sync ??= startSync({
       name: 'fuzz',
-      from: pgTablesSource({
-        connect,
-        slot: 'fuzz',
-        publication: 'p',
-        timeoutMs: TIMEOUT_MS,
-        maxChanges,
-        onError,
-      }),
-      to: sqlTables({ db: pgDatabase(this.#target.pool) }),
+      from: route === 'read' ? withRowsRead(from) : from,
+      to: route === 'remote' ? remoteTarget(serveTarget(to)) : to,
       onError,
     }));
   }

@@ -12,33 +12,41 @@ const { values } = parseArgs({
     runs: { type: 'string', default: '20' },
     /** The time that a copy has to become equal. */
     'patience-ms': { type: 'string', default: '60000' },
+    /** Runs at a time, each on servers of its own. A run mostly waits. */
+    parallel: { type: 'string', default: '1' },
     'no-shrink': { type: 'boolean', default: false },
   },
 });
-const number = (name: 'seed' | 'runs' | 'patience-ms'): number =>
+const number = (name: 'seed' | 'runs' | 'patience-ms' | 'parallel'): number =>
   integerOption(`--${name}`, Number(values[name]), { min: 0 });
 const [first, runs, patienceMs] = [number('seed'), number('runs'), number('patience-ms')];
 
-await using source = await startPostgres();
-await using copy = await startPostgres();
-let [passed, reloads] = [0, 0];
-for (let seed = first; seed < first + runs; seed++) {
-  const plan = planOf(seed);
-  const { failure, reports } = await play({ source, copy }, plan, patienceMs);
-  reloads += reports.filter((report) => report.includes('COPY_OUTDATED')).length;
-  console.log(`seed ${seed}: ${failure ?? 'passed'}`);
-  if (failure === undefined) {
-    passed++;
-    continue;
+let [next, passed, reloads] = [first, 0, 0];
+
+async function playSeeds(): Promise<void> {
+  await using source = await startPostgres();
+  await using copy = await startPostgres();
+  while (next < first + runs) {
+    const seed = next++;
+    const plan = planOf(seed);
+    const { failure, reports } = await play({ source, copy }, plan, patienceMs);
+    reloads += reports.filter((report) => report.includes('COPY_OUTDATED')).length;
+    console.log(`seed ${seed}: ${failure ?? 'passed'}`);
+    if (failure === undefined) {
+      passed++;
+      continue;
+    }
+    process.exitCode = 1;
+    console.log([...new Set(reports)].join('\n'));
+    if (values['no-shrink']) continue;
+    next = Infinity;
+    const smallest = await shrink(
+      plan,
+      async (one) => (await play({ source, copy }, one, patienceMs)).failure !== undefined,
+    );
+    console.log(JSON.stringify(smallest, undefined, 2));
   }
-  process.exitCode = 1;
-  console.log([...new Set(reports)].join('\n'));
-  if (values['no-shrink']) continue;
-  const smallest = await shrink(
-    plan,
-    async (one) => (await play({ source, copy }, one, patienceMs)).failure !== undefined,
-  );
-  console.log(JSON.stringify(smallest, undefined, 2));
-  break;
 }
+
+await Promise.all(Array.from({ length: Math.max(1, number('parallel')) }, playSeeds));
 console.log(`${passed} runs passed, with ${reloads} new loads`);

@@ -214,8 +214,8 @@ class Follower {
         if (step?.kind === 'snapshot') {
           stream.reach((loading.resumesAt = step.position));
           loading.checked = await this.#checkAgain(loading.reload);
-        } else if (step?.kind === 'rows' || step?.kind === 'changes')
-          yield this.#stepOf(loading, step.kind, step.changes);
+        } else if (step?.kind === 'rows') yield step.page.into(this.#stepOf(loading, step.kind, []));
+        else if (step?.kind === 'changes') yield this.#stepOf(loading, step.kind, step.changes);
         else {
           yield* this.#finishReload(loading);
           return;

@@ -16,6 +16,8 @@ interface CatalogColumn {
   readonly typeOid: number;
   readonly key: boolean;
   readonly type: string;
+  /** The same with its length. */
+  readonly declared: string;
   /** Its number and the modifier of its type. */
   readonly definition: string;
   /** A hash of the labels of the enums in its type, if there are any. */
@@ -48,6 +50,8 @@ export interface CatalogTable extends PgPublishedTable {
   readonly defersKey: boolean;
   /** Changes whenever it may have been out of the publication, however briefly. */
   readonly membership: string;
+  /** Whether its present file may come from `set logged`, and nothing else would show that. */
+  readonly mayBeRelogged: boolean;
   /** Whether updates and deletions of its partitions fail to say which of its rows they mean. */
   readonly lacksIdentity: boolean;
   /** Negative if the server has none. */
@@ -86,17 +90,29 @@ const PARTITIONS = `case when c.relkind <> 'p' then '{}' else array(
  * Of table `c` in publication `p`: the catalog's rows that make it a member. They are new after it has left and joined again.
  *
  * A table that is not listed by name can also leave by becoming unlogged. That rewrites it and gives it a new TOAST table, which
- * TRUNCATE and VACUUM FULL do not. Without a TOAST table only the new file shows it.
+ * TRUNCATE and VACUUM FULL do not. For a table without one, see {@link MAY_BE_RELOGGED}.
  */
 const membership = (version: number): string => `concat(p.oid, ' ', p.xmin, ' ', coalesce(
   (select oid::text from pg_publication_rel where prpubid = p.oid and prrelid = c.oid),
   (with recursive line (id, attached) as (select c.oid, '' union
       select inhparent, i.xmin::text from line join pg_inherits i on inhrelid = id where c.relispartition)
-    select string_agg(concat_ws('/', attached, coalesce(nullif(l.reltoastrelid, 0), l.relfilenode),
+    select string_agg(concat_ws('/', attached, l.reltoastrelid,
       (select oid from pg_publication_rel where prpubid = p.oid and prrelid = id),
       ${version >= 150_000 ? '(select oid from pg_publication_namespace where pnpubid = p.oid and pnnspid = l.relnamespace),' : ''}
       (select min(xmin::text) from pg_depend where classid = 'pg_class'::regclass and objid = id and refclassid = 'pg_namespace'::regclass)
     ), ' ' order by id) from line join pg_class l on l.oid = id)))`;
+
+/**
+ * Of table `c` in publication `p`. Without a TOAST table, only a new file shows that a table was unlogged. A file from TRUNCATE is
+ * harmless: the table has been logged ever since, so the log has that TRUNCATE and all later rows.
+ *
+ * The number of a file tells the two apart. TRUNCATE gives the next object id to an index. A rewrite first makes a table, whose
+ * row type takes that id.
+ */
+const MAY_BE_RELOGGED = `c.relkind = 'r' and c.reltoastrelid = 0
+  and not exists (select from pg_publication_rel where prpubid = p.oid and prrelid = c.oid)
+  and not exists (select from pg_index join pg_class x on x.oid = indexrelid
+    where indrelid = c.oid and x.relfilenode::int8 = c.relfilenode::int8 + 1)`;
 
 /** Of table `c`. The log has the replica identity of each partition, but describes that of the partitioned table. */
 const LACKS_IDENTITY = `c.relkind = 'p' and not exists (select from pg_index where indrelid = c.oid and (indisprimary or indisreplident))
@@ -116,13 +132,16 @@ const catalog = (publication: string, version: number): string => `
       join pg_namespace rn on rn.oid = r.relnamespace where c.relispartition and r.oid = pg_partition_root(c.oid)),
     'parents', array(select confrelid::text from pg_constraint where conrelid = c.oid and contype = 'f'),
     'files', ${FILES}, 'partitions', ${PARTITIONS},
-    'membership', ${membership(version)}, 'lacksIdentity', ${LACKS_IDENTITY}, 'estimatedRows', c.reltuples,
+    'membership', ${membership(version)}, 'mayBeRelogged', ${MAY_BE_RELOGGED},
+    'lacksIdentity', ${LACKS_IDENTITY}, 'estimatedRows', c.reltuples,
     'defersKey', exists (select from pg_constraint where conrelid = c.oid and contype = 'p' and condeferrable),
     'generated', array(select attname from pg_attribute where attrelid = c.oid and attgenerated <> '' and not attisdropped order by attnum),
     'primaryKey', array(select a.attname from pg_constraint k, unnest(k.conkey) with ordinality as u (number, place), pg_attribute a
       where k.conrelid = c.oid and k.contype = 'p' and a.attrelid = c.oid and a.attnum = u.number order by u.place),
     'columns', array(select json_build_object('name', a.attname, 'typeOid', a.atttypid::int8,
         'type', (select format_type(coalesce(nullif(typbasetype, 0), oid), -1) from pg_type where oid = a.atttypid),
+        'declared', (select format_type(coalesce(nullif(typbasetype, 0), oid), greatest(a.atttypmod, typtypmod))
+          from pg_type where oid = a.atttypid),
         'definition', concat(a.attnum, ' ', a.atttypmod), 'labels', ${LABELS}, 'alteredBy', a.xmin::text,
         'filled', a.atthasdef or a.atthasmissing or a.attnotnull or (select typtype = 'd' from pg_type where oid = a.atttypid),
         'key', c.relreplident = 'f' or exists (select from pg_index i where i.indrelid = c.oid
@@ -190,9 +209,10 @@ function keepsRows(
 ): boolean {
   const now = rewriteMarks(table);
   const isRewritten = marks?.slice(0, 2).every((mark, place) => mark !== now[place]) === true;
+  const wasUnlogged = table.mayBeRelogged && marks !== undefined && marks[0] !== now[0];
   // A label that is new here may have had another name in the log, so new labels count like renamed ones.
   const hasValues = table.columns.slice(width).some(({ filled, labels }) => filled || labels !== null);
-  return !isRewritten && !hasValues && keepsPartitions(table, marks?.slice(2) ?? []);
+  return !isRewritten && !wasUnlogged && !hasValues && keepsPartitions(table, marks?.slice(2) ?? []);
 }
 
 /** Stands for a hash in the shape of a copy that waits for a reload. */

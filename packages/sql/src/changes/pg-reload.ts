@@ -18,13 +18,15 @@ import { type CatalogTable, Publication } from './pg-publication.js';
 import { ReplicationSession } from './pg-replication-session.js';
 import { type Part, ReplicationStream } from './pg-replication-stream.js';
 import { takeSnapshot } from './pg-snapshot.js';
+import type { Page } from './pg-table-pages.js';
 import { interrupted, readTables } from './pg-table-rows.js';
 import { labelOf, OPEN_TRANSACTIONS } from './pg-table-states.js';
 
 /** `snapshot`: the stream must reach `position` before the next step. `close`: few changes are left, so the stream may wait. */
 export type ReloadStep =
   | { readonly kind: 'snapshot'; readonly position: bigint }
-  | { readonly kind: 'rows' | 'changes'; readonly changes: readonly PgChange[] }
+  | { readonly kind: 'rows'; readonly page: Page }
+  | { readonly kind: 'changes'; readonly changes: readonly PgChange[] }
   | { readonly kind: 'close' };
 
 type Steps = AsyncGenerator<ReloadStep, void, undefined>;
@@ -111,7 +113,7 @@ export class Reload {
     states.waiting(this.tables, 'the stream to catch up');
     yield { kind: 'snapshot', position };
 
-    for await (const changes of readTables(session, snapshot, settings)) yield { kind: 'rows', changes };
+    for await (const page of readTables(session, snapshot, settings)) yield { kind: 'rows', page };
 
     const stream = (this.#stream = new ReplicationStream(settings, {
       slot,

@@ -2,6 +2,7 @@
 import { abortable, DeadlineError, InvalidOptionError, type Runtime, type Timer } from '@quorate/runtime';
 import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import type { ParserOf } from '../core/pgoutput.js';
+import { CopyOut, type Piece, type PieceLimits } from './pg-copy-out.js';
 import type { PgReplicationClient } from './pg-replication-client.js';
 
 /** Options of {@link ReplicationSession}. */
@@ -18,6 +19,8 @@ export type TextRow = Readonly<Record<string, string | null | undefined>>;
 
 interface QueryOptions {
   readonly parserOf?: ParserOf;
+  /** Given for `copy … to stdout`. */
+  readonly pieces?: PieceLimits;
   /** Runs it although the reader was told to stop. */
   readonly finishing?: boolean;
   /** Called after each `timeoutMs` in which the server works on it, with the sessions that it waits for, if there are any. */
@@ -129,6 +132,11 @@ export class ReplicationSession {
     return result as Promise<Row[]>;
   }
 
+  /** Runs `copy … to stdout`. */
+  copyOut(text: string, pieces: PieceLimits): Promise<Piece[]> {
+    return this.query<Piece>(text, { pieces });
+  }
+
   /** Gives the connection to a stream, for good. */
   async stream(query: object): Promise<void> {
     this.#heartbeat?.cancel();
@@ -150,16 +158,15 @@ export class ReplicationSession {
 
   async #run(
     text: string,
-    { parserOf = AS_TEXT, finishing = false, onSlow }: QueryOptions,
+    { parserOf = AS_TEXT, pieces, finishing = false, onSlow }: QueryOptions,
   ): Promise<unknown[]> {
     const { runtime, timeoutMs } = this.#settings;
     const signal = finishing ? undefined : this.#settings.signal;
     signal?.throwIfAborted();
     if (this.#lost !== undefined) throw this.#lost;
-    const answer = abortable(
-      this.#client.query({ text, types: { getTypeParser: parserOf } } as never),
-      signal,
-    );
+    const copy = pieces && new CopyOut(text, pieces);
+    const sent = this.#client.query((copy ?? { text, types: { getTypeParser: parserOf } }) as never);
+    const answer = abortable<{ readonly rows: unknown[] }>(copy?.result ?? sent, signal);
     // Making a slot waits for open transactions, and a filter may scan for long. Neither is silence.
     while (!(await settleWithin(runtime, timeoutMs, answer)))
       if (!(await this.#isAtWork(onSlow)) && !(await settleWithin(runtime, END_MS, answer)))

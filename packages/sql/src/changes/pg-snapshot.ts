@@ -1,7 +1,6 @@
 /** The copy with which a stream begins. */
 import { abortable, deferred, onAbort } from '@quorate/runtime';
 import { type Checkpoint, encodeCheckpoint, startingAt } from '../core/pg-checkpoint.js';
-import type { PgChange } from '../core/pgoutput.js';
 import type { PgChangeBatch } from './pg-changes-contract.js';
 import type { ReaderSettings } from './pg-changes-settings.js';
 import { Publication } from './pg-publication.js';
@@ -32,8 +31,8 @@ export async function* copyTables(
 
   const checkpoint = startingAt(server, publication.shape(), position);
   let count = 0;
-  const batch = (changes: readonly PgChange[], copying?: string): PgChangeBatch => ({
-    changes,
+  const batch = (copying?: string): PgChangeBatch => ({
+    changes: [],
     committedAtMs: undefined,
     snapshot: true,
     ...(server.slot !== 'missing' && { again: true }),
@@ -42,8 +41,8 @@ export async function* copyTables(
     ...(settings.checkpoint && { checkpoint: encodeCheckpoint({ ...checkpoint, copying }) }),
     acknowledge: () => undefined,
   });
-  for await (const rows of readTables(session, publication, settings))
-    yield batch(rows, `${temporary.slice(TEMPORARY.length)}.${count}`);
+  for await (const page of readTables(session, publication, settings))
+    yield page.into(batch(`${temporary.slice(TEMPORARY.length)}.${count}`));
 
   const done = deferred();
   let isDone = false as boolean;
@@ -52,7 +51,7 @@ export async function* copyTables(
     done.resolve();
   };
   try {
-    yield { ...batch([]), position, acknowledge };
+    yield { ...batch(), position, acknowledge };
     await abortable(done.promise, signal);
   } finally {
     // Also for a consumer that stops right after the copy.
