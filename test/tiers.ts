@@ -20,7 +20,7 @@ const SLOW: readonly RegExp[] = [
   /\/integration\/(redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target)\./,
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures)\./,
-  /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
+  /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

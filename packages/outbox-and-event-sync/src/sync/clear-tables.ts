@@ -27,8 +27,11 @@ export async function clearTables(
   }
 }
 
-/** Refuses to empty tables for a new load while other tables refer to their rows, which the source may still have. */
-export async function checkUnreferenced(tx: SqlConnection, tables: readonly Table[]): Promise<void> {
+/** The error for emptying tables for a new load, if other tables refer to their rows, which the source may still have. */
+export async function findReferenced(
+  tx: SqlConnection,
+  tables: readonly Table[],
+): Promise<OutboxError | undefined> {
   for (const { path, layout, dialect } of tables)
     for (const {
       id,
@@ -42,10 +45,11 @@ export async function checkUnreferenced(tx: SqlConnection, tables: readonly Tabl
         (await tx.query(`select 1 from ${other} where ${['true', ...refers].join(' and ')} limit 1`))
           .rowCount > 0
       )
-        throw new OutboxError(
+        return new OutboxError(
           'TABLE_REFERENCED',
-          `a new load that comes in parts has to empty ${path}, and rows of ${other} refer to it. Run the copy in the target's ` +
-            'process, where the load is merged into the rows; or drop the foreign key until the load is done',
+          `a new load that comes in parts has to empty ${path}, and rows of ${other} refer to it. Let one process serve the ` +
+            'target, so that the load is merged into the rows; or drop the foreign key until the load is done',
         );
     }
+  return undefined;
 }

@@ -14,7 +14,7 @@ import {
   type SqlRow,
   type SqlTransaction,
 } from '@quorate/sql';
-import { checkUnreferenced, clearTables } from './clear-tables.js';
+import { findReferenced, clearTables } from './clear-tables.js';
 import type { Change, ChangeBatch, Conflict, SourceTable } from './contract.js';
 import { CopyDiffersError } from './copy-differs.js';
 import { CopyTables } from './copy-tables.js';
@@ -74,7 +74,11 @@ class CopyWriter implements Writer {
       await this.#staging?.drop(tx);
       const endsHere = more ? isWhole : !provisional;
       this.#staging = endsHere ? await Staging.create(tx, copy, copy.tables) : undefined;
-      if (!endsHere) await checkUnreferenced(tx, copy.tables);
+      const referenced = endsHere ? undefined : await findReferenced(tx, copy.tables);
+      if (referenced !== undefined)
+        throw batch.repairable === true
+          ? differs(copy, copy.tables, 'other rows refer to an interrupted load')
+          : referenced;
     }
     if (this.#staging !== undefined) {
       await this.#staging.add(tx, batch);

@@ -141,11 +141,18 @@ function logSource(
           continue;
         }
         const begins = batch.snapshot && batch.first;
-        // A whole copy stays readable until the next one is whole. A first load is stored batch by batch.
-        if (begins) isReload = position !== undefined && !position.includes(' copying ');
+        // A whole copy stays readable until the next one is whole. A first load is stored batch by batch, unless the
+        // target has refused to delete the rows of an interrupted one.
+        if (begins)
+          isReload ||=
+            position !== undefined && (!position.includes(' copying ') || (run?.differing?.size ?? 0) > 0);
         // A publication that leaves out deletions makes an archive, whose surplus rows a reload would remove.
         const isMirror = (tables[0]?.published.unpublished ?? []).length === 0;
         yield withChanges(batch, {
+          ...(begins &&
+            position !== undefined &&
+            !isReload &&
+            run?.reloads !== undefined && { repairable: true }),
           // Rows of an earlier load may have been deleted since, and no change will say so.
           ...(begins && position !== undefined && { reset: true }),
           ...(begins &&

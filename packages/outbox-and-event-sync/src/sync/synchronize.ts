@@ -233,7 +233,7 @@ export class Run<Row> {
     this.#counts.received += changes?.length ?? count;
     if (changes === undefined) return batch;
     // A copy that lacks refused rows differs from its source on purpose.
-    const isExempt = batch.repairable === true && (batch.outdated ?? []).length === 0;
+    const isExempt = batch.repairable === true && batch.log !== 'rows' && (batch.outdated ?? []).length === 0;
     return { ...batch, changes, ...(isExempt && { repairable: false }) };
   }
 

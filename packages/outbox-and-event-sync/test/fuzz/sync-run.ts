@@ -24,9 +24,10 @@ export interface Servers {
 /** The tables are checked after each third of it. */
 const TIMEOUT_MS = 3_000;
 const wait = (ms: number): Promise<void> => sleep(systemRuntime, ms);
-/** The server is away, has cut the connection, or chose the statement to end a deadlock. */
+/** The server is away, has cut the connection, chose the statement to end a deadlock, or has not freed a slot yet. */
 const isPassing = (error: unknown): boolean =>
-  !/^(?!08|57|40P01|55006)[0-9P]\w{4}$/.test(errorCode(error) ?? '');
+  !/^(?!08|57|40P01)[0-9P]\w{4}$/.test(errorCode(error) ?? '') ||
+  describeError(error).includes('is active for PID');
 
 /** Rows that were read no longer travel as the source's text. */
 const withRowsRead = (source: SyncSource<SqlRow>): SyncSource<SqlRow> => ({

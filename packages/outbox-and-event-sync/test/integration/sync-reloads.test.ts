@@ -5,8 +5,6 @@ import {
   type Conflict,
   pgTablesSource,
   type PgTablesSourceOptions,
-  remoteTarget,
-  serveTarget,
   sqlTable,
   sqlTables,
   startSync,
@@ -90,11 +88,48 @@ async function session({ url }: Pick<Place, 'url'>): Promise<pg.Client> {
 }
 
 describe('the generator', () => {
-  // With seed 1051, PostgreSQL 15 fails to decode its own log after a column's type has changed.
-  it.each([1, 2, 1051])('finds the copy equal to its source with seed %i', async (seed) => {
+  // With seeds 1051 and 10026, PostgreSQL 15 fails to decode its own log after a partitioned table was altered.
+  it.each([1, 2, 1051, 10026])('finds the copy equal to its source with seed %i', async (seed) => {
     expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({
       failure: undefined,
     });
+  });
+
+  it('draws every kind of table, key, migration and fault', () => {
+    const drawn = JSON.stringify(Array.from({ length: 60 }, (_, seed) => planOf(seed)));
+    const actions = ['cascade', 'set null', 'set default', 'restrict', 'no action'];
+    const kinds = [
+      ...actions.flatMap((action) => [`on delete ${action}`, `on update ${action}`, `"action":"${action}"`]),
+      ...['initially deferred', 'primary key \\(tag', 'replica identity full', 'partition by', 'string_agg'],
+      ...[
+        'for all tables',
+        't\\d \\(id, [^)]*\\)[^"]*publish_via',
+        'where \\(id <=',
+        'set unlogged',
+        'drop table t',
+      ],
+      ...[
+        'add c',
+        'drop c',
+        'rename c',
+        'type bigint',
+        'using',
+        'attach partition',
+        'truncate',
+        'vacuum full',
+      ],
+      ...[
+        '"kill","side":"source"',
+        '"kill","side":"copy"',
+        '"cut"',
+        '"stop"',
+        'lose slot',
+        'damage',
+        'provoke',
+      ],
+      ...['"direct"', '"read"', '"remote"'],
+    ];
+    expect(kinds.filter((kind) => !new RegExp(kind).test(drawn))).toEqual([]);
   });
 
   it('shrinks a plan to the steps that make it fail', async () => {
@@ -173,19 +208,6 @@ describe.each([
     expect([reloads(), conflicts.length]).toEqual([['item'], 1]);
     expect(reports.join()).toMatch(/COPY_OUTDATED: the source \w+ row/);
   });
-});
-
-it('a load that comes in parts refuses to empty a table that others refer to', async () => {
-  const { source, copy, log, catchUp } = await pair(
-    'create table t (id int primary key, n int)',
-    'insert into t values (1); create publication p for table t',
-  );
-  await catchUp();
-  await copy.sql('create table own (t int references t on delete cascade); insert into own values (1)');
-  await source.sql('alter table t alter n type bigint');
-  const to = remoteTarget(serveTarget(sqlTables({ db: copy.db })));
-  expect(await follow(source, to, log).ended).toMatchObject({ code: 'TABLE_REFERENCED' });
-  expect(await rowsOf(copy, 'own')).toEqual(['1']);
 });
 
 it('values follow a new type, whichever side is migrated first', async () => {

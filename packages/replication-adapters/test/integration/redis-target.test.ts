@@ -90,6 +90,33 @@ it('copies a partitioned table, with rows that move and partitions that come and
   await expectRows('parts', sales('11', '12', '13', '21'));
 });
 
+it('holds its position while a table waits for its reload, also over a restart', async () => {
+  await pool.query(`create table slow (id int primary key, n int); create table prompt (id int primary key);
+    insert into slow values (1, 1); create publication held for table slow, prompt`);
+  const position = async () => BigInt((await redis.get('app:held:postgres:position')) ?? 0);
+  let following = follow('held');
+  await expect.poll(position).not.toBe(0n);
+  await following.close();
+  const before = await position();
+
+  // The reload cannot begin before this transaction ends.
+  const open = await pool.connect();
+  onTestFinished(() => open.release(true));
+  await open.query('begin; select txid_current()');
+  await pool.query('alter table slow alter n type int using 2');
+  const { rows } = await pool.query<{ at: string }>(`select pg_current_wal_insert_lsn() - '0/0' as at`);
+  await pool.query('insert into prompt values (1)');
+  following = follow('held');
+  await expectRows('held', { 'slow:1': { id: '1', n: '1' }, 'prompt:1': { id: '1' } });
+  await following.close();
+  expect(await position()).toBe(before);
+
+  await open.query('rollback');
+  follow('held');
+  await expect.poll(position).toBeGreaterThan(BigInt(rows[0]?.at ?? 0));
+  expect(await redis.hget('app:held:slow:1', 'n')).toBe('2');
+});
+
 it('keeps every digit, also with the parsers of pg', async () => {
   await pool.query(`create table exact (id int primary key, at timestamptz, doc jsonb, small jsonb, far float8, yes bool);
     insert into exact values (1, '2026-05-01 10:00:00.1234+00', '[1234567890123456789]', '{"a": 1}', 'Infinity', true);

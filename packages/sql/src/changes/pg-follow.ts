@@ -343,10 +343,13 @@ class Follower {
   }
 }
 
-/** Whether the server's plugin has failed internally. It would do so at the same change again; only a new slot gets past it. */
+/**
+ * Whether the server's plugin has failed internally, or over an earlier definition of a table or publication. It would do so at the
+ * same change again; only a new slot gets past it.
+ */
 function isUndecodable(error: unknown): boolean {
   return (
-    sqlStateOf(error) === 'XX000' &&
+    /^(?:XX000|42(?!501))/.test(sqlStateOf(error) ?? '') &&
     String((error as { readonly where?: unknown }).where).includes('pgoutput')
   );
 }
