@@ -152,6 +152,18 @@ it('under `for all tables` a TRUNCATE causes no load, and a table that was unlog
   }
 });
 
+it('an archive keeps the rows that the source has deleted, also when one of them is inserted again', async () => {
+  const { source, copy, catchUp } = await pair(
+    'create table t (id int primary key, n int)',
+    'insert into t values (1, 1), (2, 2)',
+    `table t with (publish = 'insert, update')`,
+  );
+  await catchUp();
+  await source.sql('delete from t; insert into t values (1, 9)');
+  await catchUp();
+  expect(await rowsOf(copy)).toEqual([['(1,9)'], ['(2,2)']]);
+});
+
 describe('behind remoteTarget', () => {
   /** A copy whose row 1 is referred to, and whose source has new values that the log lacks. */
   async function migrated() {
