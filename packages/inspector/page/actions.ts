@@ -1,5 +1,4 @@
 import { useState } from 'preact/hooks';
-import type { ItemAction } from '../src/panel.js';
 import type { ActionOutcome, ActionView } from '../src/wire.js';
 import { counted } from './format.js';
 
@@ -8,18 +7,14 @@ export type Target =
   | { readonly ids: readonly string[]; readonly name?: string }
   | { readonly query: Readonly<Record<string, string>> };
 
-/** An action of a panel, with what the page of an item adds to it. */
-type Action = ActionView & Pick<ItemAction, 'input'>;
-
 /** A question before an action. */
 export interface Question {
   readonly title: string;
   readonly extent: string;
   readonly warning: string | undefined;
-  /** The label of a text that the action takes. */
-  readonly input: string | undefined;
-  /** Called with that text, which may be empty, or with `undefined` for no. */
-  readonly answer: (text: string | undefined) => void;
+  readonly fields: ActionView['fields'];
+  /** Gets the values of the fields by their keys in the query; undefined for a no. */
+  readonly answer: (values: Readonly<Record<string, string>> | undefined) => void;
 }
 
 /** The actions of a view. */
@@ -27,34 +22,35 @@ export interface Acting {
   readonly question: Question | undefined;
   readonly result: { readonly text: string; readonly failures: ActionOutcome['failures'] } | undefined;
   /** Asks if the action cannot be undone or reaches beyond the page, and then runs it. */
-  readonly run: (action: Action, target: Target) => void;
+  readonly run: (action: ActionView, target: Target) => void;
 }
 
 /** Ids travel in the address, which servers limit. */
 const MAX_QUERY = 4_000;
-/** The text of an action travels in a header, which they limit too. */
-const MAX_INPUT = 2_000;
+/** The answers to an action's fields travel in a header, which they limit too. */
+const MAX_ANSWERS = 6_000;
 
 /** Runs the actions of a panel. `onDone` gets the ids of the rows that failed. */
 export function useActions(panel: string, onDone: (failed: readonly string[]) => void): Acting {
   const [question, setQuestion] = useState<Question>();
   const [result, setResult] = useState<Acting['result']>();
 
-  async function run({ label, title = label, warning, input }: Action, target: Target): Promise<void> {
+  async function run({ label, title = label, warning, fields }: ActionView, target: Target): Promise<void> {
     const common = { panel, action: label };
     const failures: ActionOutcome['failures'][number][] = [];
     let [done, more] = [0, false];
     const headers: Record<string, string> = { 'x-quorate-inspector': '1' };
     try {
-      if (warning !== undefined || input !== undefined || 'query' in target) {
+      if ((warning ?? fields) !== undefined || 'query' in target) {
         const extent = await extentOf(common, target);
-        const text = await new Promise<string | undefined>((answer) =>
-          setQuestion({ title, extent, warning, input, answer }),
+        const values = await new Promise<Parameters<Question['answer']>[0]>((answer) =>
+          setQuestion({ title, extent, warning, fields, answer }),
         );
         setQuestion(undefined);
-        if (text === undefined) return;
-        if (text.length > MAX_INPUT) throw new Error(`the text has more than ${MAX_INPUT} characters`);
-        if (input !== undefined) headers['x-quorate-input'] = encodeURIComponent(text);
+        if (values === undefined) return;
+        const answers = new URLSearchParams(values).toString();
+        if (answers.length > MAX_ANSWERS) throw new Error('the text is too long to be sent');
+        if (answers !== '') headers['x-quorate-fields'] = answers;
       }
       setResult({ text: `${title} …`, failures: [] });
       for (const query of queriesOf(common, target)) {

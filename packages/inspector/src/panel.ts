@@ -86,8 +86,6 @@ export interface ItemAction {
   readonly title?: string | undefined;
   /** @defaultValue that of the action */
   readonly warning?: string | undefined;
-  /** Makes the page ask for a text first, in a field with this label. The text is the second argument of `run`. */
-  readonly input?: string | undefined;
 }
 
 /** An attempt that failed. */
@@ -171,12 +169,26 @@ export interface PanelPage {
   readonly note?: string | undefined;
 }
 
+/** Something that the person has to enter before an action. */
+export interface ActionField {
+  /** Its key among the answers. */
+  readonly name: string;
+  /** The text beside it. */
+  readonly label: string;
+  /** The values to choose from; the first is chosen at the start. @defaultValue any text that is not empty */
+  readonly choices?: readonly string[];
+  /** Takes several lines, and may stay empty. @defaultValue false */
+  readonly freeText?: boolean;
+}
+
 /** Something that can be done with a row. */
 export interface PanelAction {
   /** The right that it takes, such as `outbox.retry`: see the option `rights` of `createInspector`. */
   readonly right: string;
   /** Does it with one row. A rejection is shown beside the row's id, and the other selected rows go on. */
-  readonly run: (id: string, input?: string) => Promise<unknown>;
+  readonly run: (id: string, answers?: Readonly<Record<string, string>>) => Promise<unknown>;
+  /** The page asks for these first, and `run` gets the answers by their names. @defaultValue none */
+  readonly fields?: readonly ActionField[];
   /** Gives each row a button of its own, instead of one for the selection. @defaultValue false */
   readonly inRow?: boolean;
   /** The text of its button. @defaultValue its name */

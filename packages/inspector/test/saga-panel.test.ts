@@ -137,7 +137,7 @@ it('offers each signal that a saga waits for, and sends it with its payload', as
   const send = async (text: string) => {
     const [offer] = (await after(1_000)).actions ?? [];
     expect(offer).toMatchObject({ name: 'signal', title: 'send signal vote' });
-    await panel.actions?.['signal']?.run(offer?.id ?? '', text);
+    await panel.actions?.['signal']?.run(offer?.id ?? '', { payload: text });
   };
   await expect(send('{yes}')).rejects.toThrow(/payload must be JSON/);
   await send('{"yes": true}');
