@@ -179,9 +179,6 @@ export function createInspector(options: InspectorOptions): Inspector {
   async function answerPanel(panel: Panel, query: URLSearchParams, response: ServerResponse): Promise<void> {
     const item = query.get('item');
     if (query.has('count')) {
-      // The page sends its answers in a header, which keeps them out of access logs and away from body parsers.
-      const header = request.headers['x-quorate-fields']?.toString();
-      const answers = header === undefined ? query : new URLSearchParams(header);
       const { ids, more } = await selection(panel, query);
       reply(response, 200, JSON.stringify({ count: ids.length, more }));
     } else if (item === null) await watch(response, () => readRows(panel, query), panel.refreshMs);
@@ -248,6 +245,9 @@ export function createInspector(options: InspectorOptions): Inspector {
     else if (!mayRun(action)) reply(response, 403, `this takes the right ${action.right}`);
     else {
       const failures: { id: string; error: string }[] = [];
+      // The page sends its answers in a header, which keeps them out of access logs and away from body parsers.
+      const header = request.headers['x-quorate-fields']?.toString();
+      const answers = header === undefined ? query : new URLSearchParams(header);
       const { ids, more } = await selection(panel, query);
       for (const id of ids) {
         // Actions on memory or SQLite never leave the thread by themselves.
