@@ -9,6 +9,7 @@ import {
 } from '@quorate/replication-adapters/backup';
 import { sleep } from '@quorate/runtime';
 import { expect, it } from 'vitest';
+import { copyOf } from './changing-disk.js';
 import { memoryStorage } from './simulation/history-backups.js';
 import { virtualGroup } from './virtual-group.js';
 
@@ -105,4 +106,58 @@ it('downloads no values for an increment after deletions were forgotten', async 
   await backup(group.disk('a'), { ...storage, get });
   expect(downloaded).toBeLessThan(10_000);
   expect((await verifyBackup(storage)).keys).toBe(20);
+});
+
+/** The values of a backup, as a group of one node that was restored from it has them. */
+async function restoredValues(mode: string, storage: BackupStorage, to?: string) {
+  const [group, store] = [await virtualGroup({ mode }, ['r']), memoryStore()];
+  await restore(storage, store, to === undefined ? {} : { to });
+  await group.start('r', store);
+  await group.runtime.advance(2_000);
+  const { items } = await group.settled(group.at('r').scan());
+  return Object.fromEntries(items.map(({ key, value }) => [key, value]));
+}
+
+it('restores no deleted value of a key that was written again later', async () => {
+  const [group, storage] = [await virtualGroup({ mode: 'primary', keepEntries: 4 }, ['a']), memoryStorage()];
+  await group.write('a', 'cart', 'old');
+  await backup(group.disk('a'), storage);
+  await group.settled(group.at('a').delete('cart'));
+  for (let n = 0; n < 20; n++) await group.write('a', 'other', n);
+  await group.runtime.advance(1_000);
+  expect(await group.disk('a').get('cart')).toBeUndefined();
+  const { token } = await group.write('a', 'other', 'last');
+  await group.write('a', 'cart', 'new');
+  await backup(group.disk('a'), storage);
+  expect(await restoredValues('primary', storage, token)).toEqual({ other: 'last' });
+  expect(await restoredValues('primary', storage)).toEqual({ other: 'last', cart: 'new' });
+});
+
+it.each(
+  ['quorum', 'multi-primary', 'causal'].flatMap((mode) =>
+    ['has a deleted key', 'lacks a key'].map((flaw) => ({ mode, flaw })),
+  ),
+)('refuses a store that $flaw after deletions were forgotten: $mode', async ({ mode, flaw }) => {
+  const options = mode === 'causal' ? { keepEntries: 1 } : { keepDeletionsMs: 1_000, antiEntropyMs: 200 };
+  const [group, storage] = [await virtualGroup({ mode, ...options }), memoryStorage()];
+  await group.write('a', 'kept', 0);
+  await group.write('a', 'deleted', 1);
+  await group.runtime.advance(1_000);
+  const early = await copyOf(group.disk('c'));
+  await group.settled(group.at('a').delete('deleted'));
+  // A causal log forgets deletions when it is compacted, and that takes writes.
+  for (let n = 0; n < 8; n++) {
+    await group.write('a', 'filler', 0);
+    await group.runtime.advance(500);
+  }
+  await group.settled(group.at('a').delete('filler'));
+  await group.runtime.advance(3_000);
+  const late = await copyOf(group.disk('c'));
+  if (flaw === 'lacks a key') await group.write('a', 'new', 1);
+  await group.settled(backup(group.at('a'), storage, { runtime: group.runtime }));
+  await expect(backup(flaw === 'lacks a key' ? late : early, storage)).rejects.toMatchObject({
+    code: 'STORE_BEHIND',
+  });
+  await group.runtime.advance(1_000);
+  await backup(group.disk('c'), storage);
 });

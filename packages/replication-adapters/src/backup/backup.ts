@@ -154,6 +154,7 @@ async function tryBackup(
     commit: kind === 'store' ? notes.commit : copied.seq,
     stamp: notes.stamp,
     announced: notes.lineage?.announced,
+    swept: notes.lineage?.swept,
     copyName: subject.copyName,
   };
   if (wouldReplace(begun, point)) return undefined;

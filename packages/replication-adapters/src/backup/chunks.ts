@@ -80,7 +80,8 @@ export async function copyEntries(
       [after, previous, copied, chunks] = [end.seq, nameOfChunk(bytes), end, chunks + 1];
       if (bytes.length >= INDEXED_BYTES)
         await storage.put(indexFileOf(file), encodeIndex(indexOf(previous, entries)));
-      for (const { key } of entries) deleted.delete(key);
+      // A place before a key's new entry can still be restored, unless the log is compacted up to that entry.
+      for (const { key, seq } of entries) if (seq <= notes.compacted) deleted.delete(key);
       onProgress?.({ seq: after, last: Math.max(target, after), bytes: bytes.length });
     }
     // Entries may have been removed while this read, because later ones replaced them: those must be read too.
@@ -91,7 +92,9 @@ export async function copyEntries(
       return { epoch: copied?.epoch ?? 0, seq: after, chunk: previous, chunks, deleted: [...deleted], notes };
     const written = (await listSeries(storage)).find(({ id }) => id === series);
     // Some of these keys may have been replaced meanwhile, so the loop reads on.
-    deleted = written && (await unlessCorrupt(goneFrom(storage, written, store, after)));
+    deleted =
+      written &&
+      (await unlessCorrupt(goneFrom(storage, written, store, { end: after, reaped: notes.reaped })));
     deletions = 'compared';
   }
   return undefined;

@@ -2,7 +2,7 @@
  * Backups of the mode consensus, whose data is in a state machine. A snapshot of it becomes a fully compacted store in
  * memory, with each key at the index that wrote it, so the files and their checks are those of the other modes.
  */
-import { createKvClient, type KvAnswer, type KvItem } from '@quorate/replicated-log/kv';
+import { createKvClient, type KvAnswer, type KvItem, type KvReadOptions } from '@quorate/replicated-log/kv';
 import {
   type ConsensusOptions,
   type Entry,
@@ -32,9 +32,9 @@ const TRANSACTION = '\0transaction ';
 const PAGE_BYTES = 64 * 1024;
 const PAGE_KEYS = 256;
 
-/** Reads all keys in one linearizable query. The values are shared with the state machine, not copied. */
-async function itemsOf(log: Log): Promise<KvAnswer> {
-  const items = await createKvClient(log).list('', { limit: Number.MAX_SAFE_INTEGER });
+/** Reads all keys in one query, by default a linearizable one. The values are shared with the state machine, not copied. */
+async function itemsOf(log: Log, options: KvReadOptions = {}): Promise<KvAnswer> {
+  const items = await createKvClient(log).list('', { ...options, limit: Number.MAX_SAFE_INTEGER });
   return items.filter(([key]) => key !== ORIGIN_KEY && !key.startsWith(FORMER_MEMBER));
 }
 
@@ -81,9 +81,9 @@ function rowsOf(entry: Entry): Row[] {
 export const keyCountOf = (entry: Entry | undefined): number =>
   entry?.key.startsWith(TRANSACTION) === true ? rowsOf(entry).length : 1;
 
-/** The state of one moment, with every write that was acknowledged before the call. */
-export async function snapshotOf(log: Log, now: () => number): Promise<ReplicaStore> {
-  const items = await itemsOf(log);
+/** The state of one moment. Unless the read is stale, it has every write that was acknowledged before the call. */
+export async function snapshotOf(log: Log, now: () => number, options: KvReadOptions): Promise<ReplicaStore> {
+  const items = await itemsOf(log, options);
   const atMs = now();
   const byVersion = new Map<number, Row[]>();
   for (const row of items) {

@@ -1,6 +1,6 @@
 /** How `backup` gets the data of a whole group from one of its running nodes. */
 import type { CallOptions, ConsensusOptions } from '../contract.js';
-import type { Origin } from '../core/lineage.js';
+import type { Lineage } from '../core/lineage.js';
 import type { Position } from '../core/position.js';
 import type { ReplicaStore } from '../store.js';
 
@@ -18,7 +18,8 @@ export interface OwnCopy {
 export interface MergedCopies {
   readonly kind: 'merged copies';
   readonly values: ReadonlyMap<string, Uint8Array>;
-  readonly origin: Origin | undefined;
+  /** The group's origin, the sweeps that were announced before the copies were read, and those that were finished after it. */
+  readonly lineage: Pick<Lineage, 'origin' | 'announced' | 'swept'>;
 }
 
 /** Data with every write that the group had acknowledged when it was asked for. */

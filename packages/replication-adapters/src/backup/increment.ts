@@ -86,20 +86,32 @@ export async function deletedSince(
   reaped: number,
 ): Promise<Map<string, number>> {
   if (point?.consensus !== true && reaped <= (point?.reaped ?? 0)) return new Map(point?.deleted);
-  return goneFrom(storage, series, store, end.seq);
+  return goneFrom(storage, series, store, { end: end.seq, reaped });
 }
 
-/** The keys whose last entries in a series, which reaches to `end`, are not in the store. */
+/**
+ * The keys of a series, which reaches to `end`, whose entries are not in the store any more, each with the last such place.
+ * Deletions up to `reaped` may be missing in the series. So a key's last entry up to there counts even if the key was written
+ * again later: a restore to a place before that write would bring the deleted value back.
+ */
 export async function goneFrom(
   storage: BackupStorage,
   series: Series,
   store: ReplicaStore,
-  end: number,
+  { end, reaped }: { readonly end: number; readonly reaped: number },
 ): Promise<Map<string, number>> {
-  const gone = new Map([...(await savedKeys(storage, series))].map(([key, { seq }]) => [key, seq]));
+  const [early, late] = [new Map<string, number>(), new Map<string, number>()];
+  for (const file of series.chunks) {
+    for (const [key, seq, , hasValue] of (await readIndex(storage, series, file)).entries) {
+      const places = seq <= reaped ? early : late;
+      if (hasValue && key !== '') places.set(key, seq);
+      else places.delete(key);
+    }
+  }
   for await (const page of pagesTo(store, end))
-    for (const { key, seq } of page) if (gone.get(key) === seq) gone.delete(key);
-  return gone;
+    for (const { key, seq } of page)
+      for (const places of [early, late]) if (places.get(key) === seq) places.delete(key);
+  return new Map([...early, ...late]);
 }
 
 /** The last entry of each key in a series, unless that is a deletion. */

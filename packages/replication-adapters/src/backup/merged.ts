@@ -25,11 +25,11 @@ const markAt = (seq: number): Entry => entryAt(seq, '', new Uint8Array(NAME_BYTE
 
 /** The merged copies as a store, which continues `last` if that was made in the same way. */
 export async function storeOfMerged(
-  { values, origin }: MergedCopies,
+  { values, lineage: group }: MergedCopies,
   storage: BackupStorage,
   last: Saved | undefined,
 ): Promise<ReplicaStore> {
-  const base = last?.point.merged === true && last.point.origin === origin?.id ? last : undefined;
+  const base = last?.point.merged === true && last.point.origin === group.origin?.id ? last : undefined;
   const saved = base && (await unlessCorrupt(savedKeys(storage, base.series)));
   const deleted = new Map(base?.point.deleted);
   const end = saved === undefined ? 1 : (base?.point.seq ?? 1);
@@ -46,7 +46,7 @@ export async function storeOfMerged(
   }
   // Gives each backup a position of its own, also one that only deletes.
   entries.push(markAt((seq += STEP)));
-  const lineage = { disk: '', began: 'empty', origin } as const;
+  const lineage = { disk: '', began: 'empty', ...group } as const;
   const notes: LogNotes = { commit: seq, compacted: seq, reaped: seq, completeAt: 0, lineage };
   const store = memoryStore();
   await store.append(

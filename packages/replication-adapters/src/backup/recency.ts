@@ -44,6 +44,9 @@ export async function checkNotBehind({
     if (comparePositions(last, latest.point) >= 0) return;
     throw behind(`it ends at ${formatToken(last)}, and that backup at ${formatToken(latest.point)}`);
   }
+  // The backup has no trace of the deletions that were forgotten before it, so the keys would not tell.
+  if (isOutdated(lineage ?? {}, latest.point.swept))
+    throw behind('it is older than deletions that the group has forgotten since');
   // A key may be missing because its deletion was forgotten. That takes a sweep after the backup.
   const mayHaveForgotten = isOutdated({ announced: latest.point.announced }, lineage?.swept);
   const rules = causal === undefined ? QUORUM : CAUSAL;

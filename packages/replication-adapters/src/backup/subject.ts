@@ -1,4 +1,5 @@
 /** Turns whatever is to be backed up into a store, and tells how far that store can be trusted. */
+import type { KvReadOptions } from '@quorate/replicated-log/kv';
 import type { GroupMember, ReplicaStore } from '@quorate/replication-adapters';
 import type { Runtime } from '@quorate/runtime';
 import { readOrigin } from '../consensus/log-origin.js';
@@ -38,21 +39,26 @@ export async function subjectOf(
     signal,
   }: { readonly runtime: Runtime; readonly timeoutMs: number; readonly signal?: AbortSignal | undefined },
 ): Promise<Subject> {
+  const limits = { timeoutMs: Math.min(timeoutMs, GROUP_WAIT_MS), ...(signal && { signal }) };
   if (!isNode(source)) {
     const data = source as NodeData;
-    if (!isLog(data))
-      return { kind: 'store', store: boundedStore(data, runtime, timeoutMs), copyName: data.copyName };
-    const store = await snapshotOf(data, () => runtime.now());
-    return { kind: 'log', store, origin: await readOrigin(data, { level: 'stale' }) };
+    if (isLog(data)) return subjectOfLog(data, runtime, limits);
+    return { kind: 'store', store: boundedStore(data, runtime, timeoutMs), copyName: data.copyName };
   }
-  const found = await source[GROUP_SOURCE]({
-    timeoutMs: Math.min(timeoutMs, GROUP_WAIT_MS),
-    ...(signal && { signal }),
-  });
-  if (found.kind === 'log') return subjectOf(found.log, storage, last, { runtime, timeoutMs });
+  const found = await source[GROUP_SOURCE](limits);
+  if (found.kind === 'log') return subjectOfLog(found.log, runtime, { level: 'stale' });
   const { copyName } = found.store;
   if (found.kind === 'merged copies')
     return { kind: found.kind, store: await storeOfMerged(found, storage, last), copyName };
   const store = boundedStore(found.store, runtime, timeoutMs);
   return { kind: found.kind, store, copyName, confirm: (end) => found.confirm(end) };
+}
+
+async function subjectOfLog(
+  log: Exclude<NodeData, ReplicaStore>,
+  runtime: Runtime,
+  options: KvReadOptions,
+): Promise<Subject> {
+  const store = await snapshotOf(log, () => runtime.now(), options);
+  return { kind: 'log', store, origin: await readOrigin(log, { level: 'stale' }) };
 }

@@ -95,7 +95,11 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   }
 
   [GROUP_SOURCE](options: CallOptions): Promise<GroupSource> {
-    return this.#call(options, () => Promise.resolve({ kind: 'log', log: this.log }));
+    return this.#call(options, async (step) => {
+      // After a linearizable read, this node has applied every acknowledged write.
+      await readOrigin(this.log, step());
+      return { kind: 'log', log: this.log };
+    });
   }
 
   health(): Health {

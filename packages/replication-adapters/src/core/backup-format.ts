@@ -132,9 +132,10 @@ export interface Point {
   readonly commit?: number;
   /** How many chunks lead up to the point. */
   readonly chunks?: number;
-  /** The store's stamp, the sweeps that it had heard of, and its name. */
+  /** The store's stamp, the sweeps that it knew to be announced and finished, and its name. */
   readonly stamp?: { readonly life: string; readonly count: number } | undefined;
   readonly announced?: Sweeps | undefined;
+  readonly swept?: Sweeps | undefined;
   readonly copyName?: string | undefined;
 }
 

@@ -34,6 +34,7 @@ export class AllCopies<T> {
     const { active, change } = layout.roster;
     if (change !== undefined) throw unconfirmedBackup('the members are changing');
     const beganMs = runtime.monotonic();
+    const { announced } = log.lineage;
     const all = new Map<string, Versions>();
     const failures = new Map<string, unknown>();
     // A substitute may hand a key to an owner that was read before. The second pass finds it there.
@@ -54,7 +55,8 @@ export class AllCopies<T> {
     if (runtime.monotonic() - beganMs > keepDeletionsMs / 2)
       throw unconfirmedBackup('reading the members took more than half of keepDeletionsMs');
     const values = new Map([...all].map(([key, versions]) => [key, encodeVersions(versions)]));
-    return { kind: 'merged copies', values, origin: log.lineage.origin };
+    const { origin, swept } = log.lineage;
+    return { kind: 'merged copies', values, lineage: { origin, announced, swept } };
   }
 
   async #read(

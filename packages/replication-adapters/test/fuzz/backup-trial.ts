@@ -1,0 +1,333 @@
+/**
+ * One run of the backup fuzzer. A group of a random mode takes writes, deletions and expiring values while its nodes are cut
+ * off, restarted, wiped and replaced. Backups of any node or store overlap with each other, with the writes and with pruning,
+ * on a storage that is slow and sometimes fails. Each restore is compared with the history of the writes.
+ *
+ * - The latest backup can always be restored, and has every write that any successful backup promised.
+ * - A restore to a position, token or time gives the state of that moment, or is refused with `BACKUP_MISSING`.
+ * - Once the faults are over, a backup through any node succeeds.
+ */
+import { memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
+import {
+  backup,
+  type BackupPoint,
+  type BackupSource,
+  type BackupStorage,
+  pruneBackups,
+} from '@quorate/replication-adapters/backup';
+import { errorCode, seededRandom, sleep } from '@quorate/runtime';
+import { copyOf } from '../changing-disk.js';
+import { memoryStorage } from '../simulation/history-backups.js';
+import { BackupGroup, type Kind, KINDS } from './backup-group.js';
+import { restoredState } from './restored-state.js';
+import { type Window, type Write, WriteHistory } from './write-history.js';
+
+const STEPS = 60;
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+const START_MS = 1_000_000;
+const CALL = { timeoutMs: 300 };
+/** The reasons for which a backup may be refused while there are faults. */
+const REFUSALS =
+  /^(STORE_(BEHIND|INCOMPLETE|PARTIAL|CHANGED|DIVERGED)|NOT_(CONFIRMED|CAUGHT_UP|A_MEMBER)|NO_PRIMARY|CLOSED|DISK_FULL)$/;
+
+/** Runs one seed, and returns how often each thing happened. Rejects if a rule is broken. */
+export async function backupTrial(seed: number): Promise<Record<string, number>> {
+  const trial = new Trial(seed, KINDS[seed % KINDS.length] ?? 'primary');
+  try {
+    await trial.run();
+  } catch (error) {
+    const steps = trial.steps.join('\n');
+    throw new Error(`seed ${String(seed)} (${trial.kind}): ${String(error)}\n${steps}`, { cause: error });
+  }
+  return trial.counts;
+}
+
+class Trial {
+  readonly counts: Record<string, number> = {};
+  readonly steps: string[] = [];
+  readonly #random: () => number;
+  readonly #group: BackupGroup;
+  readonly #history = new WriteHistory();
+  readonly #files = new Map<string, Uint8Array>();
+  /** The backups that succeeded, in their order. */
+  readonly #backups: (BackupPoint & Window)[] = [];
+  readonly #tokens = new Map<string, Write>();
+  /** Disks that were replaced, and snapshots of disks. An operator may back up one by mistake. */
+  readonly #oldStores: ReplicaStore[] = [];
+  readonly #background: Promise<unknown>[] = [];
+  readonly #hasOneOrder: boolean;
+  #isCalm = false;
+  #names = 5;
+
+  constructor(
+    private readonly seed: number,
+    readonly kind: Kind,
+  ) {
+    this.#random = seededRandom(seed);
+    this.#group = new BackupGroup(kind, { seed, startMs: START_MS, size: kind === 'ring' ? 5 : 3 });
+    this.#hasOneOrder = kind === 'primary' || kind === 'consensus';
+  }
+
+  async run(): Promise<void> {
+    const group = this.#group;
+    await group.settled(this.#converge());
+    for (let step = 0; step < STEPS; step++) {
+      // The group's time stands still during a restore.
+      if (this.#random() < 0.05) await this.#checkRestore();
+      await group.settled(this.#step().then(() => sleep(group.runtime, 2 + this.#random() * 30)));
+    }
+    await group.settled(Promise.all(this.#background));
+    await this.#checkLatest(1);
+    for (let left = 2; left > 0; left--) await this.#checkRestore();
+    this.#isCalm = true;
+    await group.settled(this.#converge());
+    const id = this.#pick(group.members);
+    await group.settled(this.#backUp(id, group.at(id).node));
+    // By now the group has forgotten deletions that the old stores never had.
+    for (const old of this.#oldStores.slice(-2)) await group.settled(this.#backUp('an old store', old));
+    await this.#checkLatest(this.#pick([1, group.members.length]));
+  }
+
+  async #step(): Promise<void> {
+    const group = this.#group;
+    const choices: (readonly [weight: number, action: () => unknown])[] = [
+      [50, () => this.#write()],
+      [14, () => this.#inBackground(this.#backUpAny())],
+      [3, () => this.#inBackground(this.#prune())],
+      [6, () => sleep(group.runtime, this.#random() * 1_500)],
+      [4, () => this.#partition()],
+      [5, () => this.#heal()],
+      [2, () => this.#restart()],
+      [3, () => this.#snapshotDisk()],
+      [1.5, () => this.#replaceDisk()],
+      [1, () => this.#changeMembers()],
+    ];
+    let left = this.#random() * choices.reduce((sum, [weight]) => sum + weight, 0);
+    await choices.find(([weight]) => (left -= weight) < 0)?.[1]();
+  }
+
+  async #write(): Promise<void> {
+    const { runtime, running } = this.#group;
+    const [id, { node }] = this.#pick([...running]);
+    const [key, what] = [this.#pick(KEYS), this.#random()];
+    const beganMs = runtime.now();
+    const value = what < 0.3 ? undefined : this.#history.writes.length;
+    const expiresAtMs = what < 0.8 ? undefined : beganMs + this.#pick([400, 1_500, 3_600_000]);
+    const write: Write = { key, value, expiresAtMs, beganMs, ackedMs: Infinity };
+    this.#history.writes.push(write);
+    const expiresAt = expiresAtMs === undefined ? null : new Date(expiresAtMs);
+    try {
+      const { token } = await (value === undefined
+        ? node.delete(key, CALL)
+        : node.write(key, value, { ...CALL, expiresAt }));
+      write.ackedMs = runtime.now();
+      if (this.kind === 'primary') this.#tokens.set(token, write);
+      this.#note('write', `${id} ${key}=${String(value)} until ${String(expiresAtMs)}`);
+    } catch (error) {
+      this.#note('failed write', `${id} ${key}=${String(value)} ${String(errorCode(error))}`);
+    }
+  }
+
+  #backUpAny(): Promise<void> {
+    const { running, stores } = this.#group;
+    const what = this.#random();
+    if (what < 0.2 && this.#oldStores.length > 0) {
+      const old = this.#pick(this.#oldStores);
+      return this.#backUp(`old store ${String(this.#oldStores.indexOf(old))}`, old);
+    }
+    if (what < 0.45 && stores.size > 0) {
+      const [id, store] = this.#pick([...stores]);
+      return this.#backUp(`store of ${id}`, store);
+    }
+    const [id, { node }] = this.#pick([...running]);
+    return this.#backUp(id, node);
+  }
+
+  async #backUp(name: string, source: BackupSource): Promise<void> {
+    const { runtime } = this.#group;
+    const [beganMs, full] = [runtime.now(), this.#random() < 0.25];
+    try {
+      const point = await backup(source, this.#unreliableStorage(), { runtime, full, timeoutMs: 600 });
+      const promisedMs = Math.max(this.#backups.at(-1)?.fromMs ?? 0, 'status' in source ? beganMs : 0);
+      this.#backups.push({ ...point, fromMs: promisedMs, toMs: runtime.now() });
+      this.#note(
+        `backup of a ${String(point.scope)}`,
+        `${name} since ${String(beganMs)}: ${point.series} ${point.position}`,
+      );
+    } catch (error) {
+      if ((this.#isCalm && 'status' in source) || !REFUSALS.test(String(errorCode(error)))) throw error;
+      this.#note(`refused backup ${String(errorCode(error))}`, `${name} since ${String(beganMs)}`);
+    }
+  }
+
+  async #prune(): Promise<void> {
+    const keep = this.#pick([1, 1, 2]);
+    await pruneBackups(this.#unreliableStorage(), { keep, runtime: this.#group.runtime }).catch(
+      (error: unknown) => {
+        if (errorCode(error) !== 'DISK_FULL') throw error;
+      },
+    );
+    this.#note('pruning', `keep ${String(keep)}`);
+  }
+
+  /** Calls take time, and a few changes fail before or after they took effect. */
+  #unreliableStorage(): BackupStorage {
+    const storage = memoryStorage(this.#files);
+    const maxMs = this.#pick([1, 10, 60]);
+    const slowly = <T>(call: () => Promise<T>): Promise<T> =>
+      sleep(this.#group.runtime, this.#random() * maxMs).then(call);
+    const change = async (name: string, call: () => Promise<void>): Promise<void> => {
+      const fails = !this.#isCalm && !name.startsWith('lock/') && this.#random() < 0.03;
+      if (!fails || this.#random() < 0.5) await slowly(call);
+      if (fails) throw Object.assign(new Error('the storage failed'), { code: 'DISK_FULL' });
+    };
+    return {
+      get: (name) => slowly(() => storage.get(name)),
+      list: () => slowly(() => storage.list()),
+      put: (name, bytes) => change(name, () => storage.put(name, bytes)),
+      delete: (name) => change(name, () => storage.delete(name)),
+    };
+  }
+
+  #partition(): void {
+    const side = [this.#pick(this.#group.members)];
+    if (this.kind === 'ring' && this.#random() < 0.3) side.push(this.#pick(this.#group.members));
+    this.#group.heal();
+    this.#group.partition(side);
+    this.#note('partition', side.join());
+  }
+
+  #heal(): void {
+    this.#group.heal();
+    this.#note('heal', '');
+  }
+
+  async #restart(): Promise<void> {
+    const id = this.#pick(this.#group.members);
+    await this.#group.stop(id);
+    await this.#group.start(id);
+    this.#note('restart', id);
+  }
+
+  async #snapshotDisk(): Promise<void> {
+    if (this.kind === 'consensus') return;
+    const [id, store] = this.#pick([...this.#group.stores]);
+    this.#note('snapshot of a disk', `${id} as old store ${String(this.#oldStores.length)}`);
+    this.#oldStores.push(await copyOf(store));
+  }
+
+  /** A member of a replicated log cannot get an empty disk under its old name. */
+  async #replaceDisk(): Promise<void> {
+    if (this.kind === 'consensus') return this.#changeMembers();
+    const group = this.#group;
+    await this.#converge();
+    const id = this.#pick(group.members);
+    await group.stop(id);
+    this.#note('new disk', `${id}, before old store ${String(this.#oldStores.length)}`);
+    this.#oldStores.push(group.stores.get(id) ?? memoryStore());
+    group.stores.delete(id);
+    await group.start(id);
+  }
+
+  /** Replaces a member, while writes and backups go on. */
+  async #changeMembers(): Promise<void> {
+    const group = this.#group;
+    await this.#converge();
+    const [added, removed] = [`n${String(++this.#names)}`, this.#pick(group.members)];
+    await group.start(added);
+    this.#note('member change', `${added} for ${removed}`);
+    const change = { add: [added], remove: [removed] };
+    const state = { isOver: false };
+    const insist = async (): Promise<void> => {
+      for (let attempt = 0; ; attempt++) {
+        try {
+          group.members = await group.at(this.#pick(group.members)).node.changeMembers(change);
+          return;
+        } catch (error) {
+          if (attempt > 100) throw error;
+          await sleep(group.runtime, 50);
+        }
+      }
+    };
+    const changing = insist().finally(() => (state.isOver = true));
+    changing.catch(() => undefined);
+    for (let left = 4; left > 0 && !state.isOver; left--) {
+      if (this.#random() < 0.5) await this.#write();
+      else this.#inBackground(this.#backUpAny());
+      await sleep(group.runtime, 2 + this.#random() * 100);
+    }
+    await changing;
+    await group.stop(removed);
+    this.#note('changed members', group.members.join());
+  }
+
+  /** Ends the faults, and waits until the members have exchanged their writes, so that one of them may be lost. */
+  async #converge(): Promise<void> {
+    const group = this.#group;
+    group.heal();
+    await Promise.all(group.members.filter((id) => !group.running.has(id)).map((id) => group.start(id)));
+    do await sleep(group.runtime, 1_500);
+    while (group.members.some((id) => !group.at(id).node.status().complete));
+  }
+
+  async #checkLatest(size: number): Promise<void> {
+    const latest = this.#backups.at(-1);
+    if (latest === undefined) return;
+    await this.#compare(undefined, () => ({ fromMs: latest.fromMs, toMs: this.#group.runtime.now() }), size);
+  }
+
+  async #checkRestore(): Promise<void> {
+    const what = this.#random();
+    if (what < 0.35 || this.#backups.length === 0) return this.#checkLatest(1);
+    const { position, at } = this.#pick(this.#backups);
+    if (what < 0.55) return this.#compare(position, (result) => this.#windowOf(result));
+    if (what < 0.7 && this.#tokens.size > 0) {
+      const [token, { ackedMs }] = this.#pick([...this.#tokens]);
+      return this.#compare(token, () => ({ fromMs: ackedMs + 1, toMs: ackedMs + 1 }));
+    }
+    const toMs = Math.floor(at.getTime() - this.#random() * this.#pick([0, 200, 3_000]));
+    await this.#compare(new Date(toMs), (result) => {
+      if (result.scope !== 'group') return { fromMs: 0, toMs };
+      // A snapshot stands for all the times at which it ran.
+      return this.kind === 'primary' ? { fromMs: toMs, toMs } : this.#windowOf(result);
+    });
+  }
+
+  /** The promise of a backup. One whose call failed after its last file was stored has promised nothing. */
+  #windowOf({ series, position }: Pick<BackupPoint, 'series' | 'position'>): Window {
+    const made = this.#backups.findLast((one) => one.series === series && one.position === position);
+    return made ?? { fromMs: 0, toMs: this.#group.runtime.now() };
+  }
+
+  async #compare(
+    to: string | Date | undefined,
+    windowOf: (result: Pick<BackupPoint, 'series' | 'position' | 'scope'>) => Window,
+    size = 1,
+  ): Promise<void> {
+    const { kind, seed } = this;
+    const target = to instanceof Date ? 'time' : to === undefined ? 'latest' : 'position';
+    const restoring = { kind, seed, nowMs: this.#group.runtime.now(), size, to };
+    const state = await restoredState(memoryStorage(this.#files), restoring).catch((error: unknown) => {
+      if (to === undefined || errorCode(error) !== 'BACKUP_MISSING') throw error;
+    });
+    const place = `${String(to?.valueOf())}: ${String(state?.series)} ${String(state?.position)} ${String(state?.scope)}`;
+    this.#note(`${state === undefined ? 'refused ' : ''}restore to ${target}`, place);
+    const mismatch = state && this.#history.findMismatch(state, windowOf(state), this.#hasOneOrder);
+    if (mismatch !== undefined) throw new Error(mismatch);
+  }
+
+  /** The run waits for the work at its end, and fails with it. */
+  #inBackground(work: Promise<unknown>): void {
+    work.catch(() => undefined);
+    this.#background.push(work);
+  }
+
+  #note(what: string, details: string): void {
+    this.counts[what] = (this.counts[what] ?? 0) + 1;
+    this.steps.push(`${String(this.#group.runtime.now())} ${what} ${details}`);
+  }
+
+  #pick<T>(items: readonly T[]): T {
+    return items[Math.floor(this.#random() * items.length)] as T;
+  }
+}
