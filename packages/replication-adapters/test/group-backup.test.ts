@@ -161,3 +161,20 @@ it.each(
   await group.runtime.advance(1_000);
   await backup(group.disk('c'), storage);
 });
+
+it('compares the newest entry of a key that was forgotten and written again', async () => {
+  const group = await virtualGroup({ mode: 'quorum', keepDeletionsMs: 1_000, antiEntropyMs: 200 });
+  const { runtime, settled } = group;
+  const storage = memoryStorage();
+  await group.write('a', 'cart', 1);
+  await settled(backup(group.at('a'), storage, { runtime }));
+  await settled(group.at('a').delete('cart'));
+  await runtime.advance(3_000);
+  await group.write('b', 'cart', 2);
+  await runtime.advance(100);
+  const early = await copyOf(group.disk('c'));
+  await backup(early, storage);
+  await group.write('b', 'cart', 3);
+  await settled(backup(group.at('a'), storage, { runtime }));
+  await expect(backup(early, storage)).rejects.toMatchObject({ code: 'STORE_BEHIND' });
+});

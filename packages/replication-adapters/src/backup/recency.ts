@@ -65,12 +65,16 @@ export function behind(why: string): BackupError {
 
 /** How the stored values of a mode without a primary compare. */
 interface Rules {
-  isNewer(saved: Uint8Array, stored: Uint8Array): boolean;
+  isNewer(saved: Uint8Array, stored: Uint8Array, mayHaveForgotten: boolean): boolean;
   isDeletion(saved: Uint8Array): boolean;
 }
 
 const QUORUM: Rules = {
-  isNewer: (saved, stored) => !decodeVersions(stored).context.descends(decodeVersions(saved).context),
+  isNewer(saved, stored, mayHaveForgotten) {
+    const [theirs, own] = [decodeVersions(saved).context, decodeVersions(stored).context];
+    // A key that was written again after its deletion was forgotten knows nothing of its earlier versions.
+    return !own.descends(theirs) && (!mayHaveForgotten || theirs.descends(own));
+  },
   isDeletion: (saved) => isDeleted(decodeVersions(saved)),
 };
 
@@ -95,18 +99,20 @@ async function firstOlderKey(
       else saved.set(key, value);
     }
   }
-  const older = new Set<string>();
+  // A store keeps replaced entries until it is compacted, so only the last entry of each key counts.
+  const states = new Map<string, 'older' | 'current'>();
   for (let page = await store.read(0, PAGE_BYTES); page.length > 0;) {
     for (const { key, value } of page) {
       const theirs = saved.get(key);
-      if (theirs === undefined) continue;
-      if (value !== undefined && rules.isNewer(theirs, value)) older.add(key);
-      else saved.delete(key);
+      if (theirs === undefined || value === undefined) states.delete(key);
+      else states.set(key, rules.isNewer(theirs, value, mayHaveForgotten) ? 'older' : 'current');
     }
-    if (saved.size === 0) break;
     page = await store.read(page.at(-1)?.seq ?? 0, PAGE_BYTES);
   }
-  for (const [key, value] of saved)
-    if (older.has(key) || !(mayHaveForgotten || rules.isDeletion(value))) return key;
+  for (const [key, value] of saved) {
+    const state = states.get(key);
+    if (state === 'older' || (state === undefined && !mayHaveForgotten && !rules.isDeletion(value)))
+      return key;
+  }
   return undefined;
 }

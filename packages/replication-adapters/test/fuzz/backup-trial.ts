@@ -5,7 +5,7 @@
  *
  * - The latest backup can always be restored, and has every write that any successful backup promised.
  * - A restore to a position, token or time gives the state of that moment, or is refused with `BACKUP_MISSING`.
- * - Once the faults are over, a backup through any node succeeds.
+ * - Once the faults are over, a backup of any member's store succeeds, and so does one through any node.
  */
 import { memoryStore, type ReplicaStore } from '@quorate/replication-adapters';
 import {
@@ -82,6 +82,7 @@ class Trial {
     this.#isCalm = true;
     await group.settled(this.#converge());
     const id = this.#pick(group.members);
+    if (this.kind !== 'ring') await group.settled(this.#backUp(`data of ${id}`, group.at(id).data));
     await group.settled(this.#backUp(id, group.at(id).node));
     // By now the group has forgotten deletions that the old stores never had.
     for (const old of this.#oldStores.slice(-2)) await group.settled(this.#backUp('an old store', old));
@@ -155,7 +156,11 @@ class Trial {
         `${name} since ${String(beganMs)}: ${point.series} ${point.position}`,
       );
     } catch (error) {
-      if ((this.#isCalm && 'status' in source) || !REFUSALS.test(String(errorCode(error)))) throw error;
+      if (
+        (this.#isCalm && !this.#oldStores.includes(source as ReplicaStore)) ||
+        !REFUSALS.test(String(errorCode(error)))
+      )
+        throw error;
       this.#note(`refused backup ${String(errorCode(error))}`, `${name} since ${String(beganMs)}`);
     }
   }

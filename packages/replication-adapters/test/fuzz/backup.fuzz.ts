@@ -17,6 +17,7 @@ for (let seed = first; seed < first + runs; seed++) {
     failed++;
     console.error(runs === 1 ? error : String(error).split('\n')[0]);
   }
+  if ((seed - first + 1) % 250 === 0) console.log(`${String(seed - first + 1)} runs so far`);
 }
 console.log(`${String(runs - failed)} of ${String(runs)} runs from seed ${String(first)} passed`, sums);
 if (failed > 0) process.exitCode = 1;
