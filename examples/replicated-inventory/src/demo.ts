@@ -68,8 +68,6 @@ async function sell(demo: Demo): Promise<void> {
 
   const soldBefore = shop.sold.size;
   await shop.replace();
-  // A member counts by the new list only once it has applied the change. Until then, it may still need two of the old three.
-  for (const self of shop.members) await shop.untilServed([self], CUSTOMERS + 1);
   print(
     `stock-4 has replaced stock-3, and ${String(shop.sold.size - soldBefore)} orders were confirmed meanwhile\n`,
   );

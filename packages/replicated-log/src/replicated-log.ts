@@ -88,7 +88,7 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
   openSession(options?: SessionOptions): Promise<Session<R>>;
   /**
    * Changes the members; call it at the leader. Resolves when the change, including the joint configuration on the way
-   * to it, is complete.
+   * to it, is complete and a majority of the new voters knows that. Removed nodes can be switched off then.
    */
   changeMembership(next: Membership, options?: CallOptions): Promise<Membership>;
   /**

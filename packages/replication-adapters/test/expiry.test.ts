@@ -186,6 +186,24 @@ it('lets the clock of the primary decide, not that of a replica', async () => {
   expect((await settled(at(replica).read('session'))).value).toBeUndefined();
 });
 
+it.each([8_000, -8_000])(
+  'lets the clock of the leader decide when a follower is %i ms ahead',
+  async (skewMs) => {
+    const { at, settled, runtime, skews, members, dataOf } = await dataGroup('consensus');
+    const log = dataOf('a');
+    const leader = ('status' in log && log.status().leader) || '';
+    const follower = members.find((id) => id !== leader) ?? '';
+    skews.set(follower, skewMs);
+    await runtime.advance(10_000);
+    await settled(at(skewMs > 0 ? leader : follower).write('session', 1, { ttlMs: 6_000 }));
+    await runtime.advance(5_800);
+    await settled(at(follower).write('other', 1));
+    expect((await settled(at(follower).read('session'))).value).toBe(1);
+    await runtime.advance(400);
+    expect((await settled(at(follower).read('session'))).value).toBeUndefined();
+  },
+);
+
 it.each(['primary', 'consensus'] as const)(
   'does not call a key expired that returns when its node is connected again: %s',
   async (mode) => {

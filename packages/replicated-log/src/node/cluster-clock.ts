@@ -3,6 +3,7 @@ import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
 import type { NodeId, Transport, Unsubscribe } from '@quorate/transport';
 import type { Membership } from '../contract.js';
 import { quorumIndex, voteOutcome } from '../core/quorum.js';
+import { LeaderClock } from './leader-clock.js';
 import type { Troubles } from './troubles.js';
 
 /** The node as its clock sees it. */
@@ -13,8 +14,8 @@ export interface ClusterClockHost {
   readonly channel: string;
   readonly troubles: Troubles;
   membership(): Membership;
-  /** Whether a leader is known, so that a majority should be reachable. */
-  hasLeader(): boolean;
+  /** The leader, if one is known. A majority should then be reachable. */
+  leader(): NodeId | undefined;
   /** The time is known now: calls that waited for it can go on. */
   known(): void;
 }
@@ -39,6 +40,7 @@ const PAUSE_MS = 1_000;
 export class ClusterClock {
   readonly #host: ClusterClockHost;
   readonly #leave: Unsubscribe;
+  readonly #leaderClock: LeaderClock;
   /** Cluster time minus this node's monotonic clock. Undefined until it is known. */
   #offsetMs: number | undefined;
   #asking = false;
@@ -51,6 +53,10 @@ export class ClusterClock {
 
   constructor(host: ClusterClockHost) {
     this.#host = host;
+    this.#leaderClock = new LeaderClock(host.runtime, {
+      ask: async (id) => new ByteReader(await this.#request(id, 'clock')).varint(),
+      answered: () => host.known(),
+    });
     this.#leave = host.transport.respond(`${host.channel}.clock`, () =>
       new ByteWriter(8).varint(Math.max(0, Math.floor(host.runtime.now()))).finish(),
     );
@@ -74,6 +80,14 @@ export class ClusterClock {
     return Math.max(0, Math.floor(expectedMs));
   }
 
+  /** Like `read`, but a follower goes by the leader's clock, unless that is further off than the tolerance. */
+  readForCommand(replicatedMs: number): number | undefined {
+    const [ownMs, leader] = [this.read(replicatedMs), this.#host.leader()];
+    if (ownMs === undefined || leader === undefined || leader === this.#host.id) return ownMs;
+    const leaderMs = this.#leaderClock.correct(ownMs, leader);
+    return leaderMs === undefined || Math.abs(leaderMs - ownMs) <= CLOCK_TOLERANCE_MS ? leaderMs : ownMs;
+  }
+
   close(): void {
     this.#leave();
   }
@@ -82,7 +96,7 @@ export class ClusterClock {
   async ask(): Promise<boolean> {
     const { id: self, runtime, troubles } = this.#host;
     const { voters, outgoing = [] } = this.#host.membership();
-    const hadLeader = this.#host.hasLeader();
+    const hadLeader = this.#host.leader() !== undefined;
     const electorate = { incoming: voters, outgoing };
     const ownMs = runtime.now() - runtime.monotonic();
     const offsets = new Map([[self, ownMs]]);

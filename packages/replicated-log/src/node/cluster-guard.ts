@@ -104,6 +104,14 @@ export class ClusterGuard {
     this.#identity.mark = mark;
   }
 
+  /** Whether a peer has told that it knows `index` to be committed. Greets the peer if not. One that cannot tell is trusted. */
+  checkCommit(peer: NodeId, index: number): boolean {
+    const known = this.#identity.peers.get(peer);
+    if (known === 'unchecked' || (typeof known === 'object' && known.mark.commit >= index)) return true;
+    void this.#greet(peer);
+    return false;
+  }
+
   tick(status: CoreStatus): void {
     const { peers } = this.#identity;
     const isRound = ++this.#ticks % ROUND_TICKS === 0;

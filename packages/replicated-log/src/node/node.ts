@@ -11,7 +11,7 @@ import { nodeEvents } from '../events.js';
 import { HandOver } from './hand-over.js';
 import type { HardState } from './hard-state.js';
 import { Messenger } from './messenger.js';
-import { catchUpMembership, PendingChanges } from './membership-changes.js';
+import { catchUpMembership, PendingChanges, untilMajorityKnows } from './membership-changes.js';
 import type { CheckedNodeOptions, NodeOptions } from './options.js';
 import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
@@ -139,7 +139,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       channel,
       troubles,
       membership: () => core.status().membership,
-      hasLeader: () => core.status().leader !== undefined,
+      leader: () => core.status().leader,
       known: () => this.#askAgain(),
     });
     const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs);
@@ -245,7 +245,12 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     const { leader, membership } = this.#core.status();
     const before = catchUpMembership(membership, next);
     if (leader === this.id && before !== undefined) await this.#change(before, options);
-    return this.#change(next, options);
+    const result = await this.#change(next, options);
+    const { applied } = this.#replica;
+    const knows = (id: NodeId): boolean => id === this.id || this.#guard.checkCommit(id, applied);
+    const { timeoutMs = this.#options.timeoutMs, signal } = options;
+    await untilMajorityKnows(result, knows, { ...this.#options, timeoutMs, signal, stopped: this.stopped });
+    return result;
   }
 
   #change(next: Membership, options: CallOptions): Promise<Membership> {
@@ -297,7 +302,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     }
     const id = this.#nextId();
     const ask = (): void => {
-      const timeMs = this.#clock.read(this.#machine.clockMs);
+      const timeMs = this.#clock.readForCommand(this.#machine.clockMs);
       // Waits like a call without a leader, and is asked again once the time is known.
       if (timeMs === undefined) this.#proposals.refuse({ id, ok: false, reason: 'not-leader' });
       else this.#core.propose([encodeCommand({ ...command, timeMs })], [id]);

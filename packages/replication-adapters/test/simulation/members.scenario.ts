@@ -1,7 +1,9 @@
 import { consensusMembersScenario } from './members-consensus.js';
+import { replacementScenario } from './members-replacement.js';
 import { membersScenario } from './members-world.js';
 
 export const scenarios = [
   ...(['primary', 'quorum', 'multi-primary', 'causal'] as const).map(membersScenario),
   consensusMembersScenario,
+  replacementScenario,
 ];

@@ -1,6 +1,7 @@
 import { checkSeeds, testSeeds } from '@quorate/simulator';
 import { describe, expect, it } from 'vitest';
 import { consensusMembersScenario } from './members-consensus.js';
+import { replacementScenario } from './members-replacement.js';
 import { memberCounts } from './members-world.js';
 import { scenarios } from './members.scenario.js';
 
@@ -15,6 +16,13 @@ describe('a group whose members change', () => {
   ])('goes on over a log when $what', async ({ seed }) => {
     await checkSeeds(consensusMembersScenario, { from: seed, count: 1 });
   });
+
+  it.each([5, 22])(
+    'goes on when a removed leader and one more node stop right after the change: %i',
+    async (seed) => {
+      await checkSeeds(replacementScenario, { from: seed, count: 1 });
+    },
+  );
 
   it('refuses no new node that was first greeted by a removed member', async () => {
     for (const scenario of scenarios.filter(({ name }) => name === 'members-quorum'))
