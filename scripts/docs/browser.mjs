@@ -36,7 +36,7 @@ export async function browserProblems(docs) {
     await play(tab);
     await tab.getByRole('link', { name: 'API', exact: true }).click();
     await tab.locator('.col-content').getByText('@quorate/runtime', { exact: true }).waitFor();
-    await tab.goto('docs/three-phase-commit.html');
+    await tab.goto('docs/internals/three-phase-commit.html');
   } catch (error) {
     complain(error.stack);
   }
@@ -47,7 +47,7 @@ export async function browserProblems(docs) {
 
 async function play(tab) {
   const story = () => tab.locator('[role=log] div').allTextContents();
-  await tab.goto('docs/playground.html?run=nonsense');
+  await tab.goto('docs/internals/playground.html?run=nonsense');
   await tab.getByRole('alert').waitFor();
   for (const protocol of ['paxos', 'zab', 'raft']) {
     await tab.getByLabel('Protocol', { exact: true }).selectOption(protocol);
@@ -55,7 +55,7 @@ async function play(tab) {
       await tab.getByRole('button', { name }).click();
     await tab.getByLabel('Wire ab').click();
     await tab.getByLabel('Wire cd').press('Enter');
-    await tab.getByRole('button', { name: 'Share' }).click();
+    await tab.getByRole('button', { name: 'Share', exact: true }).click();
     const link = await tab.getByLabel('Link to this run').inputValue();
     const seen = await story();
     assert.match(seen.join(), /leads.*kill.*leads.*write 1 is committed.*cut a–b.*cut c–d/);

@@ -2,7 +2,7 @@ import { strict as assert } from 'node:assert';
 import type { Branch, Participant } from '@quorate/atomic-commit';
 import { retry, systemRuntime } from '@quorate/runtime';
 
-export { decisionConformance, type DecisionConformanceOptions } from './decision-conformance.js';
+export { decisionConformance, type DecisionConformanceOptions } from './decisions/decision-conformance.js';
 
 /** The two functions that the kit needs of a test runner; those of `node:test`, Vitest, Jest and Mocha fit. */
 export interface ConformanceRunner {
@@ -17,7 +17,7 @@ export interface ConformancePlace<Tx> {
   readonly other: Participant<Tx>;
   /** Adds to the number inside of a transaction. */
   readonly add: (tx: Tx, amount: number) => Promise<void>;
-  /** The committed number. Must not wait for transactions under way. */
+  /** The committed number. Must not wait for transactions in progress. */
   readonly read: () => Promise<number>;
 }
 

@@ -13,6 +13,7 @@ import {
   describeValue,
   drainOption,
   settleWithin,
+  worstHealth,
 } from '@quorate/runtime/internal';
 import { acquire } from './acquisition.js';
 import { callBackend, releaseClaim, type Shared } from './backend-call.js';
@@ -23,12 +24,13 @@ import type { BackendCall, LockBackend, LockCapabilities, LockMode, LockStatus }
 import { withoutBlocking } from './deprecated.js';
 import { createElection, type Election, type ElectionOptions } from './election.js';
 import { LockClosedError, LockTimeoutError, LockUnsupportedError } from './errors.js';
-import { HeldLease, type Lease, type ReadWriteLease } from './lease.js';
+import { LockLease, type Lease, type ReadWriteLease } from './lease.js';
 import { acquireMany, type LeaseSet } from './lease-set.js';
 import { type AcquireOptions, acquireOptions, keyOption, type LocksOptions, settingsOf } from './options.js';
 import { Registry } from './registry.js';
 import { runUnder, type Work } from './using.js';
 import { createReentrant, type ReentrantLocks } from './reentrant.js';
+import { WaitHealth } from './wait-health.js';
 
 /** One way to take a lock on one key. */
 export interface LockHandle<L extends Lease, O extends AcquireOptions = AcquireOptions> {
@@ -101,7 +103,7 @@ export interface Locks extends AsyncDisposable {
   /**
    * The condition of the backend, from the outcomes of the calls of all locks, elections and jobs: `degraded` after a failure,
    * `stalled` after 30 seconds of them, and once closed. Idle locks notice nothing; after a failure they ask the backend every
-   * second until it answers.
+   * second until it answers. A queue that has not moved for `overdueMs` also makes them `degraded`.
    */
   health(): Health;
   /**
@@ -119,7 +121,7 @@ interface Kind {
   readonly total: number;
 }
 
-/** The key that is inspected to see whether the backend answers. Nobody takes it. */
+/** The key that is inspected to see whether the backend answers, and taken to see whether it grants locks again. */
 const PROBE_KEY = '~';
 
 const MUTEX: Kind = { mode: 'exclusive', permits: 1, total: 1 };
@@ -132,7 +134,7 @@ export function createLocks(backend: LockBackend, options: LocksOptions = {}): L
 
 class LocksOverBackend implements Locks {
   readonly #shared: Shared;
-  readonly #held = new Registry<HeldLease>();
+  readonly #held = new Registry<LockLease>();
   /** Acquisitions under way, and the cleanup after those that were given up. */
   readonly #pending = new Registry<Promise<unknown>>();
   readonly #closing = new Cancellation();
@@ -149,7 +151,11 @@ class LocksOverBackend implements Locks {
       backend,
       settings,
       deadlines: new Deadlines(runtime),
-      health: new BackendHealth(runtime, this.#probeOf(backend)),
+      health: new BackendHealth(runtime, {
+        reach: this.#probeOf(backend),
+        claim: () => this.#takeProbeKey(),
+      }),
+      waits: new WaitHealth(runtime, settings.report),
       closing: this.#closing,
       track: (work) => void this.#track(work),
     };
@@ -224,7 +230,7 @@ class LocksOverBackend implements Locks {
   }
 
   health(): Health {
-    return this.#shared.health.health();
+    return worstHealth(this.#shared.health.health(), this.#shared.waits.health());
   }
 
   close(options?: { readonly drainMs?: number | undefined }): Promise<void> {
@@ -240,6 +246,7 @@ class LocksOverBackend implements Locks {
     const { backend, deadlines, health, settings } = this.#shared;
     const { runtime, report } = settings;
     health.close();
+    this.#shared.waits.close();
     const dueMs = runtime.monotonic() + drainMs;
     const isDrained = await settleWithin(runtime, drainMs, this.#releaseAll());
     const leftMs = Math.max(dueMs - runtime.monotonic(), CLOSE_GRACE_MS);
@@ -263,6 +270,10 @@ class LocksOverBackend implements Locks {
       const claim = { key: PROBE_KEY, owner: '', leaseMs: this.#shared.settings.leaseMs };
       return callBackend(this.#shared, 'inspect', claim, ask, { stop: this.#closing });
     };
+  }
+
+  async #takeProbeKey(): Promise<void> {
+    await (await this.#try(PROBE_KEY, MUTEX, {}))?.release();
   }
 
   async #releaseAll(): Promise<void> {
@@ -294,7 +305,7 @@ class LocksOverBackend implements Locks {
   }
 
   /** Rejects with `LockTimeoutError` when the lock is not granted in time. */
-  #acquire(key: string, kind: Kind, options: AcquireOptions): Promise<HeldLease> {
+  #acquire(key: string, kind: Kind, options: AcquireOptions): Promise<LockLease> {
     const { name } = this.#shared.backend;
     return withSpan(
       () => ({
@@ -302,12 +313,12 @@ class LocksOverBackend implements Locks {
         kind: 'client',
         attributes: { 'quorate.lock.backend': name, 'quorate.lock.key': key },
       }),
-      () => this.#track(this.#claim(key, kind, options, true)) as Promise<HeldLease>,
+      () => this.#track(this.#claim(key, kind, options, true)) as Promise<LockLease>,
     );
   }
 
   /** Resolves with `undefined` if the lock is not free at once. */
-  #try(key: string, kind: Kind, options: AcquireOptions): Promise<HeldLease | undefined> {
+  #try(key: string, kind: Kind, options: AcquireOptions): Promise<LockLease | undefined> {
     return this.#track(this.#claim(key, kind, { ...options, waitMs: 0 }, false));
   }
 
@@ -316,7 +327,7 @@ class LocksOverBackend implements Locks {
     { mode, permits, total }: Kind,
     options: AcquireOptions,
     isRequired: boolean,
-  ): Promise<HeldLease | undefined> {
+  ): Promise<LockLease | undefined> {
     const shared = this.#shared;
     const { backend, settings, closing } = shared;
     const { runtime } = settings;
@@ -346,7 +357,7 @@ class LocksOverBackend implements Locks {
     const granted = await acquire(shared, claim, wait);
     if (granted === undefined && isRequired) throw new LockTimeoutError(key, wait.waitMs);
     if (granted === undefined) return undefined;
-    const lease = new HeldLease(shared, request, news, granted, askedAtMs, this.#held);
+    const lease = new LockLease(shared, request, news, granted, askedAtMs, this.#held);
     lease.atLeastMs = wait.atLeastMs;
     if (!this.#closing.isCancelled) return lease;
     await lease.shut();

@@ -133,7 +133,7 @@ export class Worker {
 
   health(): Health {
     const polls = this.#polls ?? this.#notStarted;
-    return worstHealth(polls.health(), this.#renewals?.health());
+    return worstHealth(polls.health(), this.#renewals?.health(), this.#options.failures.runs.health());
   }
 
   /** Whether this worker takes up instances. */
@@ -188,6 +188,7 @@ export class Worker {
   async close(drainMs: number, alsoAwaited: () => Promise<void>): Promise<boolean> {
     const { runtime } = this.#options;
     this.#closing = true;
+    this.#options.failures.runs.close();
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
@@ -199,7 +200,8 @@ export class Worker {
   }
 
   #room(name: string): number {
-    return this.isWorking() ? this.#slots.freeFor(name) - this.#reserved : 0;
+    const inPool = this.#slots.congested(name) ? this.#options.poolQueue.room : Infinity;
+    return this.isWorking() ? Math.min(this.#slots.freeFor(name), inPool) - this.#reserved : 0;
   }
 
   #isIdle(): boolean {
@@ -284,6 +286,7 @@ export class Worker {
         : new TccRun(this.#options, instance, definition, sentAt);
     this.#runs.set(instance.id, run);
     this.#claims.served(definition.name);
+    if (this.#slots.congested(definition.name)) this.#options.poolQueue.take();
     const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
