@@ -3,7 +3,7 @@ import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
 import { decodeChange, replaces } from '../core/causal.js';
 import { isOutdated } from '../core/lineage.js';
 import { comparePositions, formatToken, START } from '../core/position.js';
-import { decodeVersions, isDeleted } from '../core/versions.js';
+import { decodeVersions, isDeleted, type Versions } from '../core/versions.js';
 import { notesOf } from '../log/notes.js';
 import { BackupError, chunksTo, lastBackups, type Saved, type Series, unlessCorrupt } from './series.js';
 import { type BackupStorage, PAGE_BYTES } from './storage.js';
@@ -69,11 +69,18 @@ interface Rules {
   isDeletion(saved: Uint8Array): boolean;
 }
 
+const countValues = ({ values }: Versions): number =>
+  values.filter(({ value }) => value !== undefined).length;
+
 const QUORUM: Rules = {
   isNewer(saved, stored, mayHaveForgotten) {
-    const [theirs, own] = [decodeVersions(saved).context, decodeVersions(stored).context];
+    const [theirs, own] = [decodeVersions(saved), decodeVersions(stored)];
+    // A sweep from before the backup may have forgotten this deletion since. It counts only if it deletes a stored value.
+    if (isDeleted(theirs)) return countValues(own.sync(theirs)) < countValues(own);
     // A key that was written again after its deletion was forgotten knows nothing of its earlier versions.
-    return !own.descends(theirs) && (!mayHaveForgotten || theirs.descends(own));
+    return (
+      !own.context.descends(theirs.context) && (!mayHaveForgotten || theirs.context.descends(own.context))
+    );
   },
   isDeletion: (saved) => isDeleted(decodeVersions(saved)),
 };

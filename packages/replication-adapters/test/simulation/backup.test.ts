@@ -11,3 +11,10 @@ it.each(KINDS)('restores what the group had, or refuses: %s', async (kind) => {
     expect(counts['restore to latest']).toBeGreaterThan(0);
   }
 });
+
+it.each([
+  [1009, 'a stale store replaced a newer backup'],
+  [1033, 'a current store was refused, because a key was written again after its deletion was forgotten'],
+])('passes seed %i, in which %s', async (seed) => {
+  await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
+});
