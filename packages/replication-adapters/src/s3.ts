@@ -61,6 +61,9 @@ export interface S3StorageOptions {
 const MIB = 1024 * 1024;
 /** Refusals that pass: a request that came too slowly, and too many requests. */
 const PASSING = /^(?:RequestTimeout|SlowDown|TooManyRequests)/;
+/** The answers of servers that do not know the checksums which the SDK adds to each upload since its version 3.729. */
+const CHECKSUM_REFUSED =
+  /^(?:SignatureDoesNotMatch|InvalidArgument|NotImplemented|XAmzContentSHA256Mismatch)/;
 
 /**
  * Keeps backups in a bucket, through your client of `@aws-sdk/client-s3`, which stays yours to close. Its role needs
@@ -182,12 +185,19 @@ class S3Storage implements BackupStorage {
         }),
       );
     } catch (error) {
+      // If the answer to the last request was lost, MinIO no longer knows the upload when the request is repeated.
+      if (error instanceof Error && isUnknownUpload(error.cause) && (await this.#holds(name, bytes))) return;
       // Parts that are left behind cost money, and no listing shows them.
       await withDeadline(settings.runtime, { timeoutMs: settings.timeoutMs, what }, (abortSignal) =>
         client.send(new AbortMultipartUploadCommand(upload), { abortSignal }),
       ).catch(() => undefined);
       throw error;
     }
+  }
+
+  async #holds(name: string, bytes: Uint8Array): Promise<boolean> {
+    const stored = await this.get(name);
+    return stored !== undefined && Buffer.compare(stored, bytes) === 0;
   }
 
   #getPart(name: string, offset: number): Promise<Part | undefined> {
@@ -217,18 +227,32 @@ class S3Storage implements BackupStorage {
       const attempt = (): Promise<T> => withDeadline(runtime, { timeoutMs, what }, send);
       return await retry(runtime, attempt, { attempts, retryable: mayPass });
     } catch (cause) {
-      const advice = mayPass(cause)
-        ? 'Call again when the server answers: the work continues where it stopped'
-        : "Check that the bucket exists, and the client's region, credentials and rights";
       const why = `${nameOf(cause)}: ${describeError(cause)}`;
-      throw new BackupError('STORAGE_FAILED', `${what} in the bucket ${bucket} failed (${why}). ${advice}`, {
-        cause,
-      });
+      throw new BackupError(
+        'STORAGE_FAILED',
+        `${what} in the bucket ${bucket} failed (${why}). ${adviceFor(cause)}`,
+        {
+          cause,
+        },
+      );
     }
   }
 }
 
 const nameOf = (error: unknown): string => (error instanceof Error ? error.name : 'Error');
+
+const isUnknownUpload = (error: unknown): boolean => nameOf(error) === 'NoSuchUpload';
+
+function adviceFor(error: unknown): string {
+  if (mayPass(error)) return 'Call again when the server answers: the work continues where it stopped';
+  if (isUnknownUpload(error))
+    return 'The server has dropped the upload. Call again: the work continues where it stopped';
+  const usual = "Check that the bucket exists, and the client's region, credentials and rights";
+  return CHECKSUM_REFUSED.test(nameOf(error))
+    ? `${usual}. Some compatible servers, such as Google Cloud Storage, refuse the SDK's checksums in this way: give the ` +
+        "client requestChecksumCalculation: 'WHEN_REQUIRED', or set AWS_REQUEST_CHECKSUM_CALCULATION=WHEN_REQUIRED"
+    : usual;
+}
 
 function statusOf(error: unknown): number | undefined {
   return (error as { readonly $metadata?: { readonly httpStatusCode?: number } } | undefined)?.$metadata

@@ -81,7 +81,13 @@ export async function withBackups<T>(flags: Flags, work: (storage: BackupStorage
     throw new InvalidOptionError('--backups', backups, 'a folder, or s3://BUCKET/PREFIX');
   const { S3Client } = await library('@aws-sdk/client-s3', import('@aws-sdk/client-s3'));
   const { s3Storage } = await import('@quorate/replication-adapters/s3');
-  const client = new S3Client(endpoint === undefined ? {} : { endpoint, forcePathStyle: true });
+  // Not every compatible server takes the SDK's checksums. The files of a backup have checksums of their own.
+  const compatible = {
+    forcePathStyle: true,
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+  } as const;
+  const client = new S3Client(endpoint === undefined ? {} : { endpoint, ...compatible });
   try {
     return await work(s3Storage(client, { bucket, prefix }));
   } finally {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import {
   CreateBucketCommand,
   ListMultipartUploadsCommand,
+  NoSuchUpload,
   S3Client,
   type S3ClientConfig,
 } from '@aws-sdk/client-s3';
@@ -120,6 +121,28 @@ it('sends and fetches a large file in parts, and leaves nothing of one that fail
   await storage.delete('broken');
 });
 
+it.each([
+  ['has stored the file', true],
+  ['has dropped the upload', false],
+])('reads a file back if the server does not know its upload any more, and %s', async (_, isStored) => {
+  const client = connect();
+  const storage = s3Storage(client, { bucket, prefix: `lost ${String(isStored)}`, partBytes: 5 * MIB });
+  await storage.put('file', Uint8Array.of(1));
+  // MinIO answers like this when the last request is repeated. The server of these tests repeats its first answer.
+  client.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        if (commandName !== 'CompleteMultipartUploadCommand') return next(args);
+        if (isStored) await next(args);
+        throw new NoSuchUpload({ message: 'no such upload', $metadata: { httpStatusCode: 404 } });
+      },
+    { step: 'initialize' },
+  );
+  const stored = storage.put('file', new Uint8Array(5 * MIB + 1));
+  if (isStored) await stored;
+  else await expect(stored).rejects.toThrow(/STORAGE_FAILED.*dropped the upload. Call again/);
+});
+
 it('tries again when its connection falls silent, and gives up on a server that is frozen', async () => {
   await using relay = await cuttingRelay(server.url);
   const client = connect({ endpoint: relay.url, maxAttempts: 1 });
@@ -139,7 +162,7 @@ it('says what is wrong with a bucket or credentials, without trying again', asyn
   const client = connect({ credentials: { ...S3_CREDENTIALS, secretAccessKey: 'mistyped' } });
   const commands = observed(client);
   await expect(s3Storage(client, { bucket }).get('x')).rejects.toThrow(
-    /STORAGE_FAILED.*SignatureDoesNotMatch.*credentials/,
+    /STORAGE_FAILED.*SignatureDoesNotMatch.*credentials.*requestChecksumCalculation/,
   );
   expect(commands).toHaveLength(1);
   await expect(listBackups(s3Storage(connect(), { bucket: 'missing' }))).rejects.toThrow(/NoSuchBucket/);
