@@ -71,7 +71,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
     run: async (args, output) => (await import('@quorate/replicated-log/cli')).main(args, as('log', output)),
   },
   replica: {
-    summary: 'Shows, backs up and restores the store of a replicated node.',
+    summary: 'Backs up and restores the store of a replicated node, and changes the members of its group.',
     run: async (args, output) =>
       (await import('@quorate/replication-adapters/cli')).main(args, as('replica', output)),
   },

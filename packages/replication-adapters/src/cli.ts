@@ -1,5 +1,5 @@
 /**
- * The command `quorate replica`, which shows, backs up and restores the store of a node.
+ * The command `quorate replica`, which shows, backs up and restores the store of a node, and changes the members of its group.
  *
  * @packageDocumentation
  */
@@ -16,6 +16,7 @@ import { integerOption, InvalidOptionError } from '@quorate/runtime';
 import { type CliCommand, type CliOption, type CliOutput, runCli } from '@quorate/runtime/internal/cli';
 import { latestBackup, listSeries } from './backup/series.js';
 import { whyIncomplete } from './backup/source.js';
+import { MEMBERS_COMMAND } from './cli/members.js';
 import { BACKUP_FLAGS, STORE_FLAGS, withBackups, withStore } from './cli/places.js';
 import { formatToken } from './core/position.js';
 import { notesOf } from './log/notes.js';
@@ -69,6 +70,7 @@ function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
         };
       },
     },
+    members: MEMBERS_COMMAND,
     backup: {
       summary:
         "Backs up a node's store while it is in use: what is new since the last backup, or everything.",

@@ -357,6 +357,16 @@ export interface ConsensusOptions<T> extends ErrorReportOptions {
    */
   readonly transactions?: boolean;
   /**
+   * The transport of the log. With it, `quorate replica members` can show and change the members through this node.
+   * @defaultValue none
+   */
+  readonly transport?: Transport;
+  /**
+   * The name under which that command finds this group on the transport.
+   * @defaultValue 'default'
+   */
+  readonly name?: string;
+  /**
    * The `timeoutMs` of each call that names none, except `changeMembers`.
    * @defaultValue 5_000
    */

@@ -9,6 +9,7 @@ import {
   optionNames,
   systemRuntime,
 } from '@quorate/runtime';
+import { namespace } from '@quorate/transport';
 import { STORE_TIMEOUT_MS } from './stores/bounded-store.js';
 import { CausalNode } from './causal/node.js';
 import { ConsensusReplica } from './consensus/replica.js';
@@ -30,6 +31,7 @@ import { CallSettings } from './data/call-settings.js';
 import { failureReporter } from './support/failures.js';
 import { MultiPrimaryMember, PrimaryMember, QuorumMember, Replica } from './history/replicas.js';
 import { type Life, Supervisor, type SupervisorParts } from './history/supervisor.js';
+import { channelPrefix } from './members/remote.js';
 import { liveGroup, primaryRules } from './primary/group.js';
 import { PrimaryNode } from './primary/node.js';
 import { PrimaryReplica } from './primary/replica.js';
@@ -98,17 +100,21 @@ export async function replicate<T>(options: StoreOptions<T> | ConsensusOptions<T
       codec: true,
       originInTokens: true,
       transactions: true,
+      transport: true,
+      name: true,
       timeoutMs: true,
       runtime: true,
       onError: true,
       logger: true,
     });
-    const { runtime = systemRuntime } = options;
+    const { runtime = systemRuntime, transport } = options;
+    const name = identifierOption('name', options.name ?? 'default');
     const settings = {
       codec: options.codec ?? (json as Codec<T>),
       originInTokens: originInTokensOption(options),
       transactions: booleanOption('transactions', options.transactions ?? false),
       runtime,
+      channels: transport && namespace(transport, channelPrefix(name)),
     };
     return new ConsensusReplica(options.log, settings, new CallSettings(runtime, options));
   }

@@ -83,6 +83,20 @@ export interface Link {
   health?(): Health | undefined;
   /** Why there is no session with `peer`, such as a refused certificate, if the link knows. */
   whyDown?(peer: NodeId): Error | undefined;
+  /** Present on links that dial each peer at an address of its own. */
+  readonly addresses?: AddressBook | undefined;
+}
+
+/** The addresses of a link's peers. `shareAddresses` passes them between the members of a group. */
+export interface AddressBook {
+  /** The address of a peer or of this node, if it is known. */
+  get(node: NodeId): string | undefined;
+  /** Whether the owner of the link gave this peer's address. Such an address is never replaced or forgotten. */
+  isListed(peer: NodeId): boolean;
+  /** Dials a peer at an address that `get` returned on another node. Ignores an address that the link cannot use. */
+  learn(peer: NodeId, address: string): void;
+  /** Stops dialling a learned address. A present session stays. */
+  forget(peer: NodeId): void;
 }
 
 /**
@@ -206,6 +220,8 @@ export interface Transport extends AsyncDisposable {
    * `whenReady` name it too. Every transport of `createTransport` has it.
    */
   whyDown?(peer: NodeId): Error | undefined;
+  /** The addresses of the peers, if the link dials each peer at an address of its own. */
+  readonly addresses?: AddressBook | undefined;
   /**
    * Refuses new work, waits at most `drainMs` milliseconds (5,000 by default) for pending requests in both
    * directions, rejects the rest with `CLOSED`, and closes the link. Idempotent; leaves no handle open. A later call

@@ -256,6 +256,10 @@ class FaultyTransport implements Transport {
     return this.#inner.health?.();
   }
 
+  get addresses(): Transport['addresses'] {
+    return this.#inner.addresses;
+  }
+
   whyDown(peer: NodeId): Error | undefined {
     return this.#inner.whyDown?.(peer);
   }

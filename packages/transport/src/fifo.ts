@@ -136,6 +136,10 @@ class FifoLink implements Link {
     return this.#inner.health?.();
   }
 
+  get addresses(): Link['addresses'] {
+    return this.#inner.addresses;
+  }
+
   whyDown(peer: NodeId): Error | undefined {
     return this.#inner.whyDown?.(peer);
   }

@@ -9,6 +9,7 @@ export {
   type SendBlobOptions,
 } from './blob.js';
 export {
+  type AddressBook,
   type Capabilities,
   type DownReason,
   FRAME_OVERHEAD_BYTES,
@@ -44,6 +45,7 @@ export { fromJson, toJson } from './json.js';
 export { createMemoryNetwork, type MemoryNetwork, type MemoryNetworkOptions } from './memory.js';
 export { namespace } from './namespace.js';
 export { SendWindow } from './send-window.js';
+export { type AddressSharing, shareAddresses, type ShareAddressesOptions } from './share-addresses.js';
 export { createTransport } from './transport.js';
 export type { TransportOptions } from './transport-options.js';
 export { whenReady } from './when-ready.js';

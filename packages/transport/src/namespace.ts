@@ -98,6 +98,10 @@ class Namespace implements Transport {
     return this.#inner.health?.();
   }
 
+  get addresses(): Transport['addresses'] {
+    return this.#inner.addresses;
+  }
+
   whyDown(peer: NodeId): Error | undefined {
     return this.#inner.whyDown?.(peer);
   }

@@ -250,6 +250,10 @@ class LinkTransport implements Transport {
     return this.#health.health();
   }
 
+  get addresses(): Transport['addresses'] {
+    return this.#link.addresses;
+  }
+
   whyDown(peer: NodeId): Error | undefined {
     return this.#peers.get(peer)?.session === undefined ? this.#link.whyDown?.(peer) : undefined;
   }

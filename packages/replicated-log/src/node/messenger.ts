@@ -1,7 +1,16 @@
+import { abortable, deadline, DeadlineError } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
-import type { NodeId, Transport } from '@quorate/transport';
-import type { MessageCodec } from '../contract.js';
+import {
+  type AddressSharing,
+  type NodeId,
+  shareAddresses,
+  type Transport,
+  type Unsubscribe,
+} from '@quorate/transport';
+import type { Membership, MessageCodec } from '../contract.js';
+import { ReplicatedLogError } from '../errors.js';
 import { nodeEvents } from '../events.js';
+import type { CallOptions } from '../replicated-log.js';
 import type { ClusterGuard } from './cluster-guard.js';
 import type { CheckedNodeOptions } from './options.js';
 
@@ -12,6 +21,7 @@ export interface MessengerHost<M> {
   readonly transport: Transport;
   readonly guard: ClusterGuard;
   readonly options: CheckedNodeOptions;
+  membership(): Membership;
   /** Hands a message to the core. */
   step(from: NodeId, message: M): void;
   /** The core made a message that the transport cannot carry. */
@@ -24,9 +34,42 @@ export class Messenger<M> {
   refused = 0;
   readonly #host: MessengerHost<M>;
   readonly #refusedPeers = new Set<NodeId>();
+  readonly #addresses: AddressSharing | undefined;
+  readonly #unsubscribe: Unsubscribe;
 
   constructor(host: MessengerHost<M>) {
+    const { transport } = host;
+    const { channel } = host.options;
     this.#host = host;
+    const members = (): readonly NodeId[] => {
+      const { voters, outgoing = [], learners } = host.membership();
+      return [...new Set([...voters, ...outgoing, ...learners])];
+    };
+    this.#addresses = shareAddresses(transport, { channel, members });
+    this.#unsubscribe = transport.subscribe(channel, ({ from, body }) => this.#receive(from, body));
+  }
+
+  /** Whether a change has new voters that may lack the addresses of the others. */
+  needsIntroduction(next: Membership): boolean {
+    return this.#addresses !== undefined && this.#newVoters(next).length > 0;
+  }
+
+  /** Connects the new voters of a change to all of its voters. Rejects with `UNREACHABLE` if two cannot reach each other. */
+  async introduce(next: Membership, { timeoutMs, signal }: CallOptions): Promise<void> {
+    if (this.#addresses === undefined) return;
+    const { options } = this.#host;
+    using limit = deadline(options.runtime, timeoutMs ?? options.timeoutMs, { signal });
+    const introduced = this.#addresses.introduce(this.#newVoters(next), next.voters);
+    const problem = await abortable(introduced, limit.signal).catch((cause: unknown) => {
+      const code = cause instanceof DeadlineError ? 'TIMEOUT' : 'ABORTED';
+      throw new ReplicatedLogError(code, 'the new voters had not connected yet', { definite: true, cause });
+    });
+    if (problem !== undefined) throw new ReplicatedLogError('UNREACHABLE', problem, { definite: true });
+  }
+
+  close(): void {
+    this.#unsubscribe();
+    this.#addresses?.stop();
   }
 
   send(to: NodeId, message: M): void {
@@ -44,7 +87,7 @@ export class Messenger<M> {
     else guard.hold(to, () => transport.send(to, options.channel, bytes));
   }
 
-  receive(from: NodeId, body: Uint8Array): void {
+  #receive(from: NodeId, body: Uint8Array): void {
     const { codec, guard } = this.#host;
     let message: M;
     try {
@@ -55,6 +98,11 @@ export class Messenger<M> {
     }
     if (guard.admits(from)) this.#host.step(from, message);
     else guard.hold(from, () => this.#host.step(from, message));
+  }
+
+  #newVoters({ voters }: Membership): readonly NodeId[] {
+    const present = this.#host.membership().voters;
+    return voters.filter((id) => !present.includes(id));
   }
 
   #refuse(from: NodeId, error: unknown): void {

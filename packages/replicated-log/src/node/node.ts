@@ -53,7 +53,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly #handOver: HandOver<M, S>;
   readonly #clock: ClusterClock;
   readonly #stop = new AbortController();
-  readonly #leave: Unsubscribe[] = [];
+  readonly #leave: Unsubscribe;
   /** Makes the ids of this run unique across restarts. */
   readonly #life: string;
   readonly #maxCommandBytes: number;
@@ -126,6 +126,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       transport,
       guard,
       options,
+      membership: () => core.status().membership,
       step: (from, message) => {
         core.step(from, message);
         this.#wake();
@@ -179,14 +180,11 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       arrived: (from, message, staged) => this.#arrived(from, message, staged),
       wake: () => this.#wake(),
     });
-    this.#leave.push(
-      transport.subscribe(channel, ({ from, body }) => this.#messenger.receive(from, body)),
-      transport.onPeer((event) => {
-        if (event.type !== 'down') return;
-        core.reportUnreachable(event.peer);
-        this.#wake();
-      }),
-    );
+    this.#leave = transport.onPeer((event) => {
+      if (event.type !== 'down') return;
+      core.reportUnreachable(event.peer);
+      this.#wake();
+    });
     this.#ticker = new Ticker(runtime, options.tickMs, {
       tick: () => this.#tick(),
       stalled: () => core.reportStall(),
@@ -242,6 +240,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
+    if (this.#core.status().leader === this.id && this.#messenger.needsIntroduction(next))
+      await this.#messenger.introduce(next, options);
     const { leader, membership } = this.#core.status();
     const before = catchUpMembership(membership, next);
     if (leader === this.id && before !== undefined) await this.#change(before, options);
@@ -468,10 +468,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#stop.abort(reason);
     this.#health.stopped(reason);
     this.#ticker.stop();
-    for (const leave of this.#leave.splice(0)) leave();
-    this.#snapshots.close();
-    this.#clock.close();
-    this.#guard.close();
+    this.#leave();
+    for (const part of [this.#messenger, this.#snapshots, this.#clock, this.#guard]) part.close();
     this.#statuses.end();
   }
 

@@ -2,6 +2,7 @@ import { ReplicatedLogError } from '@quorate/replicated-log';
 import { createKvClient, type KvClient } from '@quorate/replicated-log/kv';
 import { type Health, identifierOption, type Runtime } from '@quorate/runtime';
 import { HealthTracker } from '@quorate/runtime/internal';
+import type { Transport, Unsubscribe } from '@quorate/transport';
 import { GROUP_SOURCE, type GroupSource } from '../backup/group-source.js';
 import { DEFAULT_TIMEOUT_MS } from '../support/call.js';
 import { checkAck, ConsensusData, type NextStep } from './data.js';
@@ -27,12 +28,15 @@ import { ReplicationError, type ReplicationErrorCode } from '../errors.js';
 import { ensureOrigin, readOrigin } from './log-origin.js';
 import { LogMember } from '../members/consensus.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from '../members/contract.js';
+import { serveMembers } from '../members/remote.js';
 
 interface Settings<T> {
   readonly codec: Codec<T>;
   readonly originInTokens: boolean;
   readonly transactions: boolean;
   readonly runtime: Runtime;
+  /** The channels of `quorate replica members`, if the node serves that command. */
+  readonly channels: Transport | undefined;
 }
 
 /** Keys and values over a replicated log: every write is one entry, in the same order on all nodes. */
@@ -41,6 +45,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   readonly #kv: KvClient;
   readonly #health: HealthTracker;
   readonly #member: LogMember;
+  readonly #stopServing: Unsubscribe | undefined;
   #closed = false;
   #isLogChecked = false;
 
@@ -64,6 +69,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
     });
     this.#health = new HealthTracker(settings.runtime);
     this.#member = new LogMember(log, settings.runtime);
+    this.#stopServing = settings.channels && serveMembers(settings.channels, this);
   }
 
   async write(key: string, value: T, options: WriteOptions = {}): Promise<WriteResult> {
@@ -116,6 +122,7 @@ export class ConsensusReplica<T> extends DataCalls<T> implements Replicated<T> {
   close(options?: CloseOptions): Promise<void> {
     this.calls.reportUnknown('close', options, CLOSE);
     this.#closed = true;
+    this.#stopServing?.();
     return Promise.resolve();
   }
 

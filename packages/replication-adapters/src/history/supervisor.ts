@@ -27,6 +27,7 @@ import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
 import { firstRoster, targetOf, viewOf } from '../core/roster.js';
 import { type ChangingNode, MemberChanges } from '../members/changes.js';
+import { channelPrefix } from '../members/remote.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from '../members/contract.js';
 import type { MemberRules } from '../members/proposal.js';
 import { notAMember } from '../members/request.js';
@@ -228,7 +229,7 @@ async function run<N extends SupervisedNode>(
     await log.succeed(before);
   }
   if (log.lineage.roster !== undefined) rules.check(targetOf(log.lineage.roster));
-  const channels = namespace(parts.transport, `quorate/replication/${name}/`);
+  const channels = namespace(parts.transport, channelPrefix(name));
   const hasOneLog = layout === 'primary';
   const membership = new Membership({ transport: channels, log, members, report, hasOneLog });
   const life = { log, membership, transport: peersOf(channels, membership) };

@@ -9,13 +9,15 @@ import {
   sleep,
 } from '@quorate/runtime';
 import type { Loop } from '@quorate/runtime/internal';
+import { type AddressSharing, shareAddresses } from '@quorate/transport';
 import { inBackground } from '../support/background.js';
 import { compareBallots, isLater, nextStep, type RosterView, targetOf } from '../core/roster.js';
 import type { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
 import type { ChangeMembersOptions, MemberChange, MemberStatus } from './contract.js';
 import { type ProposalParts, Proposals } from './proposal.js';
-import { type ChangeRequest, notAMember, readRequest, unfinished } from './request.js';
+import { serveMembers } from './remote.js';
+import { type ChangeRequest, notAMember, readRequest, refused, unfinished } from './request.js';
 
 /** The part that the node of a mode plays in a change. */
 export interface ChangingNode {
@@ -41,6 +43,7 @@ export class MemberChanges {
   readonly #runtime: Runtime;
   readonly #proposals: Proposals;
   readonly #loop: Loop;
+  readonly #addresses: AddressSharing | undefined;
   readonly #stopped = new AbortController();
   /** Proposals of this node come one at a time, so that no two have the same ballot. */
   #lastProposal: Promise<unknown> = Promise.resolve();
@@ -51,10 +54,18 @@ export class MemberChanges {
     const { runtime } = channels;
     this.#runtime = runtime;
     this.#proposals = new Proposals({ ...parts, isComplete: () => node.filling() === undefined });
+    this.#addresses = shareAddresses(channels, {
+      channel: 'members',
+      members: () => membership.roster.active,
+    });
     this.#loop = inBackground(
       { runtime, report },
       { what: 'changing the members', turn: ({ signal }) => this.#step(signal) },
     );
+    serveMembers(channels, {
+      status: () => this.status(true),
+      changeMembers: (...call) => this.change(...call),
+    });
     membership.onRoster(() => {
       this.#loop.wake();
     });
@@ -74,7 +85,10 @@ export class MemberChanges {
       return add.every((id) => members.includes(id)) && !remove.some((id) => members.includes(id));
     };
     try {
-      if (!isDone()) await this.#connected(request.add, limit);
+      if (!isDone()) {
+        await this.#connected(request.add, limit);
+        await this.#introduce(request, signal);
+      }
       // Another change at the same time may win. Then this one follows it.
       do {
         const { active, stored } = membership.roster;
@@ -118,6 +132,7 @@ export class MemberChanges {
 
   stop(reason: ReplicationError): Promise<void> {
     this.#stopped.abort(reason);
+    this.#addresses?.stop();
     return this.#loop.stop(0);
   }
 
@@ -129,6 +144,15 @@ export class MemberChanges {
     const untilMs = this.#runtime.monotonic() + Math.min(CONNECT_MS, limit.remainingMs() / 2);
     while (!nodes.every(isUp) && this.#runtime.monotonic() < untilMs)
       await sleep(this.#runtime, POLL_MS, { signal: limit.signal });
+  }
+
+  /** Connects the new nodes to all future members. Throws `CHANGE_REFUSED` if two of them cannot reach each other. */
+  async #introduce({ add, remove }: ChangeRequest, signal: AbortSignal): Promise<void> {
+    if (this.#addresses === undefined || add.length === 0) return;
+    const members = new Set([...targetOf(this.parts.membership.roster.stored), ...add]);
+    const staying = [...members].filter((id) => !remove.includes(id));
+    const problem = await abortable(this.#addresses.introduce(add, staying), signal);
+    if (problem !== undefined) throw refused(problem);
   }
 
   /** Returns the members once most of them know that the change is over, so that the caller's own node may leave. */

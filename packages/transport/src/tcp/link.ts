@@ -15,6 +15,7 @@ import type { Capabilities, DownReason, LinkEvents, LinkPeer, NodeId, SendOutcom
 import { arbitrate, type EndedSession, follows, isArbiter, type RemoteEnd } from '../core/handshake.js';
 import { type Incarnation, isNewer, type Refusal } from '../core/handshake-messages.js';
 import { Acceptor } from './acceptor.js';
+import { TcpAddresses } from './addresses.js';
 import { TcpDiagnosis } from './diagnosis.js';
 import { Dial } from './dial.js';
 import { tcpEvents } from './events.js';
@@ -36,7 +37,7 @@ import { ChunkPool, type SessionOwner, TcpSession } from './session.js';
 /** A peer that is listed, connected, or both. */
 interface Peer {
   readonly id: NodeId;
-  /** The address to dial; undefined for a peer that is not listed. */
+  /** The address to dial; undefined for a peer that is neither listed nor learned. */
   address: PeerAddress | undefined;
   readonly delays: Backoff;
   session: TcpSession | undefined;
@@ -78,6 +79,7 @@ class SocketLink implements TcpLink, SessionOwner {
   readonly maxQueueBytes: number;
   readonly heartbeatMs: number;
   readonly heartbeatMisses: number;
+  readonly addresses: TcpAddresses;
 
   readonly #settings: TcpSettings;
   readonly #incarnation: Incarnation;
@@ -130,7 +132,12 @@ class SocketLink implements TcpLink, SessionOwner {
       established: (connection) => this.#establish(connection, true),
       failed: (failure) => this.#diagnosis.refused(failure),
     });
-    for (const [id, address] of settings.peers) this.#peers.set(id, this.#peer(id, address));
+    this.addresses = new TcpAddresses(settings, {
+      listening: () => this.address(),
+      remoteHost: (id) => this.#peers.get(id)?.session?.remoteHost,
+      dial: (id, address) => this.#setAddress(id, address),
+    });
+    this.addresses.list(settings.peers);
   }
 
   async start(events: LinkEvents): Promise<void> {
@@ -223,23 +230,9 @@ class SocketLink implements TcpLink, SessionOwner {
   }
 
   setPeers(peers: Readonly<Record<NodeId, string>> | ReadonlyMap<NodeId, string>): void {
-    const addresses = peerAddresses(peers, this.self);
-    if (this.#isClosed()) return;
-    for (const [id, address] of addresses) {
-      const known = this.#peers.get(id);
-      if (known === undefined) {
-        const added = this.#peer(id, address);
-        this.#peers.set(id, added);
-        this.#dial(added);
-      } else if (known.address?.host !== address.host || known.address.port !== address.port) {
-        known.address = address;
-        cancelDial(known);
-        known.delays.reset();
-        this.#dial(known);
-      }
-    }
-    for (const peer of [...this.#peers.values()]) {
-      if (!addresses.has(peer.id) && peer.address !== undefined) this.#unlist(peer);
+    for (const id of this.addresses.list(peerAddresses(peers))) {
+      this.#setAddress(id, undefined);
+      if (!this.#isClosed()) void this.#peers.get(id)?.session?.farewell('removed', 'left', FAREWELL_MS);
     }
   }
 
@@ -286,10 +279,10 @@ class SocketLink implements TcpLink, SessionOwner {
     return this.#state === 'closed';
   }
 
-  #peer(id: NodeId, address: PeerAddress | undefined): Peer {
+  #peer(id: NodeId): Peer {
     return {
       id,
-      address,
+      address: undefined,
       delays: backoff(this.runtime, this.#settings.reconnect),
       session: undefined,
       ended: undefined,
@@ -298,13 +291,20 @@ class SocketLink implements TcpLink, SessionOwner {
     };
   }
 
-  #unlist(peer: Peer): void {
-    peer.address = undefined;
-    this.#diagnosis.solved(peer.id);
+  /** Dials a new address at once. Without an address the peer is forgotten when its session ends. */
+  #setAddress(id: NodeId, address: PeerAddress | undefined): void {
+    const peer = this.#peers.get(id) ?? this.#peer(id);
+    const isSame = peer.address?.host === address?.host && peer.address?.port === address?.port;
+    if (isSame || id === this.self || this.#isClosed()) return;
+    this.#peers.set(id, peer);
+    peer.address = address;
     cancelDial(peer);
     peer.retry?.cancel();
-    if (peer.session === undefined) this.#peers.delete(peer.id);
-    else void peer.session.farewell('removed', 'left', FAREWELL_MS);
+    peer.delays.reset();
+    this.#dial(peer);
+    if (address !== undefined) return;
+    this.#diagnosis.solved(id);
+    if (peer.session === undefined) this.#peers.delete(id);
   }
 
   // Connections
@@ -394,7 +394,7 @@ class SocketLink implements TcpLink, SessionOwner {
     void current?.farewell('replaced', 'closed', FAREWELL_MS);
     let peer = this.#peers.get(remote.id);
     if (peer === undefined) {
-      peer = this.#peer(remote.id, undefined);
+      peer = this.#peer(remote.id);
       this.#peers.set(remote.id, peer);
     }
     peer.retry?.cancel();

@@ -73,8 +73,8 @@ export interface TcpLinkOptions extends ErrorReportOptions {
     readonly port: number;
   };
   /**
-   * The peers to connect to, as `host:port` (IPv6 as `[::1]:7000`). An entry for this node is ignored, so that every
-   * node can be given the same list.
+   * The peers to connect to, as `host:port` (IPv6 as `[::1]:7000`). Every node can be given the same list: a node does
+   * not dial its own entry, but passes it to members of a group that lack its address.
    * @defaultValue none: peers connect to this node
    */
   readonly peers?: Readonly<Record<NodeId, string>> | ReadonlyMap<NodeId, string>;
@@ -203,7 +203,7 @@ export function tcpSettings(options: TcpLinkOptions): TcpSettings {
     self,
     clusterId: identifierOption('clusterId', options.clusterId),
     listen: options.listen === undefined ? undefined : listenAddress(options.listen),
-    peers: peerAddresses(options.peers ?? {}, self),
+    peers: peerAddresses(options.peers ?? {}),
     auth,
     acceptUnknown: options.acceptUnknown ?? auth.mode !== 'none',
     maxPayload,
@@ -231,10 +231,9 @@ export function tcpSettings(options: TcpLinkOptions): TcpSettings {
   };
 }
 
-/** Validates a list of peers, and leaves out this node. */
+/** Validates a list of peers, which may include this node. */
 export function peerAddresses(
   peers: Readonly<Record<NodeId, string>> | ReadonlyMap<NodeId, string>,
-  self: NodeId,
 ): ReadonlyMap<NodeId, PeerAddress> {
   const addresses = new Map<NodeId, PeerAddress>();
   const entries: Iterable<readonly [string, string]> =
@@ -247,8 +246,7 @@ export function peerAddresses(
         `named by strings of 1 to ${MAX_IDENTIFIER_BYTES} bytes of UTF-8 without control characters`,
       );
     }
-    const parsed = parseAddress(`peers[${JSON.stringify(id)}]`, address);
-    if (id !== self) addresses.set(id, parsed);
+    addresses.set(id, parseAddress(`peers[${JSON.stringify(id)}]`, address));
   }
   return addresses;
 }

@@ -161,6 +161,10 @@ export class TcpSession implements FrameSink {
     return 'queued';
   }
 
+  get remoteHost(): string | undefined {
+    return this.#socket.remoteAddress;
+  }
+
   /** Whether a frame of any allowed size would be accepted. */
   get writable(): boolean {
     return this.#queuedBytes <= this.#owner.maxQueueBytes / 2;
