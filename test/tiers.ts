@@ -11,13 +11,13 @@ export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 const SLOW: readonly RegExp[] = [
   // Whole programs: the examples, but for one run of the demo, and the manual's snippets, and the data of all releases.
   /^examples\/.*\/integration\/(?!demo-run\.)/,
-  /^test\/integration\/(snippets|tutorial|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
+  /^test\/integration\/(snippets|tutorial|three-processes|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
   /\/integration\/(browser|system)\./,
   // Kills, outages and clusters.
   /\/integration\/.*(crash|kill|chaos|faults|outage|bad-days|silent|cuts|switch-over|cluster|sentinel|topologies|galera)/,
   // Further clients and servers, beside the run of a conformance kit on each backend.
-  /\/integration\/(redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target)\./,
+  /\/integration\/(redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target|tcp-members)\./,
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
