@@ -25,7 +25,7 @@ it('survives a killed process, and replaces another', { timeout: 300_000 }, asyn
   for (const [file, { code }] of filesOf(page)) writeFileSync(join(folder, file), code);
   await bundle(`import './stock.ts';`, join(folder, 'stock.mjs'));
 
-  const ports = (await claimPorts(5_400, [1, 2, 3, 4, 5, 6, 7, 8])).map(String);
+  const ports = (await claimPorts(5_300, [1, 2, 3, 4, 5, 6, 7, 8])).map(String);
   const portOf = (n: number): string => ports[n - 1] ?? '';
   const nodes = [1, 2, 3].map((n) => `stock-${String(n)}=127.0.0.1:${portOf(n)}`).join();
   const start = async (n: number, ...more: string[]): Promise<void> => {
