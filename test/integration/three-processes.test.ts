@@ -61,7 +61,10 @@ it('survives a killed process, and replaces another', { timeout: 300_000 }, asyn
   const replace = async (): Promise<string> => {
     const lines: string[] = [];
     const print = (line: string): void => void lines.push(line);
-    await main(['members', ...flags, '--add', 'stock-4', '--remove', 'stock-3'], { out: print, error: print });
+    await main(['members', ...flags, '--add', 'stock-4', '--remove', 'stock-3'], {
+      out: print,
+      error: print,
+    });
     return lines.join('\n');
   };
   await expect.poll(replace, SOON).toMatch(/^members:.*stock-1.*stock-2.*stock-4/m);
