@@ -46,6 +46,7 @@ export {
 } from './errors.js';
 export { UnsupportedEngineError } from './engines.js';
 export { inSchema } from './in-schema.js';
+export type { ConcurrencyLimit, RateLimit } from './limits/limit-options.js';
 export { migrate, type MigrateOptions, type MigrateResult } from './migrations/migrate.js';
 export type { MigrationSet } from './migrations/migration-set.js';
 export {

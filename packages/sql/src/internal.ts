@@ -16,3 +16,9 @@ export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js'
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';
+export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';
+export type { Bucket } from './limits/bucket.js';
+export { bucketsOf, concurrencyOption, type Limit, rateLimitOption } from './limits/limit-options.js';
+export { LIMIT_TABLE } from './limits/limit-store.js';
+export { Limiter, type Refusal } from './limits/limiter.js';
+export { Permit } from './limits/permit.js';

@@ -1,9 +1,8 @@
 /** The tables of jobs. Every change reads the job's row under its lock, so nothing depends on what a process remembers. */
 import { type Dialect, isUndefinedTable, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
-import { HISTORY_SQL } from '@quorate/sql/internal';
+import { HISTORY_SQL, upsert, type UpsertTarget } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
 import { runPlain, textOf } from '../plain-sql.js';
-import { upsert, type UpsertTarget } from '../upsert.js';
 import type { JobRow, JobRun, JobState } from './job-state.js';
 
 type Text = string | Uint8Array;

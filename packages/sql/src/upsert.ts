@@ -1,5 +1,5 @@
-import type { Dialect, SqlConnection } from '@quorate/sql';
-import { runPlain } from './plain-sql.js';
+import type { Dialect, SqlConnection } from './contract.js';
+import { withPlaceholders } from './core/dialects.js';
 
 /** A table as {@link upsert} writes it. */
 export interface UpsertTarget {
@@ -26,16 +26,14 @@ export async function upsert(
       ? `on duplicate key update ${assigned.map((name) => `${name} = values(${name})`).join()}`
       : `on conflict (${key.join()}) do update set ${assigned.map((name) => `${name} = excluded.${name}`).join()}`;
   const places = `(${columns.map(() => '?').join()})`;
-  for (const some of inPowersOfTwo(rows))
-    await runPlain(
-      connection,
-      `insert into ${table} (${columns.join()}) values ${some.map(() => places).join()} ${onConflict}`,
-      some.flat(),
-    );
+  for (const some of inPowersOfTwo(rows)) {
+    const text = `insert into ${table} (${columns.join()}) values ${some.map(() => places).join()} ${onConflict}`;
+    await connection.query(withPlaceholders(connection.dialect, text), some.flat());
+  }
 }
 
 /** Cuts a list into pieces of at most 64 items, whose lengths are powers of two. */
-function* inPowersOfTwo<Item>(items: readonly Item[]): Generator<Item[]> {
+export function* inPowersOfTwo<Item>(items: readonly Item[]): Generator<Item[]> {
   for (let from = 0; from < items.length;)
     yield items.slice(from, (from += Math.min(64, 2 ** Math.floor(Math.log2(items.length - from)))));
 }

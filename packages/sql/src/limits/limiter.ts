@@ -1,0 +1,208 @@
+/**
+ * Concurrency and rate limits that hold over all processes on a database; see `bucket.ts` for the rules.
+ *
+ * All that a process has to tell the database travels in exchanges, one at a time: requests for slots, starts, slots that are
+ * free again, and renewals. An exchange is one transaction. It writes how many slots the process holds, not by how many that
+ * has changed, so it may be repeated after any failure.
+ */
+import { type ErrorReporter, type Health, randomId, type Runtime } from '@quorate/runtime';
+import { Lease, type Loop, renewalSchedule, startLoop } from '@quorate/runtime/internal';
+import type { Dialect, SqlDatabase } from '../contract.js';
+import { type Bucket, BucketVisit, takeAll } from './bucket.js';
+import { changeBuckets, type LockedBuckets, pruneBuckets } from './limit-store.js';
+import { Permit } from './permit.js';
+
+/** Options of a {@link Limiter}. */
+export interface LimiterOptions {
+  /** A database with deadlines: see `boundedDatabase`. */
+  readonly db: SqlDatabase<Dialect>;
+  readonly runtime: Runtime;
+  /** The time for which the slots of a process that has vanished stay taken. */
+  readonly leaseMs: number;
+  readonly report: ErrorReporter;
+  /** Called when this process has freed a slot of a bucket. */
+  readonly onFree?: (bucket: Bucket) => void;
+}
+
+/** The answer to a request that has to wait. */
+export interface Refusal {
+  /** The bucket with the longest wait. */
+  readonly bucket: Bucket;
+  /** When to ask again, unless `onFree` names the bucket before. */
+  readonly waitMs: number;
+}
+
+/** Changes that the database does not know yet. */
+interface Change {
+  readonly bucket: Bucket;
+  /** The monotonic times of starts. */
+  readonly starts: number[];
+}
+
+/** Changes wait this long for an exchange that happens anyway. */
+const GATHER_MS = 20;
+const PRUNE_EVERY_MS = 60_000;
+
+/** Grants permits. It costs nothing until the first request. */
+export class Limiter {
+  readonly #options: LimiterOptions;
+  readonly #owner: string;
+  readonly #permits = new Map<Permit, { readonly lease: Lease; renewedAt: number }>();
+  #changes = new Map<string, Change>();
+  /** Never rejects. */
+  #lastExchange: Promise<unknown> = Promise.resolve();
+  #loop: Loop | undefined;
+  #pruneAt = 0;
+  #isPruning = false;
+  #isClosed = false;
+
+  constructor(options: LimiterOptions) {
+    this.#options = options;
+    this.#owner = randomId(options.runtime).slice(0, 16);
+  }
+
+  /** Asks for a permit for each list of buckets, in order. Does not wait for slots. */
+  take(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
+    if (!this.#isClosed) this.#loop ??= this.#startLoop();
+    const done = this.#lastExchange.then(() => this.#exchange(requests));
+    this.#lastExchange = done.catch(() => undefined);
+    return done;
+  }
+
+  /** Tells the database what has changed, and renews the permits that are due. */
+  async flush(): Promise<void> {
+    if (this.#loop !== undefined) await this.take([]);
+  }
+
+  /** Undefined before the first request. */
+  health(): Health | undefined {
+    return this.#loop?.health();
+  }
+
+  /** Ends the renewals. The slots of work that still runs are free when their leases end. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#loop?.stop(Infinity);
+    await this.flush();
+  }
+
+  #startLoop(): Loop {
+    const { runtime, leaseMs, report } = this.#options;
+    return startLoop({
+      ...renewalSchedule(leaseMs),
+      runtime,
+      report,
+      what: 'renewing the slots of limits',
+      keepAlive: false,
+      turn: async () => {
+        await this.flush();
+        return this.#permits.size > 0 ? leaseMs / 6 : Infinity;
+      },
+    });
+  }
+
+  async #exchange(requests: readonly (readonly Bucket[])[]): Promise<(Permit | Refusal)[]> {
+    const { db, runtime, leaseMs } = this.#options;
+    const sentAt = runtime.monotonic();
+    const due = [...this.#permits].filter(([, { renewedAt }]) => renewedAt <= sentAt - leaseMs / 4);
+    const changes = this.#changes;
+    this.#changes = new Map();
+    for (const bucket of [...requests.flat(), ...due.flatMap(([permit]) => permit.buckets)])
+      changeOf(changes, bucket);
+    if (changes.size === 0) return [];
+    // Counted together with the changes: a slot of a rate limit is either held or among the starts.
+    const held = this.#countHeld();
+    let refusals: (Refusal | undefined)[];
+    try {
+      const clock = (): number => runtime.monotonic();
+      refusals = await changeBuckets(db, [...changes.keys()], clock, (locked) =>
+        this.#decide(locked, changes, held, requests),
+      );
+    } catch (error) {
+      // It may have been committed. The next exchange takes back what it granted; starts that count twice do no harm.
+      for (const { bucket, starts } of changes.values()) this.#note(bucket).starts.push(...starts);
+      throw error;
+    }
+    for (const [, entry] of due) {
+      entry.lease.renewed(sentAt);
+      entry.renewedAt = sentAt;
+    }
+    void this.#pruneIfDue();
+    return requests.map((buckets, index) => refusals[index] ?? this.#grant(buckets, sentAt));
+  }
+
+  #decide(
+    { states, now, askedAt }: LockedBuckets,
+    changes: ReadonlyMap<string, Change>,
+    held: ReadonlyMap<string, number>,
+    requests: readonly (readonly Bucket[])[],
+  ): (Refusal | undefined)[] {
+    const { leaseMs } = this.#options;
+    const visitor = { owner: this.#owner, now, leaseMs: Math.ceil(leaseMs) };
+    const visits = new Map<string, BucketVisit>();
+    for (const [id, { bucket, starts }] of changes) {
+      const stored = states.get(id) ?? { holders: [], starts: [], waiters: [] };
+      const visit = new BucketVisit(bucket, stored, visitor, held.get(id) ?? 0);
+      for (const startedAt of starts) visit.started(askedAt - startedAt);
+      visits.set(id, visit);
+    }
+    const refusals = requests.map((buckets) => {
+      const { at, waitMs } = takeAll(buckets.flatMap(({ id }) => visits.get(id) ?? []));
+      const bucket = buckets[at];
+      if (waitMs === 0 || bucket === undefined) return undefined;
+      return { bucket, waitMs: waitMs === Infinity ? leaseMs : waitMs };
+    });
+    for (const [id, visit] of visits) states.set(id, visit.finish());
+    return refusals;
+  }
+
+  #countHeld(): Map<string, number> {
+    const held = new Map<string, number>();
+    for (const permit of this.#permits.keys())
+      for (const { id } of permit.buckets) held.set(id, (held.get(id) ?? 0) + 1);
+    return held;
+  }
+
+  #grant(buckets: readonly Bucket[], sentAtMs: number): Permit {
+    const { runtime, leaseMs, onFree } = this.#options;
+    const lease = new Lease({ runtime, what: 'the slot of a limit', leaseMs, sentAtMs });
+    const permit: Permit = new Permit(buckets, lease, {
+      started: (some) => {
+        for (const bucket of some) this.#note(bucket).starts.push(runtime.monotonic());
+        if (permit.buckets.length === 0) this.#permits.delete(permit);
+      },
+      freed: (some) => {
+        this.#permits.delete(permit);
+        for (const bucket of some) this.#note(bucket);
+        for (const bucket of some) onFree?.(bucket);
+      },
+    });
+    this.#permits.set(permit, { lease, renewedAt: sentAtMs });
+    this.#loop?.wake(leaseMs / 6);
+    return permit;
+  }
+
+  #note(bucket: Bucket): Change {
+    this.#loop?.wake(GATHER_MS);
+    return changeOf(this.#changes, bucket);
+  }
+
+  /** Never rejects. */
+  async #pruneIfDue(): Promise<void> {
+    const { db, runtime, report } = this.#options;
+    if (this.#isPruning || this.#isClosed || runtime.monotonic() < this.#pruneAt) return;
+    this.#isPruning = true;
+    const hasMore = await pruneBuckets(db).catch((error: unknown) => {
+      if (!this.#isClosed) report(error, 'deleting the rows of unused limits failed');
+      return false;
+    });
+    this.#isPruning = false;
+    this.#pruneAt = hasMore ? 0 : runtime.monotonic() + PRUNE_EVERY_MS;
+  }
+}
+
+function changeOf(changes: Map<string, Change>, bucket: Bucket): Change {
+  const change = changes.get(bucket.id) ?? { bucket, starts: [] };
+  changes.set(bucket.id, change);
+  return change;
+}
