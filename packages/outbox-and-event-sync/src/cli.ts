@@ -25,6 +25,7 @@ import { ours } from '@quorate/sql/internal';
 import { columns } from './admin/columns.js';
 import { NEVER, runPlain } from './plain-sql.js';
 import { groupCommands } from './admin/group-commands.js';
+import { topicCommands } from './admin/topic-commands.js';
 import { jobCommands } from './admin/job-commands.js';
 import { syncCommand } from './admin/sync-command.js';
 
@@ -169,6 +170,7 @@ export function main(args: readonly string[], output?: CliOutput): Promise<numbe
       retry,
       skip,
       replay,
+      ...topicCommands,
       migrate: migrateTables,
       sync: syncCommand(output),
       ...groupCommands,

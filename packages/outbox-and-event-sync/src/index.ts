@@ -70,8 +70,13 @@ export {
   type PublishedMessage,
   replayPublished,
 } from './admin/published-messages.js';
-export type { Handlers, MessageHandler, PublishBatch } from './relay/publisher.js';
-export { createRelay, type Relay, type RelayStatus, type TableRelay } from './relay/relay.js';
+export type { AsJson } from './json-values.js';
+export { type TopicAdmin, topicAdmin } from './admin/paused-topics.js';
+export { withPayloadSchema } from './relay/parsed-handler.js';
+export type { PublishBatch } from './relay/publisher.js';
+export type { Handlers, MessageHandler, TopicHandlers, TopicOptions } from './relay/topic-options.js';
+export { createRelay } from './relay/relay.js';
+export type { Relay, RelayStatus, TableRelay } from './relay/relay-contract.js';
 export type { NotificationListener, RelayOptions } from './relay/relay-options.js';
 export type { OutboxStatus } from './admin/status.js';
 export * from './deprecated.js';

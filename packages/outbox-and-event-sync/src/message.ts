@@ -8,6 +8,7 @@ import {
 } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { InvalidMessageError } from './errors.js';
+import { type AsJson, findLoss } from './json-values.js';
 
 /** Topics and the payloads that they carry; `Record<string, unknown>` where nothing is known about them. */
 export type Topics = Record<string, unknown>;
@@ -25,7 +26,9 @@ export type OutgoingMessage<T extends object = Topics> = {
      * @defaultValue the message's id: it is in order with nothing else, and takes no lock
      */
     readonly key?: string | undefined;
-    /** Anything that `JSON.stringify` can write. */
+    /**
+     * Travels as JSON, so a `Date` arrives as text. Values that JSON would lose are refused, such as a `Set`, a `Map` or `NaN`.
+     */
     readonly payload: T[K];
     /** Small strings beside the payload. The trace context is added, where the process has a `Tracer`. */
     readonly headers?: Readonly<Record<string, string>> | undefined;
@@ -41,6 +44,12 @@ export type OutgoingMessage<T extends object = Topics> = {
      * @defaultValue at once
      */
     readonly deliverAt?: Date | number | undefined;
+    /**
+     * Replaces the earlier messages of this topic with the same dedupe key that are scheduled, or wait for their turn or for
+     * another attempt. With `deliverAt` this debounces. A message that a relay has fetched is still delivered. 1 to 255 bytes.
+     * @defaultValue replaces nothing
+     */
+    readonly dedupeKey?: string | undefined;
     /**
      * Identifies the message forever: an inbox lets each id take effect once. 1 to 255 bytes.
      * @defaultValue a UUID of version 7
@@ -73,7 +82,7 @@ export interface TopicMessage<K extends string, P> {
 
 /** A message on its way to the publisher: comparing its `topic` tells what its `payload` is. */
 export type Message<T extends object = Topics> = {
-  [K in keyof T & string]: TopicMessage<K, T[K]>;
+  [K in keyof T & string]: TopicMessage<K, AsJson<T[K]>>;
 }[keyof T & string];
 
 /** The bounds of what may be published, in bytes of JSON. */
@@ -96,7 +105,11 @@ export interface MessageRow {
   readonly priority: number;
   /** Milliseconds since the Unix epoch; undefined for at once. */
   readonly deliverAt: number | undefined;
+  readonly dedupeKey?: string | undefined;
 }
+
+/** The header that carries a message's dedupe key. */
+export const DEDUPE_HEADER = 'dedupe-key';
 
 const PRIORITIES: Readonly<Record<Priority, number>> = { high: 1, normal: 0, low: -1 };
 
@@ -114,9 +127,14 @@ export function toRow(
   const id = message.id === undefined ? uuid7(runtime) : identifierOption(`${at}.id`, message.id);
   const key = message.key === undefined ? id : identifierOption(`${at}.key`, message.key);
   const payload = toJson(`${at}.payload`, message.payload, bounds.maxPayloadBytes);
+  const loss = findLoss(message.payload);
+  if (loss !== undefined)
+    throw new InvalidMessageError('PAYLOAD_NOT_JSON', `${at}.payload${loss.path} ${loss.problem}`);
+  const dedupeKey =
+    message.dedupeKey === undefined ? undefined : identifierOption(`${at}.dedupeKey`, message.dedupeKey);
   const headers = toJson(
     `${at}.headers`,
-    { ...commonHeaders, ...checkHeaders(`${at}.headers`, message.headers ?? {}) },
+    { ...commonHeaders, ...checkHeaders(`${at}.headers`, message.headers ?? {}), ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }) },
     bounds.maxHeaderBytes,
   );
   const { priority = 'normal', deliverAt } = message;
@@ -130,6 +148,7 @@ export function toRow(
     headers,
     priority: PRIORITIES[choiceOption(`${at}.priority`, priority, ['high', 'normal', 'low'])],
     deliverAt: deliverAt === undefined ? undefined : timeOption(`${at}.deliverAt`, deliverAt),
+    dedupeKey,
   };
 }
 

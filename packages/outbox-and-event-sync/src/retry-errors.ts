@@ -1,10 +1,10 @@
-/** Errors that a job throws to choose what happens next. */
+/** Errors that a job or the handler of a relay throws to choose what happens next. */
 import { booleanOption, describeError, numberOption, type QuorateErrorOptions } from '@quorate/runtime';
 import { OutboxError } from './errors.js';
 
 const YEAR_MS = 365 * 86_400_000;
 
-/** Throw it from a job when another attempt cannot help: its run fails at once. Code `NON_RETRYABLE`. */
+/** Throw it when another attempt cannot help: a job's run fails at once, and a relay's message becomes a dead letter. Code `NON_RETRYABLE`. */
 export class NonRetryableError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#NonRetryableError';
 
@@ -22,7 +22,7 @@ export interface RetryAfterOptions extends QuorateErrorOptions {
   readonly usesAttempt?: boolean;
 }
 
-/** Throw it from a job to have the next attempt after `retryAfterMs`, in place of the backoff. Code `RETRY_AFTER`. */
+/** Throw it from a job or a relay's handler to have the next attempt after `retryAfterMs`, in place of the backoff. Code `RETRY_AFTER`. */
 export class RetryAfterError extends OutboxError {
   static override readonly brand: string = '@quorate/outbox-and-event-sync#RetryAfterError';
 

@@ -1,5 +1,6 @@
 import { integerOption } from '@quorate/runtime';
 import type { MigrationSet } from '@quorate/sql';
+import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
 
 const DEFAULT_PARTITIONS = 16;
@@ -124,6 +125,15 @@ export function outboxSchemaWith(options: { readonly partitions: number }): Migr
           postgres: sql['outbox-12.postgres'],
           mysql: sql['outbox-12.mysql'],
           sqlite: sql['outbox-12.sqlite'],
+        },
+      },
+      {
+        id: 13,
+        name: 'limits, pauses and dedupe keys of topics',
+        sql: {
+          postgres: `${LIMIT_TABLE.postgres};\n${sql['outbox-13.postgres']}`,
+          mysql: `${LIMIT_TABLE.mysql};\n${sql['outbox-13.mysql']}`,
+          sqlite: `${LIMIT_TABLE.sqlite};\n${sql['outbox-13.sqlite']}`,
         },
       },
     ],

@@ -180,6 +180,7 @@ select json_build_object(
     select count(*) from outbox_partition where owner is null or owner = $1 or lease_until <= clock_timestamp()
   ) - (select count(*) from renewed),
   'crashed', (select count(*) from outbox_relay where owner <> $1 and lease_until <= clock_timestamp()),
+  'paused', (select coalesce(json_agg(topic), '[]') from outbox_paused_topic),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
     select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')
@@ -915,6 +916,79 @@ create table outbox_job_run (
 );
 
 create table outbox_retained_inbox (consumer text primary key, keep_ms bigint)`,
+  'outbox-13.mysql': `-- See outbox-13.postgres.sql.
+create table if not exists outbox_paused_topic (topic varbinary(255) primary key) engine = InnoDB;
+
+create table if not exists outbox_dedupe (
+  seq bigint not null auto_increment primary key,
+  hash varbinary(64) not null,
+  id varbinary(255) not null,
+  state tinyint not null,
+  key outbox_dedupe_hash (hash)
+) engine = InnoDB;
+
+alter table outbox_key_block
+  add column limit_id varbinary(64),
+  add column limit_rank tinyint,
+  add column limit_seq bigint,
+  add key outbox_key_block_limit (topic, limit_id, limit_rank, limit_seq)`,
+  'outbox-13.postgres': `-- A key whose first message waits for the limit of a tenant or the like is blocked, and is found again by that limit.
+alter table outbox_key_block add column limit_id text, add column limit_rank smallint, add column limit_seq bigint;
+create index outbox_key_block_limit on outbox_key_block (topic, limit_id, limit_rank, limit_seq);
+
+-- Topics that no relay fetches.
+create table outbox_paused_topic (topic text primary key);
+
+-- A row for each pending message with a dedupe key. Publishers only insert, so no relay ever waits for their transactions.
+create table outbox_dedupe (
+  seq bigint generated always as identity primary key,
+  -- Of the topic and the dedupe key.
+  hash text not null,
+  id text not null,
+  -- 0: no relay has fetched the message. 1: a relay has. 2: a later message replaces it.
+  state smallint not null
+);
+create index outbox_dedupe_hash on outbox_dedupe (hash);
+
+-- Returns the partitions in which each of the topics has messages, by one step into the index for each queue.
+create function outbox_find_topics(wanted integer[], topics text[])
+returns table (topic text, partition integer)
+language plpgsql stable
+set enable_bitmapscan = off
+set enable_seqscan = off
+set jit = off
+as $$
+#variable_conflict use_column
+begin
+  return query
+  select t.topic, p.partition
+  from unnest(topics) as t (topic)
+  cross join unnest(wanted) as p (partition)
+  cross join unnest(array[1, 0, -1]) as l (priority)
+  cross join lateral (
+    select from outbox_message as m
+    where m.partition * 3 + m.priority = p.partition * 3 + l.priority
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" > left(t.topic, 255) || chr(1)
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" < left(t.topic, 255) || chr(2)
+    limit 1
+  ) as found;
+end
+$$`,
+  'outbox-13.sqlite': `-- See outbox-13.postgres.sql.
+alter table outbox_key_block add column limit_id text;
+alter table outbox_key_block add column limit_rank integer;
+alter table outbox_key_block add column limit_seq integer;
+create index outbox_key_block_limit on outbox_key_block (topic, limit_id, limit_rank, limit_seq);
+
+create table outbox_paused_topic (topic text primary key);
+
+create table outbox_dedupe (
+  seq integer primary key autoincrement,
+  hash text not null,
+  id text not null,
+  state integer not null
+);
+create index outbox_dedupe_hash on outbox_dedupe (hash)`,
   'outbox-2-earlier.postgres': `-- What a relay may publish next: the rows of the partitions wanted, in the order of their turn, without the keys that
 -- are in flight or blocked. There is no cursor: a row with a low number may be committed after one with a high number
 -- was published.
@@ -1668,6 +1742,32 @@ create index outbox_message_key on outbox_message (
 )`,
   'outbox-9.sqlite': `-- The messages of each queue by topic and key.
 create index outbox_message_key on outbox_message (partition, priority, topic, key, seq)`,
+  'parked.plain': `-- See parked.postgres.sql.
+select m.\`partition\`, m.priority, m.seq, m.key_hash, m.id, m.topic, m.\`key\`, m.headers, m.attempts, m.created_at, m.payload
+from outbox_key_block as b {by_limit}
+{join} outbox_message as m on m.seq = (
+  select h.seq from outbox_message as h {by_key}
+  where h.\`partition\` = b.\`partition\` and h.priority = -b.limit_rank and h.topic = b.topic and h.\`key\` = b.\`key\`
+  order by h.seq limit 1
+)
+where b.topic = ? and b.limit_id = ? and b.reason = ? and b.\`partition\` in ({partitions})
+order by b.limit_rank, b.limit_seq
+limit {most}`,
+  'parked.postgres': `-- Parameters: the topic, the limit, the reason of the blocks, the partitions, the most rows. Reads the first message of each
+-- key that waits for the limit.
+select m.partition, m.priority, m.seq::float8 as seq, m.key_hash as "keyHash", m.id, m.topic, m.key, m.payload::text as payload,
+  m.headers::text as headers, m.attempts, date_part('epoch', m.created_at) * 1000 as "createdAt"
+from outbox_key_block as b
+cross join lateral (
+  select * from outbox_message as m
+  where m.partition * 3 + m.priority = b.partition * 3 - b.limit_rank
+    and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" = left(b.topic, 255) || chr(1) || left(b.key, 255)
+  order by m.seq
+  limit 1
+) as m
+where b.topic = $1 and b.limit_id = $2 and b.reason = $3 and b.partition = any ($4::integer[])
+order by b.limit_rank, b.limit_seq
+limit $5::integer`,
   'places.plain': `-- Returns the partitions and priorities that have messages. With EXISTS, MariaDB would read all messages.
 select p.\`partition\`, l.priority
 from outbox_partition as p
@@ -1751,7 +1851,7 @@ returning 1 as written`,
   (select count(*) from outbox_message) as pending,
   (select coalesce({now} - min(created_at), 0) from outbox_message) as oldest_ms,
   (select count(*) from outbox_scheduled) as scheduled,
-  (select count(*) from outbox_key_block where until > {now}) as blocked_keys,
+  (select count(*) from outbox_key_block where until > {now} and reason <> 'waits for a limit') as blocked_keys,
   (select count(*) from outbox_dead) as dead,
   (select partitions from outbox_settings) as partitions,
   (select count(*) from outbox_partition where lease_until > {now}) as leased_partitions`,
@@ -1761,7 +1861,7 @@ returning 1 as written`,
     select coalesce(extract(epoch from clock_timestamp() - min(created_at)) * 1000, 0) from outbox_message
   ),
   'scheduled', (select count(*) from outbox_scheduled),
-  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp()),
+  'blockedKeys', (select count(*) from outbox_key_block where until > clock_timestamp() and reason <> 'waits for a limit'),
   'dead', (select count(*) from outbox_dead),
   'partitions', (select partitions from outbox_settings),
   'leasedPartitions', (select count(*) from outbox_partition where lease_until > clock_timestamp()),

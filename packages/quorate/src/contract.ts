@@ -2,13 +2,14 @@ import type { Lease, LockBackend, Locks, Work } from '@quorate/distributed-lock'
 import type { OnceOptions } from '@quorate/distributed-lock/cron';
 import type { Inspector, InspectorOptions } from '@quorate/inspector';
 import type {
-  Handlers,
   Inbox,
   JobAdmin,
   Outbox,
   OutboxOptions,
   Relay,
   RelayOptions,
+  TopicAdmin,
+  TopicHandlers,
   Topics,
 } from '@quorate/outbox-and-event-sync';
 import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
@@ -30,8 +31,8 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    * @defaultValue that of `db`, or none
    */
   readonly schema?: string;
-  /** A handler for each topic that this service handles. Without any, no relay runs here. */
-  readonly events?: Handlers<Events>;
+  /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any, no relay runs here. */
+  readonly events?: TopicHandlers<Events>;
   /** The sagas and TCCs of this service. */
   readonly sagas?: readonly AnyDefinition[];
   /** Jobs that run on one replica at each tick, by name. */
@@ -81,6 +82,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly coordinator: Coordinator;
   /** Shows the jobs and their last runs; runs, pauses and resumes them. */
   readonly jobs: JobAdmin;
+  /** Pauses and resumes topics in all processes. */
+  readonly topics: TopicAdmin;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
   inbox(consumer: string): Inbox;
   /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
@@ -91,7 +94,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * Begins the work in the background, if the option `start` was false. Idempotent.
    * @param events the handlers, if they did not exist yet when the options were given
    */
-  start(events?: Handlers<Events>): Promise<void>;
+  start(events?: TopicHandlers<Events>): Promise<void>;
   /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */

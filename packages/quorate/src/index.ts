@@ -11,6 +11,7 @@ export {
   SkipTickError,
   type Tick,
   type TopicMessage,
+  withPayloadSchema,
 } from '@quorate/outbox-and-event-sync';
 export { healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

@@ -7,8 +7,9 @@ import {
   createOutbox,
   createRelay,
   createScheduler,
-  type Handlers,
   type TableRelay,
+  topicAdmin,
+  type TopicHandlers,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import {
@@ -28,6 +29,7 @@ import { whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
+import { namingEvents, observed } from './events.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
@@ -140,10 +142,10 @@ function join<Events extends object>(
   );
 
   let handled = 0;
-  const relayOf = (events: Handlers<Events> = {}): TableRelay | undefined => {
+  const relayOf = (events: TopicHandlers<Events> = {}): TableRelay | undefined => {
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
-    return part('relay', options.relay, (own) => createRelay<Events>({ ...own, ...shared, db, publish }));
+    return part('relay', options.relay, (own) => namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })));
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;
@@ -174,6 +176,9 @@ function join<Events extends object>(
     outbox,
     coordinator,
     jobs,
+    get topics() {
+      return relay?.topics ?? topicAdmin(db);
+    },
     get relay() {
       return relay;
     },
@@ -245,20 +250,4 @@ function leaseRows(db: SqlDatabase<Dialect>, runtime: Runtime): LockBackend {
       'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
     );
   return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db as SqlDatabase, { runtime });
-}
-
-/** The handlers, each of which also calls `onHandled` when it has succeeded. */
-function observed<Events extends object>(events: unknown, onHandled: () => unknown): Handlers<Events> {
-  if (typeof events !== 'object' || events === null || Array.isArray(events))
-    throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
-  const entries = Object.entries(events).map(([topic, handle]: [string, unknown]) => {
-    if (typeof handle !== 'function') throw new InvalidOptionError(`events.${topic}`, handle, 'a function');
-    const handler = async (...args: unknown[]): Promise<unknown> => {
-      const result: unknown = await Reflect.apply(handle, events, args);
-      onHandled();
-      return result;
-    };
-    return [topic, handler] as const;
-  });
-  return Object.fromEntries(entries) as Handlers<Events>;
 }

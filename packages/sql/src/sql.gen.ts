@@ -1,5 +1,18 @@
 // Written by `npm run generate:sql-modules` from src/sql/. Edit those files.
 export const sql = {
+  'limit-table.mysql': `-- See limit-table.postgres.sql.
+create table if not exists quorate_limit (
+  id varbinary(64) primary key,
+  state mediumtext character set utf8mb4 not null,
+  expires_at bigint not null
+) engine = InnoDB`,
+  'limit-table.postgres': `-- The use of concurrency and rate limits; see docs/formats.md. The outbox and the sagas share it, and either may create it.
+create table if not exists quorate_limit (
+  id text primary key,
+  state text not null,
+  -- From then on the row says no more than a missing one. Milliseconds since the Unix epoch.
+  expires_at bigint not null
+)`,
   'migration-table.mysql': `create table if not exists quorate_migration (
   name varchar(63) character set ascii not null,
   id integer not null,

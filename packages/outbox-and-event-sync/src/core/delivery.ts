@@ -73,9 +73,9 @@ export class CallJudge<M extends Deliverable> {
 
   /**
    * The verdict on `message`, or undefined if there is one already. Outcomes of a key come in its order. A failure that
-   * `isFree` costs no attempt, because the work never began.
+   * `isFree` costs no attempt, as when the work never began. `exactDelayMs` takes the place of the backoff.
    */
-  judge(message: M, outcome: PublishOutcome, isFree = false): Verdict | undefined {
+  judge(message: M, outcome: PublishOutcome, isFree = false, exactDelayMs?: number): Verdict | undefined {
     if (!this.#open.delete(message)) return undefined;
     if (outcome === 'published') return ACK;
     if (outcome === 'skipped') return RELEASE;
@@ -84,14 +84,14 @@ export class CallJudge<M extends Deliverable> {
     this.#failedKeys.add(key);
     const attempts = message.attempts + 1;
     if (isFree) {
-      const delayMs = Math.max(NOT_BEGUN_PAUSE_MS, this.#policy.delayMs(attempts));
+      const delayMs = exactDelayMs ?? Math.max(NOT_BEGUN_PAUSE_MS, this.#policy.delayMs(attempts));
       return { do: 'retry', delayMs, error: outcome.failed, isFree };
     }
     if (attempts >= this.#policy.maxAttempts || outcome.retryAfterMs === Number.POSITIVE_INFINITY) {
       const blockKey = this.#policy.afterDead === 'block-key' && !message.alone;
       return { do: 'bury', blockKey, error: outcome.failed };
     }
-    const delayMs = Math.max(outcome.retryAfterMs ?? 0, this.#policy.delayMs(attempts));
+    const delayMs = exactDelayMs ?? Math.max(outcome.retryAfterMs ?? 0, this.#policy.delayMs(attempts));
     return { do: 'retry', delayMs, error: outcome.failed };
   }
 

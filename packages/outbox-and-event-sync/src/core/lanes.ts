@@ -38,8 +38,9 @@ export class Lanes<M extends Deliverable> {
     return this.#lanes.get(name)?.fresh.length ?? 0;
   }
 
-  hasRetries(name: string): boolean {
-    return (this.#lanes.get(name)?.retried.length ?? 0) > 0;
+  /** The number of calls in a lane whose keys failed before. */
+  retries(name: string): number {
+    return this.#lanes.get(name)?.retried.length ?? 0;
   }
 
   /** The time since which a lane has had `count` or more calls waiting; infinite if it has fewer. */

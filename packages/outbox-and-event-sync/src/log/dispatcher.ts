@@ -123,7 +123,8 @@ export class Dispatcher<T extends object> {
 
   /** Blocks the key of a failed message until its next attempt, or until the user has stored the dead letter. */
   async #holdBack({ fetched, attempts, delayMs, error }: Failure<T>): Promise<void> {
-    const { runtime, policy, failures, deadLetter } = this.#settings;
+    const { runtime, handlers, failures, deadLetter } = this.#settings;
+    const { policy } = handlers?.get(fetched.topic) ?? this.#settings;
     const wait = (ms: number): Promise<void> =>
       sleep(runtime, ms, { signal: this.#closing.signal }).catch(() => undefined);
     const message = { ...fetched.message, attempts };

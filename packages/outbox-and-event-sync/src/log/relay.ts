@@ -24,7 +24,7 @@ import { LeaseLostError, RelayStateError } from '../errors.js';
 import { Failures } from '../relay/failures.js';
 import type { Message, Topics } from '../message.js';
 import { type RelayOptions, relaySettings } from '../relay/relay-options.js';
-import type { Relay, RelayStatus } from '../relay/relay.js';
+import type { Relay, RelayStatus } from '../relay/relay-contract.js';
 import { Dispatcher, type LogSettings } from './dispatcher.js';
 import { textReader } from './record.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
@@ -75,6 +75,9 @@ export function createLogRelay<T extends object = Topics>(options: LogRelayOptio
       throw new InvalidOptionError(name, value, 'left out, because it concerns tables');
   }
   const settings = relaySettings<T>({ ...common, timeoutMs: common.timeoutMs ?? 30_000 });
+  const [limit] = settings.handlers?.limited().flatMap((topic) => settings.handlers?.get(topic)?.limits ?? []) ?? [];
+  if (limit !== undefined)
+    throw new InvalidOptionError(limit.option, limit.limit, 'left out, because messages can wait for a limit only in a table');
   return new LogRelay(databaseOption('db', options.db, 'postgres'), functionOption('connect', connect), {
     ...settings,
     failures: new Failures(settings.owner, errorReporter(settings.runtime, options), 'deadLetter'),

@@ -2,6 +2,7 @@ import { type Dialect, isUndefinedTable, sqlStateOf, type SqlTransaction } from 
 import { OutboxNotMigratedError } from '../errors.js';
 import type { MessageRow } from '../message.js';
 import { runPlain } from '../plain-sql.js';
+import { insertDedupeKeys } from './dedupe-keys.js';
 import { hashesToLock, lockKeysInMysql, slotOf } from './key-locks.js';
 import { sql } from '../sql.gen.js';
 
@@ -21,6 +22,7 @@ export async function insertMessages(
   try {
     if (due.length > 0) await (isPostgres ? insertPostgres : insertPlain)(tx, due, hashes);
     if (scheduled.length > 0) await (isPostgres ? schedulePostgres : schedulePlain)(tx, scheduled);
+    await insertDedupeKeys(tx, rows);
   } catch (error) {
     if (!isUndefinedTable(error) && !NOT_MIGRATED.has(sqlStateOf(error))) throw error;
     throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {

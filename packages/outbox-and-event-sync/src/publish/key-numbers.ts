@@ -31,7 +31,7 @@ export async function numberMessages(
 ): Promise<MessageRow[]> {
   const byName = new Map<string, MessageRow[]>();
   for (const row of rows) {
-    if (!row.ordered || row.deliverAt !== undefined) continue;
+    if (!row.ordered || row.deliverAt !== undefined || row.dedupeKey !== undefined) continue;
     // Identifiers hold no control characters.
     const name = [row.topic, row.key, row.priority].join('\t');
     const own = byName.get(name) ?? [];

@@ -57,14 +57,14 @@ export interface OutboxOptions<T extends object = Topics> {
   /**
    * Numbers the messages of each topic, key and priority in the header `key-sequence`, so that an inbox notices when one is
    * missing. Costs a statement per key and call (two on MySQL and MariaDB), and a row of `outbox_key` per key. Messages
-   * without a key or with `deliverAt` get no number.
+   * without a key, or with `deliverAt` or `dedupeKey`, get no number.
    * @defaultValue false
    */
   readonly numbered?: boolean;
   /**
    * Writes messages to PostgreSQL's log instead of a table, for {@link createLogRelay}. Names the slot that
    * {@link createOutboxSlot} made in the same database; without it `publish` fails with `SLOT_MISSING`. No lock is taken.
-   * `priority` and `deliverAt` are refused, and {@link outboxSlotStatus} replaces `status`.
+   * `priority`, `deliverAt` and `dedupeKey` are refused, and {@link outboxSlotStatus} replaces `status`.
    */
   readonly slot?: string;
   /**

@@ -9,13 +9,13 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { FairShare, HealthTracker, OVERDUE_MS, type Slot, worstHealth } from '@quorate/runtime/internal';
-import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
+import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome, type RetryPolicy } from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
 import { Quarantine } from '../crashes/quarantine.js';
 import type { CrashWatch } from './crash-watch.js';
 import { LeaseLostError, RelayClosedError } from '../errors.js';
 import { outboxEvents } from '../events.js';
-import { neverBegan } from '../inbox/work-not-begun.js';
+import { isWaiting, verdictOn } from './verdicts.js';
 import type { RelaySettings } from './relay-options.js';
 import type { Fetched, Judged, Settlement } from './relay-store.js';
 
@@ -31,6 +31,7 @@ export interface MessageSource<T extends object> {
   settle(judged: readonly Judged<T>[]): Promise<Settlement<T>>;
   /** Drops the calls whose lease has run out by the clock. */
   checkLease?(): void;
+  isPaused?(topic: string): boolean;
   readonly crashes?: CrashWatch<T>;
 }
 
@@ -44,6 +45,7 @@ export interface NextPage {
 export const BACKED_UP_MS = 250;
 /** Retries of a topic wait while this many times `concurrency` of its calls run, which leaves room for its other keys. */
 const CROWDED_FACTOR = 8;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
  * Carries messages to the publisher and its verdicts to the database.
@@ -119,6 +121,11 @@ export class Courier<T extends object> {
     return { limit: Math.min(batchSize, Math.ceil(room / 2)), withoutTopics };
   }
 
+  /** The number of calls of a topic that wait for a slot. */
+  waiting(topic: string): number {
+    return this.#waiting.fresh(topic) + this.#waiting.retries(topic);
+  }
+
   health(): Health {
     return worstHealth(this.#writes.health(), this.#publishes.health());
   }
@@ -136,7 +143,7 @@ export class Courier<T extends object> {
     this.#hasBacklog =
       shape.callOf !== 'key' && calls.reduce((sum, call) => sum + call.length, 0) >= batchSize;
     // A publisher of batches is one destination, whatever the topics.
-    for (const call of calls.flatMap((one) => this.#withoutSuspects(one)))
+    for (const call of calls.flatMap((one) => this.#withoutSuspects(this.#withoutReplaced(one))))
       this.#waiting.add(shape.callOf === 'key' ? (call[0]?.topic ?? '') : '', call, nowMs);
     this.#pump();
   }
@@ -170,7 +177,21 @@ export class Courier<T extends object> {
   #removeWaiting(matches: (fetched: Fetched<T>) => boolean): void {
     const suspects = [...this.#suspects].filter(matches);
     for (const suspect of suspects) this.#suspects.delete(suspect);
-    this.#inFlight.settle([...this.#waiting.remove(matches), ...suspects]);
+    const removed = [...this.#waiting.remove(matches), ...suspects];
+    for (const { admission } of removed) admission?.cancel();
+    this.#inFlight.settle(removed);
+  }
+
+  /** Acknowledges the messages of a call that later ones replace, and returns the others. */
+  #withoutReplaced(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
+    if (!call.some(({ isReplaced }) => isReplaced)) return call;
+    for (const fetched of call) if (fetched.isReplaced) this.#verdicts.push({ fetched, verdict: { do: 'ack' } });
+    void this.#write();
+    return call.filter(({ isReplaced }) => !isReplaced);
+  }
+
+  #policyOf(fetched: Fetched<T> | undefined): RetryPolicy {
+    return this.#settings.handlers?.get(fetched?.topic ?? '')?.policy ?? this.#settings.policy;
   }
 
   /** Ends a call before its first suspect, or sends that into quarantine if it comes first. The rest is fetched again. */
@@ -178,7 +199,7 @@ export class Courier<T extends object> {
     const { crashes } = this.#store;
     const at = call.findIndex((fetched) => crashes?.isSuspect(fetched));
     const suspect = call[at];
-    if (suspect === undefined) return [call];
+    if (suspect === undefined) return call.length > 0 ? [call] : [];
     this.#inFlight.settle(call.slice(Math.max(1, at)));
     if (at > 0) return [call.slice(0, at)];
     if (this.#buryIfGuilty(suspect)) return [];
@@ -193,9 +214,10 @@ export class Courier<T extends object> {
   #buryIfGuilty(fetched: Fetched<T>): boolean {
     const notes = this.#store.crashes?.notes;
     const failed = notes?.verdictOn(fetched.message);
-    const judge = new CallJudge([fetched], this.#settings.policy);
+    const judge = new CallJudge([fetched], this.#policyOf(fetched));
     const verdict = failed && judge.judge(fetched, { failed, retryAfterMs: Infinity });
     if (verdict === undefined) return false;
+    fetched.admission?.cancel();
     this.#verdicts.push({ fetched, verdict });
     void this.#write();
     void notes?.end(fetched.message, true);
@@ -230,7 +252,7 @@ export class Courier<T extends object> {
 
   #mayRetry(lane: string): boolean {
     const { concurrency } = this.#settings;
-    if (!this.#waiting.hasRetries(lane) || this.#slots.running(lane) >= CROWDED_FACTOR * concurrency)
+    if (this.#waiting.retries(lane) === 0 || this.#slots.running(lane) >= CROWDED_FACTOR * concurrency)
       return false;
     let retrying = 0;
     for (const { messages, slot } of this.#active) if (isRetried(messages) && !slot.slow) retrying++;
@@ -238,19 +260,25 @@ export class Courier<T extends object> {
   }
 
   async #carry(messages: readonly Fetched<T>[], slot: Slot): Promise<void> {
-    const { runtime, publish, publishTimeoutMs, policy } = this.#settings;
+    const { runtime, publish, handlers } = this.#settings;
+    const { topic = '', admission, partition = 0 } = messages[0] ?? {};
+    // A topic's own time limit holds for each of its messages, and the call must not end before that.
+    const ownMs = (handlers?.get(topic)?.timeoutMs ?? 0) * messages.length;
+    const publishTimeoutMs = Math.min(MAX_TIMER_MS, this.#settings.publishTimeoutMs + ownMs);
     const limit = deadline(runtime, publishTimeoutMs, { what: 'publish' });
+    const unwatch = onAbort(admission?.signal, () => {
+      limit.abort(new LeaseLostError([partition]));
+    });
     const call: Call<T> = { messages, deadline: limit, slot };
     this.#active.add(call);
-    const judge = new CallJudge(messages, policy);
+    const judge = new CallJudge(messages, this.#policyOf(messages[0]));
     const notes = this.#store.crashes?.notesOn(messages);
     const report = (fetched: Fetched<T> | undefined, outcome: PublishOutcome): void => {
-      const isFree = typeof outcome === 'object' && neverBegan(outcome.failed);
-      const verdict = fetched && judge.judge(fetched, outcome, isFree);
+      const verdict = fetched && verdictOn(judge, fetched, outcome);
       if (fetched === undefined || verdict === undefined) return;
       notes?.end(fetched, !limit.signal.aborted && verdict.do !== 'release');
       if (verdict.do === 'ack') this.#publishes.has(fetched.topic);
-      else if (verdict.do !== 'release') {
+      else if (verdict.do !== 'release' && !isWaiting(verdict.error)) {
         // Another relay may make the next attempt, and a dead letter has none.
         const lapsesAfterMs = (verdict.do === 'retry' ? verdict.delayMs : 0) + publishTimeoutMs + OVERDUE_MS;
         this.#publishes.lacks(fetched.topic, verdict.error, { lapsesAfterMs });
@@ -269,9 +297,13 @@ export class Courier<T extends object> {
         (index, outcome) => {
           report(messages[index], outcome);
         },
-        (index) => {
-          checkLease();
-          return limit.signal.aborted ? undefined : notes?.begin(messages[index])?.then(checkLease);
+        {
+          before(index) {
+            checkLease();
+            return limit.signal.aborted ? undefined : notes?.begin(messages[index])?.then(checkLease);
+          },
+          mayBegin: () => this.#store.isPaused?.(topic) !== true && admission?.isValid() !== false,
+          admission,
         },
       );
       // A publisher that ignores its signal is left alone: whatever it still sends arrives twice, in order.
@@ -282,6 +314,8 @@ export class Courier<T extends object> {
     }
     for (const message of judge.unjudged()) report(message, rest);
     limit[Symbol.dispose]();
+    unwatch();
+    admission?.cancel();
     if (notes !== undefined) await notes.written;
     this.#active.delete(call);
     slot.leave();
@@ -329,9 +363,9 @@ export class Courier<T extends object> {
 
   /** The database refuses the verdict on a message. Its key waits as after a failure; nothing else does. */
   #holdBack(fetched: Fetched<T>, error: unknown): void {
-    const { runtime, failures, policy } = this.#settings;
+    const { runtime, failures } = this.#settings;
     failures.error('settle', error);
-    runtime.setTimer(policy.delayMs(fetched.attempts + 1), () => {
+    runtime.setTimer(this.#policyOf(fetched).delayMs(fetched.attempts + 1), () => {
       this.#inFlight.settle([fetched]);
       this.#onSettled();
     });

@@ -16,6 +16,7 @@ export class CrashWatch<T extends object> {
   readonly #left = new Map<number, number>();
   readonly #watched = new WeakSet<Fetched<T>>();
   #isOutdated = false;
+  #refreshed: Promise<unknown> | undefined;
 
   constructor(settings: RelaySettings<T>) {
     const { db, runtime, policy, failures } = settings;
@@ -42,9 +43,9 @@ export class CrashWatch<T extends object> {
 
   /** Reads the notes, if partitions were taken since the last time. */
   async prepare(): Promise<void> {
-    if (!this.#isOutdated) return;
+    if (this.#isOutdated) this.#refreshed = this.notes.refresh().finally(() => (this.#refreshed = undefined));
     this.#isOutdated = false;
-    await this.notes.refresh();
+    await this.#refreshed;
   }
 
   /** Takes a page. `exhausted` are the partitions of which it has all messages that are due. */

@@ -18,6 +18,8 @@ export interface LeaseKeeperHooks {
   acquired(partitions: readonly number[], isAfterCrash: boolean): void;
   /** These partitions are lost, or will be in a moment. */
   lost(partitions: readonly number[]): void;
+  /** Called before a heartbeat. The result gets the paused topics that the heartbeat finds. */
+  beforeHeartbeat(): (paused: readonly string[]) => void;
 }
 
 /** The right to publish from a partition: to all of it, or by a claim to some of its topics. */
@@ -223,11 +225,13 @@ export class LeaseKeeper<T extends object> {
 
   async #beat({ signal, progress }: Pick<Turn, 'signal' | 'progress'>): Promise<void> {
     const sentAt = this.#runtime.monotonic();
+    const notePaused = this.#hooks.beforeHeartbeat();
     const beat = await this.#store.heartbeat(leasesOf([...this.#held.values()]), signal);
     const claims = [...this.#held.values()].filter(isClaim);
     const claimed = claims.length === 0 ? [] : await this.#claims.renew(claims, signal);
     signal.throwIfAborted();
     progress();
+    notePaused(beat.paused);
     const history = this.#follow(beat.history);
     const renewed = new Set([...beat.held, ...claimed.map(({ partition }) => partition)]);
     this.#lose([...this.#held.keys()].filter((partition) => !renewed.has(partition)));

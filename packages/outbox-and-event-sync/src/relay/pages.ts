@@ -8,6 +8,11 @@
 import { hasTopic } from '../core/topics.js';
 import type { MessageColumns, PageRequest } from './relay-store.js';
 
+/** The first delay after a message; the least between two pages that were not full. */
+export const MIN_POLL_MS = 5;
+/** The pause after a search past messages that wait, as a multiple of its duration. */
+export const SEARCH_PAUSE_FACTOR = 4;
+
 /** The messages of one priority in a partition. */
 export interface Queue {
   readonly partition: number;
@@ -52,7 +57,7 @@ export class KeyWalk {
 
   /** Adds messages of the keys that `page` does not have, until it is full. */
   async fill(page: MessageColumns[], queue: Queue, request: PageRequest): Promise<void> {
-    const name = `${queue.partition} ${queue.priority}`;
+    const name = `${queue.partition} ${queue.priority} ${request.reader ?? ''}`;
     const end = this.#ends.get(name);
     this.#ends.delete(name);
     for (const start of end === undefined ? [START] : [end, START]) {

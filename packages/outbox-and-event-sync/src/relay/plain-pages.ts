@@ -7,7 +7,8 @@ import { sql } from '../sql.gen.js';
 
 type Text = string | Uint8Array;
 
-interface Columns {
+/** A row of the table of messages. The payload is null where the message has to wait. */
+export interface PlainColumns {
   readonly partition: number;
   readonly priority: number;
   readonly seq: number | string;
@@ -79,7 +80,7 @@ async function read(
   { index, rest, values }: Scan,
   depth: number,
   { keysInFlight, topics: { only, without } }: PageRequest,
-): Promise<readonly Columns[]> {
+): Promise<readonly PlainColumns[]> {
   const wanted = [
     keysInFlight.length === 0 ? '' : `m.key_hash not in (${listOf(keysInFlight)}) and`,
     only === null ? '' : `m.topic in (${only.map(() => '?').join()}) and`,
@@ -89,26 +90,22 @@ async function read(
     .replace('{wanted}', wanted.join(' '))
     .replace('{index}', index)
     .replace('{rest}', `${rest} limit ${depth}`);
-  return (await runPlain<Columns>(db, text, [...(only ?? []), ...without, partition, priority, ...values]))
+  return (await runPlain<PlainColumns>(db, text, [...(only ?? []), ...without, partition, priority, ...values]))
     .rows;
 }
 
-function stretchOf(rows: readonly Columns[], depth: number): Stretch {
+function stretchOf(rows: readonly PlainColumns[], depth: number): Stretch {
   const last = rows[depth - 1];
   return {
-    messages: rows.flatMap(({ key_hash, created_at, id, topic, key, payload, ...same }) =>
-      payload === null
-        ? []
-        : {
-            ...same,
-            payload,
-            keyHash: key_hash,
-            createdAt: created_at,
-            id: textOf(id),
-            topic: textOf(topic),
-            key: textOf(key),
-          },
-    ),
+    messages: rows.flatMap(plainMessage),
     last: last && { topic: textOf(last.topic), key: textOf(last.key) },
   };
+}
+
+/** The message of a row, unless it has to wait. */
+export function plainMessage(row: PlainColumns): MessageColumns[] {
+  const { key_hash, created_at, id, topic, key, payload, ...same } = row;
+  if (payload === null) return [];
+  const texts = { id: textOf(id), topic: textOf(topic), key: textOf(key) };
+  return [{ ...same, ...texts, payload, keyHash: key_hash, createdAt: created_at }];
 }

@@ -48,7 +48,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
 
   async check(): Promise<void> {
     try {
-      await this.#query('select 1 from outbox_crash_notes limit 1');
+      await this.#query('select 1 from outbox_dedupe limit 1');
     } catch (error) {
       if (!isUndefinedTable(error)) throw error;
       throw new OutboxNotMigratedError('the outbox tables are missing, or older than this version', {
@@ -88,10 +88,13 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         this.#owner,
         JSON.stringify(this.#options.topics()),
       ]);
-      const relays = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string }>(
+      // The paused topics come along, so that they cost no statement.
+      const listed = await runPlain<{ owner: Text; topics: string | null; left_ms: number | string | null }>(
         tx,
-        'select owner, topics, lease_until - {now} as left_ms from outbox_relay left join outbox_relay_topics using (owner)',
+        `select owner, topics, lease_until - {now} as left_ms from outbox_relay left join outbox_relay_topics using (owner)
+         union all select topic, null, null from outbox_paused_topic`,
       );
+      const relays = listed.rows.filter(({ left_ms }) => left_ms !== null);
       const partitions = await runPlain<{
         partition: number;
         owner: Text | null;
@@ -119,16 +122,17 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         tx,
         `delete from outbox_key_block where \`partition\` in (${listOf(held)}) and until <= {now}`,
       );
-      for (const { owner, left_ms } of relays.rows)
+      for (const { owner, left_ms } of relays)
         if (Number(left_ms) < -FORGOTTEN_MS)
           await runPlain(tx, 'delete from outbox_relay where owner = ?', [owner]);
       return {
         held,
-        crashed: relays.rows.filter(({ left_ms }) => Number(left_ms) <= 0).length,
+        paused: listed.rows.flatMap(({ owner, left_ms }) => (left_ms === null ? textOf(owner) : [])),
+        crashed: relays.filter(({ left_ms }) => Number(left_ms) <= 0).length,
         history: String(partitions.rows[0]?.history),
         free: free.length - held.length,
         partitions: partitions.rows.length,
-        relays: relays.rows
+        relays: relays
           .filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner))
           .map(liveRelay),
       };

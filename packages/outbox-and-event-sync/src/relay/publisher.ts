@@ -1,9 +1,11 @@
-import { type Runtime, withSpan } from '@quorate/runtime';
+import { abortable, deadline, type Runtime, withSpan } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from '../errors.js';
-import type { Message, TopicMessage, Topics } from '../message.js';
+import type { Message, Topics } from '../message.js';
 import { processSpan } from '../spans.js';
+import type { Admission } from './relay-store.js';
+import type { HandlerTable } from './topic-options.js';
 
 /**
  * Sends messages to their destination, and returns the outcome of each, in the same order.
@@ -18,30 +20,27 @@ export type PublishBatch<T extends object = Topics> = (
   signal: AbortSignal,
 ) => Promise<readonly PublishOutcome[]>;
 
-/** Handles one message; it is published when this resolves, and failed when it throws. */
-export type MessageHandler<K extends string = string, P = unknown> = {
-  // A method, because its parameter then need not fit the message of every topic: without known topics TypeScript
-  // takes the name of the property for the topic, and compares the handler with one for any string.
-  handle(message: TopicMessage<K, P>, signal: AbortSignal): unknown;
-}['handle'];
-
-/** A handler per topic. Messages of one topic and key are handled one after the other, others side by side. */
-export type Handlers<T extends object = Topics> = {
-  readonly [K in keyof T & string]?: MessageHandler<K, T[K]>;
-};
-
 /** Receives the outcome of each message as soon as it is known. */
 export type Report = (index: number, outcome: PublishOutcome) => void;
 
 /** Called just before the handler of a message begins. It may abort the call's signal. */
 export type BeforeHandler = (index: number) => Promise<void> | undefined;
 
+/** The relay's say in a call of handlers. */
+export interface CallControl {
+  readonly before: BeforeHandler;
+  /** Whether the next handler may begin. Otherwise the rest of the call is skipped. */
+  readonly mayBegin: () => boolean;
+  /** Set for a topic with limits. Such a call has one message. */
+  readonly admission: Admission | undefined;
+}
+
 /** Publishes one call. What it has not reported is skipped when it resolves, and has failed when it rejects. */
 export type PublishCall<T extends object> = (
   messages: readonly Message<T>[],
   signal: AbortSignal,
   report: Report,
-  before: BeforeHandler,
+  control: CallControl,
 ) => Promise<void>;
 
 /** A batch publisher as the relay calls it. */
@@ -64,29 +63,36 @@ export function callBatch<T extends object>(publish: PublishBatch<T>): PublishCa
  * messages and that much time; the rest is skipped.
  */
 export function callHandlers<T extends object>(
-  handlers: Handlers<T>,
+  handlers: HandlerTable,
   turn: { readonly runtime: Runtime; readonly messages: number; readonly ms: number },
 ): PublishCall<T> {
-  const known = Object.keys(handlers);
-  return async (messages, signal, report, before) => {
-    const endsAt = turn.runtime.monotonic() + turn.ms;
+  return async (messages, signal, report, { before, mayBegin, admission }) => {
+    const { runtime } = turn;
+    const endsAt = runtime.monotonic() + turn.ms;
     for (const [index, message] of messages.entries()) {
       signal.throwIfAborted();
-      if (index >= turn.messages && turn.runtime.monotonic() >= endsAt) return;
-      // The handler of a message's topic takes that topic's messages: the pair that the index type cannot express.
-      const handler = Object.hasOwn(handlers, message.topic)
-        ? (handlers[message.topic] as MessageHandler | undefined)
-        : undefined;
+      if (index >= turn.messages && runtime.monotonic() >= endsAt) return;
+      const topic = handlers.get(message.topic);
       const preparing = before(index);
       if (preparing !== undefined) await preparing;
       signal.throwIfAborted();
+      if (!mayBegin()) return;
       try {
-        if (handler === undefined) throw new NoHandlerError(message.topic, known);
-        await withSpan(
+        if (topic === undefined) throw new NoHandlerError(message.topic, handlers.topics());
+        const { handle, timeoutMs } = topic;
+        using limit =
+          timeoutMs === undefined
+            ? undefined
+            : deadline(runtime, timeoutMs, { signal, what: `the handler of ${describeValue(message.topic)}` });
+        const call = (): unknown => handle(message, limit?.signal ?? signal);
+        const handled = withSpan(
           () => processSpan(message),
-          () => handler(message, signal),
+          () => (admission === undefined ? call() : admission.run(call)),
         );
+        await (limit === undefined ? handled : abortable(Promise.resolve(handled), limit.signal));
       } catch (failed) {
+        // The relay knows why it has ended the call, and whether that costs an attempt.
+        if (signal.aborted && failed === signal.reason) throw failed;
         report(index, { failed });
         return;
       }

@@ -19,7 +19,8 @@ import type { CallShape, RetryPolicy } from '../core/delivery.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
-import { callBatch, callHandlers, type Handlers, type PublishBatch, type PublishCall } from './publisher.js';
+import { callBatch, callHandlers, type PublishBatch, type PublishCall } from './publisher.js';
+import { HandlerTable, type TopicHandlers } from './topic-options.js';
 
 /** Receives notifications of PostgreSQL: the `pgListener(pool)` of `@quorate/sql/pg`. */
 export interface NotificationListener {
@@ -35,8 +36,11 @@ export interface NotificationListener {
 export interface RelayOptions<T extends object = Topics> extends ErrorReportOptions {
   /** The database with the outbox. The relay uses up to three of its connections at a time, and two more for upkeep. */
   readonly db: SqlDatabase<Dialect>;
-  /** The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics. */
-  readonly publish: PublishBatch<T> | Handlers<T>;
+  /**
+   * The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics, and each
+   * may be an object `{ handle, … }` with limits, attempts and a time limit of its own.
+   */
+  readonly publish: PublishBatch<T> | TopicHandlers<T>;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
@@ -70,7 +74,7 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
   /**
    * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second frees its slot; up to
    * 16 times as many may be slow, for each topic that has a handler. A free slot goes to the topic with the fewest calls,
-   * so that handlers that hang hold no other topic up.
+   * so that handlers that hang hold no other topic up. For a firm limit, give the topic its own `concurrency`.
    * @defaultValue 16
    */
   readonly concurrency?: number;
@@ -126,6 +130,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
 export interface RelaySettings<T extends object> {
   readonly db: SqlDatabase<Dialect>;
   readonly publish: PublishCall<T>;
+  /** Undefined if one function takes all topics. */
+  readonly handlers: HandlerTable | undefined;
   /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
   readonly topics: () => readonly string[] | null;
   readonly shape: CallShape;
@@ -195,24 +201,27 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   });
   const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
   const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
-  return {
-    db,
-    publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish), turn),
-    topics: () => (typeof publish === 'function' ? null : Object.getOwnPropertyNames(publish).sort()),
-    shape: {
-      callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
-      maxPerCall: batchSize,
-      maxPerKey: MAX_PER_KEY,
-      longCallsUpTo: (maxInFlight - batchSize) / 2,
-    },
-    policy: {
+  const policy: RetryPolicy = {
       maxAttempts:
         maxAttempts === Number.POSITIVE_INFINITY
           ? maxAttempts
           : integerOption('maxAttempts', maxAttempts, { min: 1 }),
       afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
       delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
+    };
+  const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
+  return {
+    db,
+    publish: handlers === undefined ? callBatch(publish as PublishBatch<T>) : callHandlers(handlers, turn),
+    handlers,
+    topics: () => handlers?.topics() ?? null,
+    shape: {
+      callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
+      maxPerCall: batchSize,
+      maxPerKey: MAX_PER_KEY,
+      longCallsUpTo: (maxInFlight - batchSize) / 2,
     },
+    policy,
     runtime,
     failures: new Failures(name, errorReporter(runtime, options)),
     owner: name,
@@ -240,16 +249,4 @@ function listenerOption(options: Pick<RelayOptions, 'listener' | 'hints'>): Noti
   if (typeof hints !== 'function' || listener !== undefined)
     throw new InvalidOptionError('hints', hints, 'a function, and left out beside `listener`');
   return { listen: (_channel, wake) => hints(wake) };
-}
-
-function handlersOption<T extends object>(handlers: Handlers<T>): Handlers<T> {
-  if (typeof handlers !== 'object' || (handlers as unknown) === null || Object.keys(handlers).length === 0)
-    throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
-  if (Symbol.asyncDispose in handlers)
-    throw new InvalidOptionError('publish', handlers, 'a function: pass broker.publish, not the broker');
-  for (const [topic, handler] of Object.entries(handlers)) {
-    if (typeof handler !== 'function')
-      throw new InvalidOptionError(`publish[${JSON.stringify(topic)}]`, handler, 'a function');
-  }
-  return handlers;
 }

@@ -12,6 +12,20 @@ export interface Fetched<T extends object = Topics> extends Deliverable {
   readonly message: Message<T>;
   /** The fence of its partition when it was fetched. */
   readonly fence: string;
+  /** Set if a later message with its dedupe key replaces it. It is acknowledged without being handed over. */
+  readonly isReplaced?: true;
+  /** Set if its topic has limits. */
+  readonly admission?: Admission;
+}
+
+/** The right to call a handler once: a `Permit` of the limiter. */
+export interface Admission {
+  /** Aborts when the right is lost. */
+  readonly signal?: AbortSignal;
+  isValid(): boolean;
+  run(handler: () => unknown): Promise<unknown>;
+  /** Gives the right up, unless the handler has begun. */
+  cancel(): void;
 }
 
 /** A message and the verdict on it. */
@@ -40,6 +54,8 @@ export interface Heartbeat {
   readonly relays: readonly LiveRelay[];
   /** The number of relays that ended without leaving, about within the last hour. */
   readonly crashed: number;
+  /** The topics that are paused. */
+  readonly paused: readonly string[];
   /** The name of the server's history. */
   readonly history: string;
 }
@@ -55,6 +71,8 @@ export interface PageRequest {
   /** The number of messages in flight, by partition. */
   readonly inFlight: ReadonlyMap<number, number>;
   readonly topics: TopicSet;
+  /** Readers with different names each keep their own place in a clogged queue. */
+  readonly reader?: string;
 }
 
 /**

@@ -1,4 +1,4 @@
-import { DeadlineError, deferred, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
+import { DeadlineError, deferred, type Health, linkSignals } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
   drainOption,
@@ -14,95 +14,45 @@ import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, channelOf } from '@quorate/sql/internal';
 import { ClaimStore } from './claims.js';
 import { InFlight } from '../core/delivery.js';
-import type { TopicSet } from '../core/topics.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
 import { CrashWatch } from './crash-watch.js';
 import { RelayStateError } from '../errors.js';
-import { HANDOVER_MS, type Hold, LeaseKeeper, leasesOf } from './leases.js';
+import { forgetDedupeKeys, markReplaced } from './dedupe.js';
+import { HANDOVER_MS, type Hold, LeaseKeeper } from './leases.js';
+import { LimitedTopics } from './limited-topics.js';
+import { PageReader } from './page-reader.js';
+import { MIN_POLL_MS, SEARCH_PAUSE_FACTOR } from './pages.js';
+import { Pauses } from './pauses.js';
+import { type TopicAdmin, topicAdminOf } from '../admin/paused-topics.js';
 import type { Topics } from '../message.js';
+import type { RelayStatus, TableRelay } from './relay-contract.js';
 import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
 import { prunePublished, startPruning } from '../admin/published-messages.js';
-import type { Fetched, Judged, RelayStore } from './relay-store.js';
-
-/** The state of a relay. */
-export interface RelayStatus {
-  readonly state: 'new' | 'running' | 'paused' | 'closing' | 'closed';
-  /** Its name in the tables. */
-  readonly owner: string;
-  /** The partitions that it holds, in whole or for some topics. */
-  readonly partitions: readonly number[];
-  /** Messages that are fetched and not settled. */
-  readonly inFlight: number;
-}
-
-/**
- * Publishes what transactions have put into the outbox.
- *
- * Every message of a transaction that committed is published at least once, as long as some relay runs and its
- * publisher succeeds in the end; none of a transaction that did not. Messages of one topic and key are handed over in
- * the order of their commits. A message is handed over again only after a failure, a lost lease or a crash; all its
- * copies have one id, by which an inbox lets it take effect once.
- */
-export interface Relay extends AsyncDisposable, HealthSource {
-  /**
-   * Takes the first leases and begins. Rejects with `OutboxNotMigratedError` when the tables are missing, with the
-   * database's error when it cannot be reached, with {@link RelayStateError} when it was called before. After that
-   * the relay keeps trying whatever happens to the database, and reports what fails to `onError` or `logger`.
-   */
-  start(options?: { readonly signal?: AbortSignal }): Promise<void>;
-  /** Looks for messages at once: something was committed. Only a hint, and cheap. */
-  wake(): void;
-  /**
-   * Fetches no more until `resume`. Messages that it has fetched are still handed over, up to `maxInFlight`. It keeps its
-   * partitions, so their messages wait; to stop all deliveries pause every relay.
-   */
-  pause(): void;
-  /** Goes on after `pause`. */
-  resume(): void;
-  /** Its state at the moment. */
-  status(): RelayStatus;
-  /** Whether it reaches its database and publishes. Messages that fail make it `degraded`, but never `stalled`. */
-  health(): Health;
-  /**
-   * Fetches no more, lets the calls under way end, aborts their signals after `drainMs` milliseconds (default 5_000),
-   * and gives the partitions up, so that other relays go on at once. Returns within a second after that, and never rejects: if the database cannot be told, the
-   * partitions become free when the leases end. Idempotent.
-   */
-  close(options?: { readonly drainMs?: number }): Promise<void>;
-}
-
-/** A relay that reads the outbox's table, and so can tell when nothing is left. */
-export interface TableRelay extends Relay {
-  /**
-   * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
-   * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
-   * again. Messages stay that are scheduled for later, pause before another attempt, or are the business of another relay.
-   * Rejects like `start`, with the database's error or `LeaseLostError` at any time, and with {@link RelayStateError} once the relay closes.
-   */
-  drain(): Promise<void>;
-}
+import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
 export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay {
   return new OutboxRelay<T>(relaySettings<T>(options));
 }
 
-/** The first delay after a message; the least between two pages that were not full. */
-const MIN_POLL_MS = 5;
 /** How late a scheduled message may be when the relay is never idle. */
 const MAX_LATE_MS = 200;
-/** The pause after a search past the backlog of some topics, as a multiple of its duration. */
-const SEARCH_PAUSE_FACTOR = 4;
 
 class OutboxRelay<T extends object> implements TableRelay {
+  readonly topics: TopicAdmin;
   readonly #settings: RelaySettings<T>;
   readonly #store: RelayStore<T>;
   readonly #inFlight: InFlight<Fetched<T>>;
   readonly #courier: Courier<T>;
   readonly #crashes: CrashWatch<T>;
   readonly #leases: LeaseKeeper<T>;
+  readonly #pages: PageReader<T>;
+  readonly #limited: LimitedTopics<T>;
+  readonly #pauses = new Pauses(() => {
+    this.wake();
+  });
   /** Aborts all statements when a close has run out of time. */
   readonly #abandon = new AbortController();
   /** Makes the health `stalled` unless the relay runs. */
@@ -147,7 +97,8 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#inFlight = new InFlight(settings.shape);
     this.#crashes = new CrashWatch(settings);
     const source = {
-      settle: (judged: readonly Judged<T>[]) => this.#leases.settle(judged),
+      settle: (judged: readonly Judged<T>[]) => this.#settle(judged),
+      isPaused: (topic: string) => this.#pauses.topics.has(topic),
       checkLease: () => {
         this.#leases.checkLease();
       },
@@ -156,6 +107,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#courier = new Courier(settings, source, this.#inFlight, () => {
       this.#change.resolve();
       this.#loop?.wake(this.#full ? 0 : MIN_POLL_MS);
+      if (this.#limited.hasMessages) this.#limited.wake();
       this.#leases.releaseDrained().catch((error: unknown) => {
         this.#settings.failures.error('settle', error);
       });
@@ -170,6 +122,22 @@ class OutboxRelay<T extends object> implements TableRelay {
       lost: (partitions) => {
         this.#courier.drop(partitions);
       },
+      beforeHeartbeat: () => this.#pauses.beforeHeartbeat(),
+    });
+    this.#pages = new PageReader(db, this.#store, this.#leases, this.#inFlight);
+    this.#limited = new LimitedTopics(settings, {
+      pages: this.#pages,
+      inFlight: this.#inFlight,
+      courier: this.#courier,
+      isPaused: (topic) => this.#paused || source.isPaused(topic),
+      handOver: async (messages, holds) => {
+        await this.#crashes.prepare();
+        this.#crashes.fetched(messages, []);
+        return this.#handOver(messages, holds);
+      },
+    });
+    this.topics = topicAdminOf(db, (topic, isPaused) => {
+      this.#pauses.changed(topic, isPaused);
     });
   }
 
@@ -198,6 +166,7 @@ class OutboxRelay<T extends object> implements TableRelay {
         failures.error('fetch', error);
       },
     });
+    this.#limited.start();
     if (keepPublishedMs > 0) this.#pruning = startPruning(this.#settings);
   }
 
@@ -217,12 +186,14 @@ class OutboxRelay<T extends object> implements TableRelay {
       this.#life.health(),
       this.#loop?.health(),
       this.#leases.health(),
+      this.#limited.health(),
       this.#courier.health(),
     );
   }
 
   wake(): void {
     this.#loop?.wake();
+    this.#limited.wake();
   }
 
   pause(): void {
@@ -259,7 +230,9 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#life.stopped();
     this.#change.resolve();
     const leave = async (): Promise<void> => {
-      await Promise.all([this.#loop?.stop(Infinity), this.#courier.close(drainMs)]);
+      const handlersEnded = this.#courier.close(drainMs);
+      // A failure to give the slots back must not keep the relay from giving its partitions up.
+      await Promise.all([this.#loop?.stop(Infinity), this.#limited.close(handlersEnded).catch(report)]);
       await this.#crashes.notes.close();
       if (this.#hasJoined) await this.#leases.stop();
     };
@@ -326,17 +299,20 @@ class OutboxRelay<T extends object> implements TableRelay {
       const isQuiet = this.#inFlight.messages === 0 && !this.#leases.awaitsClaims;
       const page = this.#paused ? undefined : this.#courier.nextPage();
       if (page !== undefined && (await this.#fetch(page, this.#abandon.signal)) > 0) continue;
+      if (await this.#limited.fetch(this.#abandon.signal, { isDrain: true })) continue;
       if (!isQuiet) {
         this.#courier.throwIfUnwritable();
         await settleWithin(this.#settings.runtime, HANDOVER_MS, this.#change.promise);
-      } else if (page === undefined || (await this.#isDone(page))) return;
+      } else if (page === undefined || (await this.#isDone(page))) break;
     }
+    await this.#limited.flush();
   }
 
   /** Looks once more after the scheduled messages, which the loop of a started relay may have moved or taken meanwhile. */
   async #isDone(page: NextPage): Promise<boolean> {
     if ((await this.#deliverDue()) === 0) return false;
     const fetched = await this.#fetch(page, this.#abandon.signal);
+    if (await this.#limited.fetch(this.#abandon.signal, { isDrain: true })) return false;
     this.#refuseWhenClosed();
     this.#leases.throwIfLost();
     return fetched + this.#inFlight.messages === 0 && !this.#leases.awaitsClaims;
@@ -364,14 +340,15 @@ class OutboxRelay<T extends object> implements TableRelay {
 
   /** Fetches one page, and returns the delay until the next: none while pages come back full, then a growing one. */
   async #poll({ signal }: Turn): Promise<number> {
-    const { pollMs, runtime } = this.#settings;
+    const { pollMs, runtime, handlers } = this.#settings;
     if (this.#paused) return Infinity;
     const page = this.#courier.nextPage();
     // The courier wakes the loop when it has written something down. Calls that hang write nothing.
     const patienceMs = Math.min(pollMs, BACKED_UP_MS);
     this.#full = page === undefined;
     if (page === undefined) return patienceMs;
-    const isSearch = page.withoutTopics.length > 0;
+    // A publisher of batches does not name its topics, so it has to search past the paused ones.
+    const isSearch = page.withoutTopics.length > 0 || (handlers === undefined && this.#pauses.topics.size > 0);
     const begunAt = runtime.monotonic();
     if (isSearch && begunAt < this.#searchAt) return Math.min(patienceMs, this.#searchAt - begunAt);
 
@@ -389,6 +366,7 @@ class OutboxRelay<T extends object> implements TableRelay {
   async #deliverDue(): Promise<number | undefined> {
     const dueMs = await this.#store.deliverDue(this.#leases.usable().map(({ partition }) => partition));
     if (dueMs !== undefined) this.#loop?.wake(dueMs);
+    if (dueMs === 0) this.#limited.wake();
     this.#lookForDueAt = this.#settings.runtime.monotonic() + MAX_LATE_MS;
     return dueMs;
   }
@@ -399,44 +377,50 @@ class OutboxRelay<T extends object> implements TableRelay {
    */
   #fetch(request: NextPage, signal: AbortSignal): Promise<number> {
     const fetched = this.#lastPage.then(async () => {
-      const usable = this.#leases.usable().sort((a, b) => a.partition - b.partition);
-      const first = usable.findIndex(({ partition }) => partition > this.#lastPartition);
-      const turn = first > 0 ? [...usable.slice(first), ...usable.slice(0, first)] : usable;
+      const closed = [...this.#limited.topics, ...this.#pauses.topics];
+      const withoutTopics = [...new Set([...request.withoutTopics, ...closed])];
+      const turn = this.#pages.turnAfter(this.#lastPartition, await this.#worthReading(withoutTopics));
       await this.#crashes.prepare();
-      const page = await this.#read(request, turn);
+      const read = await this.#pages.read({ limit: request.limit, withoutTopics }, turn);
+      const page = await markReplaced(this.#settings.db, read);
       // Its turn was given up, so the page may be old.
       signal.throwIfAborted();
       this.#lastPartition = page.at(-1)?.partition ?? this.#lastPartition;
-      const isAll = page.length < request.limit && request.withoutTopics.length === 0;
+      const isAll = page.length < request.limit && withoutTopics.length === 0;
       this.#crashes.fetched(page, isAll ? turn : []);
-      if (this.#closed === undefined && !this.#paused)
-        this.#courier.accept(this.#inFlight.admit(this.#leases.adopt(page, turn)));
+      this.#handOver(page, turn);
       return page.length;
     });
     this.#lastPage = fetched.catch(() => undefined);
     return fetched;
   }
 
-  /** Partitions in which the relay takes the same topics, as it mostly does in all, are read together. */
-  async #read({ limit, withoutTopics }: NextPage, holds: readonly Hold[]): Promise<Fetched<T>[]> {
-    const flight = {
-      keysInFlight: this.#inFlight.keyHashes(),
-      inFlight: new Map(this.#inFlight.perPartition),
-    };
-    const groups = new Map<string, { readonly topics: TopicSet; readonly partitions: number[] }>();
-    for (const hold of holds) {
-      const topics = this.#leases.topicsOf(hold);
-      const name = JSON.stringify(topics);
-      const group = groups.get(name) ?? { topics, partitions: [] };
-      groups.set(name, group);
-      group.partitions.push(hold.partition);
-    }
-    const page: Fetched<T>[] = [];
-    for (const group of groups.values()) {
-      const topics = { only: group.topics.only, without: [...group.topics.without, ...withoutTopics] };
-      page.push(...(await this.#store.fetch({ ...group, ...flight, limit, topics }, leasesOf(holds))));
-    }
-    return page.sort((a, b) => b.priority - a.priority).slice(0, limit);
+  /** The usable partitions. While messages of closed topics may clog them, only those that have other messages. */
+  async #worthReading(withoutTopics: readonly string[]): Promise<Hold[]> {
+    const usable = this.#leases.usable();
+    const open = this.#settings.topics()?.filter((topic) => !withoutTopics.includes(topic));
+    const mayBeClogged = this.#limited.hasMessages || this.#pauses.topics.size > 0;
+    if (open === undefined || (open.length > 0 && !mayBeClogged)) return usable;
+    return [...new Set([...(await this.#pages.find(open, usable)).values()].flat())];
+  }
+
+  /** Gives the courier the messages that are still ours, and returns them. */
+  #handOver(page: readonly Fetched<T>[], holds: readonly Hold[]): Fetched<T>[] {
+    if (this.#closed !== undefined || this.#paused) return [];
+    const calls = this.#inFlight.admit(this.#leases.adopt(page, holds));
+    this.#courier.accept(calls);
+    return calls.flat();
+  }
+
+  async #settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    const settlement = await this.#leases.settle(judged);
+    // A message without its row is delivered, so the row stays unless the message has certainly left.
+    if (settlement.fenced + settlement.refused.length > 0) return settlement;
+    const gone = judged.filter(({ verdict }) => verdict.do === 'ack' || verdict.do === 'bury');
+    await forgetDedupeKeys(this.#settings.db, gone.map(({ fetched }) => fetched)).catch((error: unknown) => {
+      this.#settings.failures.error('settle', error);
+    });
+    return settlement;
   }
 }
 

@@ -45,6 +45,7 @@ select json_build_object(
     select count(*) from outbox_partition where owner is null or owner = $1 or lease_until <= clock_timestamp()
   ) - (select count(*) from renewed),
   'crashed', (select count(*) from outbox_relay where owner <> $1 and lease_until <= clock_timestamp()),
+  'paused', (select coalesce(json_agg(topic), '[]') from outbox_paused_topic),
   'partitions', (select count(*) from outbox_partition),
   'relays', (
     select coalesce(json_agg(json_build_object('owner', owner, 'topics', topics)), '[]')

@@ -57,7 +57,7 @@ export function changeBuckets<Result>(
       return result;
     },
     // Leases are renewed here, so it must get through when the limited work holds the whole pool.
-    { urgent: true, ...(dialect !== 'sqlite' && { isolation: 'read committed' }) },
+    { urgent: true, ...(dialect === 'postgres' && { isolation: 'read committed' }) },
   );
 }
 

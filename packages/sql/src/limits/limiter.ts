@@ -53,7 +53,8 @@ export class Limiter {
   #lastExchange: Promise<unknown> = Promise.resolve();
   #loop: Loop | undefined;
   #pruneAt = 0;
-  #isPruning = false;
+  /** Never rejects. */
+  #pruning: Promise<void> | undefined;
   #isClosed = false;
 
   constructor(options: LimiterOptions) {
@@ -83,7 +84,7 @@ export class Limiter {
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#loop?.stop(Infinity);
-    await this.flush();
+    await Promise.all([this.flush(), this.#pruning]);
   }
 
   #startLoop(): Loop {
@@ -127,7 +128,7 @@ export class Limiter {
       entry.lease.renewed(sentAt);
       entry.renewedAt = sentAt;
     }
-    void this.#pruneIfDue();
+    if (!this.#isClosed && sentAt >= this.#pruneAt) this.#pruning = this.#prune();
     return requests.map((buckets, index) => refusals[index] ?? this.#grant(buckets, sentAt));
   }
 
@@ -187,16 +188,13 @@ export class Limiter {
     return changeOf(this.#changes, bucket);
   }
 
-  /** Never rejects. */
-  async #pruneIfDue(): Promise<void> {
+  async #prune(): Promise<void> {
     const { db, runtime, report } = this.#options;
-    if (this.#isPruning || this.#isClosed || runtime.monotonic() < this.#pruneAt) return;
-    this.#isPruning = true;
+    this.#pruneAt = Infinity;
     const hasMore = await pruneBuckets(db).catch((error: unknown) => {
-      if (!this.#isClosed) report(error, 'deleting the rows of unused limits failed');
+      report(error, 'deleting the rows of unused limits failed');
       return false;
     });
-    this.#isPruning = false;
     this.#pruneAt = hasMore ? 0 : runtime.monotonic() + PRUNE_EVERY_MS;
   }
 }

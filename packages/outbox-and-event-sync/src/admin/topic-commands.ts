@@ -1,0 +1,23 @@
+/** The commands that pause and resume a topic. */
+import { topicAdmin } from '@quorate/outbox-and-event-sync';
+import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
+import { withDatabase } from '@quorate/sql/internal/open-database';
+
+function action(method: 'pause' | 'resume', summary: string): CliCommand {
+  return {
+    summary,
+    options: { ...DATABASE_OPTIONS, topic: { value: 'TOPIC', required: true, help: `the topic to ${method}` } },
+    run: (values) =>
+      withDatabase(values, async (db) => {
+        const topics = topicAdmin(db);
+        await topics[method](values['topic'] ?? '');
+        return { paused: await topics.paused() };
+      }),
+  };
+}
+
+/** The commands by their names. */
+export const topicCommands: Readonly<Record<string, CliCommand>> = {
+  pause: action('pause', 'Stops the handling of a topic in all relays within seconds. Its messages wait.'),
+  resume: action('resume', 'Goes on with a paused topic.'),
+};

@@ -1,0 +1,75 @@
+/** What JSON makes of a payload: its type on arrival, and the values that would be lost. */
+import { types } from 'node:util';
+
+/**
+ * The type of a value after it has travelled as JSON. A `Date` is text, and so is whatever else has such a `toJSON`. Methods are
+ * gone. A `Set`, a `Map` or a `bigint` never arrives, because `publish` refuses it.
+ */
+export type AsJson<T> = unknown extends T
+  ? T
+  : T extends PlainJson | undefined
+    ? T
+    : T extends { toJSON(): infer Written }
+      ? AsJson<Written>
+      : T extends bigint | symbol | Callable | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown> | RegExp
+        ? never
+        : T extends readonly unknown[]
+          ? ArrayAsJson<T>
+          : { [K in keyof T as K extends symbol ? never : [T[K]] extends [Callable] ? IfAny<T[K], K> : K]: AsJson<T[K]> };
+
+/** JSON writes null for an undefined element. */
+type ArrayAsJson<T extends readonly unknown[]> = number extends T['length']
+  ? T extends unknown[]
+    ? ElementAsJson<T[number]>[]
+    : readonly ElementAsJson<T[number]>[]
+  : { [K in keyof T]: ElementAsJson<T[K]> };
+
+type ElementAsJson<T> = unknown extends T ? T : T extends undefined ? null : AsJson<T>;
+type IfAny<T, Then> = 0 extends 1 & T ? Then : never;
+type Callable = (...args: never[]) => unknown;
+type PlainJson = string | number | boolean | null | readonly PlainJson[] | { readonly [name: string]: PlainJson };
+
+/** A value that JSON would lose. */
+export interface Loss {
+  /** Such as `.lines[2].tags`. */
+  readonly path: string;
+  /** The rest of a sentence that begins with the path. */
+  readonly problem: string;
+}
+
+/** Finds the first value that JSON would write as an empty object or as null. The payload must have no cycle. */
+export function findLoss(given: unknown): Loss | undefined {
+  if (typeof given !== 'object' && typeof given !== 'number') return undefined;
+  if (types.isDate(given) && Number.isNaN(given.getTime())) return lost('an invalid Date', 'null', 'null or a valid one');
+  const { toJSON } = (given ?? {}) as { readonly toJSON?: unknown };
+  // Its author has chosen how it is written.
+  if (typeof toJSON === 'function') return undefined;
+  if (typeof given === 'number') return Number.isFinite(given) ? undefined : lost(String(given), 'null', 'null or text');
+  if (given === null) return undefined;
+  const isArray = Array.isArray(given);
+  const loss = isArray || Object.getPrototypeOf(given) === Object.prototype ? undefined : lossOfInstance(given);
+  if (loss !== undefined) return loss;
+  for (const [name, member] of isArray ? given.entries() : Object.entries(given)) {
+    const below = findLoss(member);
+    if (below !== undefined) return { ...below, path: `${isArray ? `[${String(name)}]` : `.${String(name)}`}${below.path}` };
+  }
+  return undefined;
+}
+
+function lossOfInstance(value: object): Loss | undefined {
+  if (types.isSet(value)) return lost('a Set', '{}', 'an array: [...set]');
+  if (types.isMap(value)) return lost('a Map', '{}', 'Object.fromEntries(map)');
+  if (types.isRegExp(value)) return lost('a RegExp', '{}', 'its source');
+  if (types.isPromise(value)) return lost('a Promise', '{}', 'its result; is an await missing?');
+  if (types.isNativeError(value)) return lost('an Error', 'an object without its message', 'its message');
+  if (types.isAnyArrayBuffer(value) || types.isDataView(value)) return lost('binary data', '{}', 'base64 text');
+  const name = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  const hidesContent = Symbol.iterator in value || name === 'Blob' || name === 'File';
+  return hidesContent && name !== 'Object' && !types.isTypedArray(value) && Object.keys(value).length === 0
+    ? lost(`a ${name}`, '{}', 'its content as an array or as text')
+    : undefined;
+}
+
+function lost(what: string, written: string, instead: string): Loss {
+  return { path: '', problem: `is ${what}, which JSON would write as ${written}; publish ${instead}` };
+}

@@ -1,0 +1,27 @@
+import { functionOption, InvalidOptionError } from '@quorate/runtime';
+import { historyOf, setHistory } from '../history.js';
+import type { TopicMessage } from '../message.js';
+import { type PayloadSchema, readPayload } from '../publish/payload-schema.js';
+import { NonRetryableError } from '../retry-errors.js';
+
+/**
+ * Makes a handler whose payload is what a schema makes of the JSON, such as a `Date` for `z.date()`. A message that does not fit
+ * becomes a dead letter at once.
+ */
+export function withPayloadSchema<Payload, K extends string = string>(
+  schema: PayloadSchema<Payload>,
+  handle: (message: TopicMessage<K, Payload>, signal: AbortSignal) => unknown,
+): (message: TopicMessage<K, unknown>, signal: AbortSignal) => Promise<unknown> {
+  if (typeof (schema as Partial<PayloadSchema> | undefined)?.['~standard']?.validate !== 'function')
+    throw new InvalidOptionError('schema', schema, 'a schema that follows Standard Schema, such as one of Zod');
+  functionOption('handle', handle);
+  return async (message, signal) => {
+    const checked = await readPayload(schema, message.payload);
+    if (checked.problem !== undefined)
+      throw new NonRetryableError(`the payload does not fit its schema: ${checked.problem}`);
+    const parsed = { ...message, payload: checked.value as Payload };
+    // An inbox needs to know from which server the message was read.
+    setHistory(parsed, historyOf(message));
+    return handle(parsed, signal);
+  };
+}

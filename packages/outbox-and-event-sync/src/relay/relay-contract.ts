@@ -1,0 +1,63 @@
+/** A relay as its users see it. */
+import type { Health, HealthSource } from '@quorate/runtime';
+import type { TopicAdmin } from '../admin/paused-topics.js';
+
+/** The state of a relay. */
+export interface RelayStatus {
+  readonly state: 'new' | 'running' | 'paused' | 'closing' | 'closed';
+  /** Its name in the tables. */
+  readonly owner: string;
+  /** The partitions that it holds, in whole or for some topics. */
+  readonly partitions: readonly number[];
+  /** Messages that are fetched and not settled. */
+  readonly inFlight: number;
+}
+
+/**
+ * Publishes what transactions have put into the outbox.
+ *
+ * Every message of a transaction that committed is published at least once, as long as some relay runs and its
+ * publisher succeeds in the end; none of a transaction that did not. Messages of one topic and key are handed over in
+ * the order of their commits. A message is handed over again only after a failure, a lost lease or a crash; all its
+ * copies have one id, by which an inbox lets it take effect once.
+ */
+export interface Relay extends AsyncDisposable, HealthSource {
+  /**
+   * Takes the first leases and begins. Rejects with `OutboxNotMigratedError` when the tables are missing, with the
+   * database's error when it cannot be reached, with {@link RelayStateError} when it was called before. After that
+   * the relay keeps trying whatever happens to the database, and reports what fails to `onError` or `logger`.
+   */
+  start(options?: { readonly signal?: AbortSignal }): Promise<void>;
+  /** Looks for messages at once: something was committed. Only a hint, and cheap. */
+  wake(): void;
+  /**
+   * Fetches no more until `resume`. Messages that it has fetched are still handed over, up to `maxInFlight`. It keeps its
+   * partitions, so their messages wait; to stop all deliveries pause every relay.
+   */
+  pause(): void;
+  /** Goes on after `pause`. */
+  resume(): void;
+  /** Its state at the moment. */
+  status(): RelayStatus;
+  /** Whether it reaches its database and publishes. Messages that fail make it `degraded`, but never `stalled`. */
+  health(): Health;
+  /**
+   * Fetches no more, lets the calls under way end, aborts their signals after `drainMs` milliseconds (default 5_000),
+   * and gives the partitions up, so that other relays go on at once. Returns within a second after that, and never rejects: if the database cannot be told, the
+   * partitions become free when the leases end. Idempotent.
+   */
+  close(options?: { readonly drainMs?: number }): Promise<void>;
+}
+
+/** A relay that reads the outbox's table, and so can tell when nothing is left. */
+export interface TableRelay extends Relay {
+  /** Pauses and resumes single topics in all processes. This relay follows at once. */
+  readonly topics: TopicAdmin;
+  /**
+   * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
+   * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
+   * again. Messages stay that are scheduled for later, pause before another attempt, wait for a limit or a paused topic, or are the business of another relay.
+   * Rejects like `start`, with the database's error or `LeaseLostError` at any time, and with {@link RelayStateError} once the relay closes.
+   */
+  drain(): Promise<void>;
+}

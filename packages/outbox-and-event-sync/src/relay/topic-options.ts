@@ -1,0 +1,173 @@
+/** The options of a single topic. */
+import {
+  type BackoffOptions,
+  choiceOption,
+  functionOption,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  type Runtime,
+} from '@quorate/runtime';
+import type { ConcurrencyLimit, RateLimit } from '@quorate/sql';
+import { concurrencyOption, type Limit, rateLimitOption } from '@quorate/sql/internal';
+import type { RetryPolicy } from '../core/delivery.js';
+import type { AsJson } from '../json-values.js';
+import type { TopicMessage, Topics } from '../message.js';
+import { backoffOption, maxAttemptsOption } from '../retry-options.js';
+
+/** Handles one message; it is published when this resolves, and failed when it throws. */
+export type MessageHandler<K extends string = string, P = unknown> = {
+  // A method, because its parameter then need not fit the message of every topic: without known topics TypeScript
+  // takes the name of the property for the topic, and compares the handler with one for any string.
+  handle(message: TopicMessage<K, AsJson<P>>, signal: AbortSignal): unknown;
+}['handle'];
+
+/** A handler per topic. Messages of one topic and key are handled one after the other, others side by side. */
+export type Handlers<T extends object = Topics> = {
+  readonly [K in keyof T & string]?: MessageHandler<K, T[K]>;
+};
+
+/** Like {@link Handlers}, but each topic may have options beside its handler. */
+export type TopicHandlers<T extends object = Topics> = {
+  readonly [K in keyof T & string]?: MessageHandler<K, T[K]> | TopicOptions<K, T[K]>;
+};
+
+/** A handler with options for its topic. A message that waits for a limit stays in the database and uses no attempt. */
+export interface TopicOptions<K extends string = string, P = unknown> {
+  /** The handler. */
+  readonly handle: MessageHandler<K, P>;
+  /**
+   * The most handlers that run at a time in all processes together: a number, a limit for each key such as a tenant, or a list
+   * of both. A handler counts until it has really ended, also after its time limit.
+   * @defaultValue no limit
+   */
+  readonly concurrency?:
+    | number
+    | ConcurrencyLimit<TopicMessage<K, AsJson<P>>>
+    | readonly (number | ConcurrencyLimit<TopicMessage<K, AsJson<P>>>)[];
+  /**
+   * The most handlers that begin in any period, in all processes together: `{ limit: 10, perMs: 1000 }`, or a list of such limits.
+   * Retries count too.
+   * @defaultValue no limit
+   */
+  readonly rateLimit?: RateLimit<TopicMessage<K, AsJson<P>>> | readonly RateLimit<TopicMessage<K, AsJson<P>>>[];
+  /**
+   * Attempts in all before a message becomes a dead letter; `Infinity` for never.
+   * @defaultValue that of the relay
+   */
+  readonly maxAttempts?: number;
+  /**
+   * The growth of the delay between attempts.
+   * @defaultValue that of the relay
+   */
+  readonly backoff?: BackoffOptions;
+  /**
+   * Whether a key goes on after one of its messages became a dead letter.
+   * @defaultValue that of the relay
+   */
+  readonly afterDead?: 'block-key' | 'continue-key';
+  /**
+   * How long the handler may take for one message before its signal aborts and the attempt has failed, in milliseconds.
+   * @defaultValue the relay's `publishTimeoutMs`
+   */
+  readonly timeoutMs?: number;
+}
+
+/** The options of a topic, checked. */
+export interface TopicSettings {
+  readonly handle: MessageHandler;
+  readonly limits: readonly Limit<TopicMessage<string, unknown>>[];
+  readonly policy: RetryPolicy;
+  readonly timeoutMs: number | undefined;
+}
+
+const WEEK_MS = 7 * 86_400_000;
+
+/** The handlers of a relay. A program may add handlers at any time, so they are looked up at each use. */
+export class HandlerTable {
+  readonly #handlers: Readonly<Record<string, unknown>>;
+  readonly #policy: RetryPolicy;
+  readonly #runtime: Runtime;
+  readonly #checked = new Map<string, { readonly given: unknown; readonly settings: TopicSettings }>();
+
+  /** Throws `InvalidOptionError`, which names the option. */
+  constructor(handlers: unknown, policy: RetryPolicy, runtime: Runtime) {
+    if (typeof handlers !== 'object' || handlers === null || Object.keys(handlers).length === 0)
+      throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
+    if (Symbol.asyncDispose in handlers)
+      throw new InvalidOptionError('publish', handlers, 'a function: pass broker.publish, not the broker');
+    this.#handlers = handlers as Record<string, unknown>;
+    this.#policy = policy;
+    this.#runtime = runtime;
+    for (const [topic, given] of Object.entries(handlers)) this.#check(topic, given);
+  }
+
+  /** The topics, sorted. */
+  topics(): string[] {
+    return Object.getOwnPropertyNames(this.#handlers).sort();
+  }
+
+  /** The topics that have limits. */
+  limited(): string[] {
+    return Object.keys(this.#handlers).filter((topic) => (this.get(topic)?.limits.length ?? 0) > 0);
+  }
+
+  /** Undefined for a topic without a handler. */
+  get(topic: string): TopicSettings | undefined {
+    const given = Object.hasOwn(this.#handlers, topic) ? this.#handlers[topic] : undefined;
+    if (given === undefined) return undefined;
+    const known = this.#checked.get(topic);
+    if (known?.given === given) return known.settings;
+    try {
+      return this.#check(topic, given);
+    } catch (error) {
+      // It was added after the start. Its messages fail, and other topics go on.
+      const handle = (): never => {
+        throw error;
+      };
+      return { handle, limits: [], policy: this.#policy, timeoutMs: undefined };
+    }
+  }
+
+  #check(topic: string, given: unknown): TopicSettings {
+    const settings = topicSettings(topic, given, this.#policy, this.#runtime);
+    this.#checked.set(topic, { given, settings });
+    return settings;
+  }
+}
+
+function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runtime: Runtime): TopicSettings {
+  const at = `publish[${JSON.stringify(topic)}]`;
+  if (typeof given === 'function')
+    return { handle: given as MessageHandler, limits: [], policy, timeoutMs: undefined };
+  if (typeof given !== 'object' || given === null)
+    throw new InvalidOptionError(at, given, 'a function, or an object with the function `handle`');
+  const options = optionNames(at, given as TopicOptions, {
+    handle: true,
+    concurrency: true,
+    rateLimit: true,
+    maxAttempts: true,
+    backoff: true,
+    afterDead: true,
+    timeoutMs: true,
+  });
+  const { maxAttempts = policy.maxAttempts, afterDead = policy.afterDead, backoff, timeoutMs } = options;
+  const scope = ['topic', topic];
+  return {
+    handle: functionOption(`${at}.handle`, options.handle).bind(options),
+    limits: [
+      ...concurrencyOption(`${at}.concurrency`, options.concurrency, scope),
+      ...rateLimitOption(`${at}.rateLimit`, options.rateLimit, scope),
+    ],
+    policy: {
+      maxAttempts: maxAttemptsOption(`${at}.maxAttempts`, maxAttempts),
+      afterDead: choiceOption(`${at}.afterDead`, afterDead, ['block-key', 'continue-key']),
+      delayMs:
+        backoff === undefined
+          ? (attempts) => policy.delayMs(attempts)
+          : backoffOption(`${at}.backoff`, backoff, 100, runtime),
+    },
+    timeoutMs:
+      timeoutMs === undefined ? timeoutMs : numberOption(`${at}.timeoutMs`, timeoutMs, { min: 1, max: WEEK_MS }),
+  };
+}

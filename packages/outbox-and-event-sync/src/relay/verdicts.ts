@@ -1,0 +1,22 @@
+/** Lets the errors by which a handler chooses its next attempt decide the verdict. */
+import type { CallJudge, Deliverable, PublishOutcome, Verdict } from '../core/delivery.js';
+import { neverBegan } from '../inbox/work-not-begun.js';
+import { NonRetryableError, RetryAfterError } from '../retry-errors.js';
+
+/** The verdict on a message, or undefined if it has one already. */
+export function verdictOn<M extends Deliverable>(
+  judge: CallJudge<M>,
+  message: M,
+  outcome: PublishOutcome,
+): Verdict | undefined {
+  if (typeof outcome !== 'object') return judge.judge(message, outcome);
+  const { failed } = outcome;
+  if (failed instanceof NonRetryableError) return judge.judge(message, { failed, retryAfterMs: Infinity });
+  if (failed instanceof RetryAfterError) return judge.judge(message, outcome, !failed.usesAttempt, failed.retryAfterMs);
+  return judge.judge(message, outcome, neverBegan(failed));
+}
+
+/** Whether an error only asks for a wait, and says that nothing is wrong. */
+export function isWaiting(error: unknown): boolean {
+  return error instanceof RetryAfterError && !error.usesAttempt;
+}
