@@ -2,6 +2,7 @@
 import { migrate, type Dialect, type SqlConnection, type SqlDatabase } from '@quorate/sql';
 import { sqliteDatabase } from '@quorate/sql/sqlite';
 import { outboxSchemaWith } from '@quorate/outbox-and-event-sync';
+import { sleep } from '@quorate/runtime';
 import { createVirtualRuntime, type VirtualRuntime } from '@quorate/runtime/virtual';
 import Database from 'better-sqlite3';
 
@@ -74,5 +75,22 @@ export async function virtualDatabase(startMs: number, seed = 1): Promise<Virtua
       };
     },
     [Symbol.dispose]: () => void sqlite.close(),
+  };
+}
+
+/** The same database behind a slow line: each call, and each answer, takes a while. */
+export function withLatency(
+  db: SqlDatabase<Dialect>,
+  runtime: VirtualRuntime,
+  delayMs: () => number,
+): SqlDatabase<Dialect> {
+  const travel = async (ms = delayMs()): Promise<void> => {
+    if (ms > 0) await sleep(runtime, ms);
+  };
+  const slowly = <Result>(call: () => Promise<Result>): Promise<Result> => travel().then(call).finally(travel);
+  return {
+    ...db,
+    query: (...args) => slowly(() => db.query(...args)),
+    transaction: (work, options) => slowly(() => db.transaction(work, options)),
   };
 }

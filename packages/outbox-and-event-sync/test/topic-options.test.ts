@@ -1,0 +1,240 @@
+import {
+  createOutbox,
+  createRelay,
+  listDead,
+  NonRetryableError,
+  type OutgoingMessage,
+  type RelayOptions,
+  RetryAfterError,
+  topicAdmin,
+  type TopicMessage,
+  type TopicOptions,
+} from '@quorate/outbox-and-event-sync';
+import { sleep } from '@quorate/runtime';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { mostInPeriod } from './fuzz/limits-oracle.js';
+import { limitsTrial } from './fuzz/limits-trial.js';
+import { virtualDatabase, withLatency } from './fuzz/virtual-database.js';
+
+type Received = TopicMessage<string, unknown>;
+
+const tenant = ({ payload }: Received) => (payload as { tenant: string }).tenant;
+const many = (count: number, topic: string, payload: unknown = {}): OutgoingMessage[] =>
+  Array.from({ length: count }, () => ({ topic, payload }));
+
+async function stage() {
+  const world = await virtualDatabase(Date.UTC(2027, 0, 1));
+  onTestFinished(() => world[Symbol.dispose]());
+  const { runtime, db } = world;
+  const outbox = createOutbox({ runtime });
+  const errors: string[] = [];
+  const calls: (Received & { at: number })[] = [];
+  return {
+    ...world,
+    errors,
+    calls,
+    note: (message: Received) => void calls.push({ ...message, at: runtime.monotonic() }),
+    publish: (messages: OutgoingMessage[]) => db.transaction((tx) => outbox.publish(tx, messages)),
+    status: () => outbox.status(db),
+    async start(publish: RelayOptions['publish'], latencyMs = 0) {
+      const line = { isCut: false, losesAnswer: false };
+      const relay = createRelay({
+        db: withLatency(world.client(line), runtime, () => latencyMs),
+        runtime,
+        publish,
+        onError: ({ message }) => errors.push(message),
+      });
+      await Promise.all([relay.start(), runtime.advance(20 * latencyMs)]);
+      return Object.assign(relay, { line });
+    },
+  };
+}
+
+describe('limits of a topic', () => {
+  it.each([1, 2, 3])(
+    'hold through crashes, cuts and slow lines, and lose nothing, seed %i',
+    async (seed) => {
+      expect((await limitsTrial(seed))['reached']).toBeGreaterThan(0);
+    },
+    120_000,
+  );
+
+  it('let three relays start 45 to 50 a second, in fair shares, and delay no other topic', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const shares = [0, 0, 0];
+    const relays = [];
+    for (const index of shares.keys()) {
+      const handle = (message: Received) => {
+        shares[index] = (shares[index] ?? 0) + 1;
+        note(message);
+      };
+      relays.push(await start({ slow: { handle, rateLimit: { limit: 50, perMs: 1_000 } }, other: note }, 1));
+    }
+    await runtime.advance(10_000);
+    await publish(many(10_000, 'slow'));
+    await runtime.advance(10_500);
+    expect(relays.map((relay) => relay.status().inFlight < 50)).toEqual([true, true, true]);
+    const sentAt = runtime.monotonic();
+    await publish(many(1, 'other'));
+    await runtime.advance(1_000);
+    const times = calls.filter(({ topic }) => topic === 'slow').map(({ at }) => at);
+    expect(mostInPeriod(times, 1_000)).toBe(50);
+    expect((times[500] ?? Infinity) - (times[0] ?? 0)).toBeLessThan((500 / 45) * 1_000);
+    expect(Math.min(...shares)).toBeGreaterThan(100);
+    // One poll, and the round trips of a page.
+    expect((calls.find(({ topic }) => topic === 'other')?.at ?? Infinity) - sentAt).toBeLessThan(250);
+    expect(calls.every(({ attempts }) => attempts === 0)).toBe(true);
+  }, 120_000);
+
+  it('serve a small tenant at once behind a big one, whose messages wait in order and outside memory', async () => {
+    const { runtime, start, publish, calls, note, status } = await stage();
+    const relay = await start({ mail: { handle: note, rateLimit: { limit: 2, perMs: 1_000, key: tenant } } });
+    await publish(many(1_000, 'mail', { tenant: 'big' }));
+    await runtime.advance(500);
+    await publish(many(5, 'mail', { tenant: 'small' }));
+    await runtime.advance(2_600);
+    expect(calls.filter((call) => tenant(call) === 'small')).toHaveLength(5);
+    const big = calls.filter((call) => tenant(call) === 'big').map(({ seq }) => seq);
+    expect(big).toHaveLength(8);
+    expect(Math.max(...big.slice(2))).toBeLessThanOrEqual(8);
+    expect(relay.status().inFlight).toBe(0);
+    expect(await status()).toMatchObject({ pending: 992, blockedKeys: 0 });
+    expect(relay.health().status).toBe('working');
+  }, 120_000);
+
+  it('let messages go that waited for a limit which the next deployment has removed', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const old = await start({ mail: { handle: note, rateLimit: { limit: 1, perMs: 86_400_000, key: tenant } } });
+    await publish(many(3, 'mail', { tenant: 'big' }));
+    await runtime.advance(1_000);
+    await old.close();
+    expect(calls).toHaveLength(1);
+    await start({ mail: note });
+    await runtime.advance(31_000);
+    expect(calls).toHaveLength(3);
+  });
+
+  it('count a handler that ignores its time limit until it has ended', async () => {
+    const { runtime, start, publish, calls, note, errors } = await stage();
+    const handle = (message: Received) => (note(message), sleep(runtime, 15_000));
+    await start({ mail: { handle, concurrency: 1, timeoutMs: 100, maxAttempts: 1 } });
+    await publish(many(2, 'mail'));
+    await runtime.advance(16_000);
+    expect(calls.map(({ at }) => at - (calls[0]?.at ?? 0))).toEqual([0, 15_000]);
+    expect(errors[0]).toMatch(/the handler of "mail".*100 ms/);
+  });
+
+  it('fail only the message whose key cannot be had', async () => {
+    const { runtime, start, publish, calls, note, db } = await stage();
+    await start({ mail: { handle: note, concurrency: { limit: 1, key: tenant }, maxAttempts: 1 } });
+    await publish([null, {}, { tenant: 'a' }].map((payload) => ({ topic: 'mail', payload })));
+    await runtime.advance(1_000);
+    expect(calls.map(tenant)).toEqual(['a']);
+    expect((await listDead(db)).map(({ reason }) => reason).sort()).toEqual([
+      expect.stringContaining('publish["mail"].concurrency.key() must be a string or a number'),
+      expect.stringContaining('TypeError'),
+    ]);
+  });
+
+  it('delete the rows of keys that are no longer in use', async () => {
+    const { runtime, start, publish, note, sqlite } = await stage();
+    await start({ mail: { handle: note, rateLimit: { limit: 1, perMs: 100, key: ({ id }) => id } } });
+    await publish(many(20, 'mail'));
+    await runtime.advance(61_000);
+    await publish(many(1, 'mail'));
+    await runtime.advance(1_000);
+    expect(sqlite.prepare('select count(*) from quorate_limit').pluck().get()).toBe(1);
+  });
+});
+
+describe('retries of a topic', () => {
+  it('follow its own attempts and backoff, and the errors that ask for none or a later one', async () => {
+    const { runtime, start, publish, calls, note, db } = await stage();
+    const failing = (error: () => Error | undefined) => (message: Received) => {
+      note(message);
+      const thrown = error();
+      if (thrown) throw thrown;
+    };
+    const waits = [1, 2].map(() => new RetryAfterError(3_000, { usesAttempt: false }));
+    const backoff = { minMs: 2_000, jitter: 'none' } as const;
+    await start({
+      own: { handle: failing(() => new Error('no')), maxAttempts: 3, backoff },
+      never: failing(() => new NonRetryableError('no such user')),
+      later: { handle: failing(() => new RetryAfterError(1_000)), maxAttempts: 2, backoff },
+      free: { handle: failing(() => waits.pop()), maxAttempts: 1 },
+    });
+    await publish(['own', 'never', 'later', 'free'].flatMap((topic) => many(1, topic)));
+    await runtime.advance(20_000);
+    const seconds = (topic: string) =>
+      calls.filter((call) => call.topic === topic).map(({ at }) => Math.floor((at - (calls[0]?.at ?? 0)) / 1_000));
+    expect(['own', 'never', 'later', 'free'].map(seconds)).toEqual([[0, 2, 6], [0], [0, 1], [0, 3, 6]]);
+    const dead = (await listDead(db)).map(({ topic, attempts }) => [topic, attempts]);
+    expect(Object.fromEntries(dead)).toEqual({ own: 3, never: 1, later: 2 });
+  });
+
+  it('give each message of a key the whole time limit, also beyond that of the relay', async () => {
+    const { runtime, start, publish, errors, status } = await stage();
+    await start({ mail: { handle: (_, signal) => sleep(runtime, 35_000, { signal }), timeoutMs: 40_000 } });
+    await publish(many(2, 'mail').map((message) => ({ ...message, key: 'k' })));
+    await runtime.advance(71_000);
+    expect([errors, (await status()).pending]).toEqual([[], 0]);
+  });
+});
+
+describe('a paused topic', () => {
+  it('stops between two messages of a key, and in a relay with one function for all topics', async () => {
+    const { runtime, start, publish, calls, note, db } = await stage();
+    const first = await start({ mail: (message) => (note(message), sleep(runtime, 1_000)) });
+    await publish(many(3, 'mail').map((message) => ({ ...message, key: 'k' })));
+    await runtime.advance(500);
+    await first.topics.pause('mail');
+    await runtime.advance(5_000);
+    await first.close();
+    await start((messages) => Promise.resolve(messages.map((message) => (note(message), 'published'))));
+    await publish(many(1, 'other'));
+    await runtime.advance(5_000);
+    expect(calls.map(({ topic }) => topic)).toEqual(['mail', 'other']);
+    await topicAdmin(db).resume('mail');
+    await runtime.advance(4_000);
+    expect(calls.map(({ seq }) => seq)).toEqual([1, 4, 2, 3]);
+  });
+});
+
+describe('a topic without options', () => {
+  it('sends no statement for limits or dedupe keys, and none of its own for pauses', async () => {
+    const { runtime, start, publish, calls, note, statements } = await stage();
+    await start({ mail: note, other: { handle: note, maxAttempts: 3, timeoutMs: 1_000 } });
+    statements.length = 0;
+    await publish([...many(5, 'mail'), ...many(5, 'other')]);
+    await runtime.advance(10_000);
+    expect(calls).toHaveLength(10);
+    const extra = statements.filter((text) => /quorate_limit|limit_id|outbox_dedupe|topic_at|paused/.test(text));
+    expect(extra.filter((text) => !text.includes('from outbox_relay left join'))).toEqual([]);
+  });
+});
+
+describe('options of a topic', () => {
+  const handle = () => undefined;
+  it.each<[string, unknown]>([
+    ['handle', { concurrency: 1 }],
+    ['concurrency', { handle, concurrency: 0 }],
+    ['concurrency', { handle, concurrency: null }],
+    ['concurrency[1].limit', { handle, concurrency: [3, { limit: 1.5 }] }],
+    ['concurrency.key', { handle, concurrency: { limit: 1, key: 'tenant' } }],
+    ['concurrency.perMs', { handle, concurrency: { limit: 1, perMs: 1 } }],
+    ['rateLimit', { handle, rateLimit: 10 }],
+    ['rateLimit.limit', { handle, rateLimit: { limit: 0, perMs: 1_000 } }],
+    ['rateLimit.perMs', { handle, rateLimit: { limit: 10 } }],
+    ['rateLimit.name', { handle, rateLimit: { limit: 1, perMs: 1, name: '' } }],
+    ['maxAttempts', { handle, maxAttempts: 0 }],
+    ['backoff.minMs', { handle, backoff: { minMs: -1 } }],
+    ['afterDead', { handle, afterDead: 'skip' }],
+    ['timeoutMs', { handle, timeoutMs: 0 }],
+    ['retries', { handle, retries: 3 }],
+  ])('are refused at the start by name: %s', async (name, options) => {
+    const { db } = await stage();
+    expect(() => createRelay({ db, publish: { mail: options as TopicOptions } })).toThrow(
+      `publish["mail"].${name} must be`,
+    );
+  });
+});
