@@ -123,6 +123,7 @@ export type {
   CompensationContext,
   StepContext,
   StepOptions,
+  StepRateLimit,
   StepRetryOptions,
   WaitForOptions,
 } from './definition/step.js';

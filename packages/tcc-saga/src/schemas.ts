@@ -1,4 +1,5 @@
 import type { MigrationSet } from '@quorate/sql';
+import { LIMIT_TABLE } from '@quorate/sql/internal';
 import { sql } from './sql.gen.js';
 
 /** The coordinator's table `saga_instance`, and those that belong to it: `migrate(db, tccSagaSchema)`. */
@@ -29,6 +30,7 @@ export const tccSagaSchema: MigrationSet = {
         sqlite: sql['saga-2.sqlite'],
       },
     },
+    { id: 3, name: 'rate limits', sql: LIMIT_TABLE },
   ],
 };
 

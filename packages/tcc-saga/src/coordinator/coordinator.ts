@@ -55,6 +55,7 @@ import {
   type StoredInstance,
   type StoreOptions,
 } from '../stores/store.js';
+import { RateLimits } from './rate-limits.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -75,6 +76,7 @@ class TccCoordinator implements Coordinator {
   readonly #pagedSteps: boolean;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
+  readonly #rateLimits: RateLimits;
   /** Drops the connections of the worker and the waiters when `close` runs out of time. */
   readonly #abandon = new AbortController();
   #closing: Promise<void> | undefined;
@@ -111,10 +113,13 @@ class TccCoordinator implements Coordinator {
     // The calls of users go on working after `close`.
     this.#store = storeOf(options.db, limits);
     offerSurvey(this, options.db, this.#store, limits);
+    const report = errorReporter(this.#runtime, options);
+    const db = options.db instanceof MemoryStore ? undefined : bounded(options.db, limits, this.#abandon.signal);
+    this.#rateLimits = new RateLimits(db, this.#runtime, this.#leaseMs, report);
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
       runtime: this.#runtime,
-      failures: new Failures(this.owner, errorReporter(this.#runtime, options), this.#runtime),
+      failures: new Failures(this.owner, report, this.#runtime),
       pollMs,
       timeoutMs,
     };
@@ -125,6 +130,7 @@ class TccCoordinator implements Coordinator {
     const wake = this.wake.bind(this);
     this.#worker = new Worker({
       ...background,
+      rateLimits: this.#rateLimits,
       poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
@@ -150,6 +156,7 @@ class TccCoordinator implements Coordinator {
   async drain(): Promise<void> {
     this.#refuseWhenClosed('drain');
     await this.#worker.drain();
+    await this.#rateLimits.flush();
   }
 
   health(): Health {
@@ -366,7 +373,9 @@ class TccCoordinator implements Coordinator {
   }
 
   async #close(drainMs: number): Promise<void> {
-    const answered = await this.#worker.close(drainMs, () => this.#waiters.stopPolls());
+    const answered = await this.#worker.close(drainMs, async () => {
+      await Promise.all([this.#waiters.stopPolls(), this.#rateLimits.close()]);
+    });
     this.#waiters.close();
     if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
   }
@@ -454,12 +463,14 @@ const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confi
 
 function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
   if (db instanceof MemoryStore) return db;
+  const own = bounded(db, options, signal);
+  return own.dialect === 'postgres' ? new PostgresStore(own as SqlDatabase, options) : new PortableStore(own, options);
+}
+
+function bounded(db: SqlDatabase<Dialect>, options: StoreOptions, signal?: AbortSignal): SqlDatabase<Dialect> {
   const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  const bounded = boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
-  return bounded.dialect === 'postgres'
-    ? new PostgresStore(bounded as SqlDatabase, options)
-    : new PortableStore(bounded, options);
+  return boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
 }
 
 function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {

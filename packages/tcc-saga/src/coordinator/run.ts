@@ -17,6 +17,7 @@ import { LeaseLostError } from '../errors.js';
 import { type CoordinatorErrorEvent, type StepPoint, tccSagaEvents } from '../events.js';
 import { AttemptLimit, type AttemptTerms, lateAttempt } from './attempt-limit.js';
 import type { Failures } from './failures.js';
+import type { RateLimits } from './rate-limits.js';
 import { History } from './history.js';
 import type { PoolQueue } from './pool-queue.js';
 import { RolledBack } from '../stores/step-transaction.js';
@@ -38,6 +39,7 @@ export interface RunHost {
   readonly store: Store;
   readonly runtime: Runtime;
   readonly failures: Failures;
+  readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
   readonly owner: string;
   readonly leaseMs: number;

@@ -119,13 +119,18 @@ export class SagaRun extends StepRun<AnySaga> {
         return { outcome: 'succeeded' };
       // Results of other steps could make the request larger than the participant takes, when it has taken the run.
       const scope = step.scopeOf(this.#scope(record, lineOf(step, this.definition.steps)));
-      await step.compensate({ ...context, ...scope, op, output: outputOf(known) });
-      return { outcome: 'succeeded' };
+      const { compensate } = step;
+      return this.limited(step, [attempt.signal, attempt.progress], async () => {
+        await compensate.call(step, { ...context, ...scope, op, output: outputOf(known) });
+        return { outcome: 'succeeded' };
+      });
     }
     const scope = step.scopeOf(whole());
     if (step.wait !== undefined) return this.#look(step.name, step.wait, scope);
-    const answer = await step.run({ ...context, ...scope, op });
-    return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
+    return this.limited(step, [attempt.signal, attempt.progress], async () => {
+      const answer = await step.run({ ...context, ...scope, op });
+      return { outcome: 'succeeded', ...storedOutput(`the result of step ${step.name}`, answer) };
+    });
   }
 
   /** New copies of the input and of the results: of all steps, or `only` of these. */

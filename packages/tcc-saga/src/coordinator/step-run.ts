@@ -15,7 +15,7 @@ import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../error
 import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
 import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
-import { type StoredOutput, storedOutput } from '../values.js';
+import { inputOf, type StoredOutput, storedOutput } from '../values.js';
 import { afterReopening } from './history.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
@@ -68,6 +68,16 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
 
   protected override lastMessage(): string {
     return markOfLast(this.mail);
+  }
+
+  /** Calls the user's code within an attempt, unless a rate limit makes the step wait. */
+  protected limited(
+    limits: StepLimits,
+    [signal, progress]: readonly [AbortSignal, () => void],
+    work: () => Promise<StepResult>,
+  ): Promise<StepResult> {
+    const input = (): unknown => inputOf(this.instance);
+    return this.host.rateLimits.run({ limits, gid: this.id, input, signal, progress }, work);
   }
 
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */

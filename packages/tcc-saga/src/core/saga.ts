@@ -38,11 +38,12 @@ export type {
   StepRecord,
 } from './saga-record.js';
 
-/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits. */
+/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits, `throttled` that it never began. */
 export type StepResult =
   | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'unstorable'; readonly error: string }
   | { readonly outcome: 'refused' | 'failed'; readonly error: string; readonly retryMs: number }
+  | { readonly outcome: 'throttled'; readonly retryMs: number }
   | { readonly outcome: 'later'; readonly untilMs: number };
 
 /** An order from outside: by a caller, or a person at the command line. */
@@ -262,6 +263,8 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
       const attempts = (known.attempts ?? 0) + 1;
       return { ...known, unsure: true, attempts, error: result.error, dueMs: nowMs + result.retryMs };
     }
+    case 'throttled':
+      return { ...known, dueMs: nowMs + result.retryMs };
     case 'later':
       return { ...known, untilMs: result.untilMs, dueMs: result.untilMs };
   }
@@ -276,6 +279,7 @@ export function afterCompensation(
 ): StepRecord {
   if (result.outcome === 'succeeded')
     return { ...without(known, 'attempts', 'dueMs'), state: 'compensated', compensatedMs: nowMs };
+  if (result.outcome === 'throttled') return { ...known, dueMs: nowMs + result.retryMs };
   // A compensation has to succeed in the end, so a refusal is a failure too.
   const compensationError = 'error' in result ? result.error : 'it did not end';
   const retryMs = 'retryMs' in result ? result.retryMs : 0;

@@ -224,6 +224,7 @@ class Definition implements AnySaga {
       when: true,
       timeoutMs: true,
       retry: true,
+      rateLimit: true,
     });
     const { run, compensate, pivot = false, when } = options;
     const limits = stepLimits(name, options);
@@ -375,6 +376,7 @@ const WAITING = {
   pivot: false,
   attempts: 5,
   compensationAttempts: 1,
+  rateLimits: [],
   run: () => undefined,
   compensate: 'none',
   when: undefined,

@@ -1,5 +1,7 @@
-import { type BackoffOptions, integerOption, numberOption, optionNames } from '@quorate/runtime';
+import { type BackoffOptions, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
 import { backoffOptions } from '@quorate/runtime/internal';
+import type { RateLimit } from '@quorate/sql';
+import { type Limit, rateLimitOption } from '@quorate/sql/internal';
 import type { SagaOp } from '../core/saga.js';
 import { MAX_MS } from '../stores/store.js';
 
@@ -78,6 +80,18 @@ export interface StepOptions<Input, Outputs, Output> {
   readonly timeoutMs?: number;
   /** @defaultValue 5 attempts, with full jitter from 100 ms to 60_000 ms */
   readonly retry?: StepRetryOptions;
+  /**
+   * The most attempts and compensations that begin in any period, in all coordinators together. A step that waits for it uses no
+   * attempt and none of its `timeoutMs`, but the saga's deadline goes on.
+   * @defaultValue no limit
+   */
+  readonly rateLimit?: StepRateLimit<Input> | readonly StepRateLimit<Input>[];
+}
+
+/** A rate limit of a step. Its `key` gets the saga's id and input. */
+export interface StepRateLimit<Input> extends RateLimit<{ readonly gid: string; readonly input: Input }> {
+  /** Steps and topics of the outbox that give the same name share the limit. Give them the same numbers. */
+  readonly name: string;
 }
 
 /** Options of {@link SagaDefinition.waitFor}. */
@@ -98,12 +112,13 @@ export interface StepLimits {
   readonly compensationAttempts: number;
   readonly timeoutMs: number;
   readonly retry: BackoffOptions;
+  readonly rateLimits: readonly Limit<{ readonly gid: string; readonly input: unknown }>[];
 }
 
-/** Checks the options `timeoutMs` and `retry` of a step. */
+/** Checks the options `timeoutMs`, `retry` and `rateLimit` of a step. */
 export function stepLimits(
   name: string,
-  { timeoutMs = 10_000, retry }: Pick<StepOptions<unknown, unknown, unknown>, 'timeoutMs' | 'retry'>,
+  { timeoutMs = 10_000, retry, rateLimit }: Pick<StepOptions<unknown, unknown, unknown>, 'timeoutMs' | 'retry' | 'rateLimit'>,
 ): StepLimits {
   const {
     attempts = 5,
@@ -117,7 +132,11 @@ export function stepLimits(
     factor: true,
     jitter: true,
   });
+  const rateLimits = rateLimitOption(`${name}.rateLimit`, rateLimit, []);
+  // The names of steps may change from saga to saga, so they cannot stand for the limit.
+  for (const limit of [rateLimit ?? []].flat()) identifierOption(`${name}.rateLimit.name`, limit.name);
   return {
+    rateLimits,
     attempts: integerOption(`${name}.retry.attempts`, attempts, { min: 1 }),
     compensationAttempts: integerOption(`${name}.retry.compensationAttempts`, compensationAttempts, {
       min: 1,
