@@ -11,7 +11,7 @@ export type Project = 'unit' | 'simulation' | 'integration' | 'silence';
 const SLOW: readonly RegExp[] = [
   // Whole programs: the examples, but for one run of the demo, and the manual's snippets, and the data of all releases.
   /^examples\/.*\/integration\/(?!demo-run\.)/,
-  /^test\/integration\/(snippets|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
+  /^test\/integration\/(snippets|tutorial|silence|chaos|bench|portable|schemas|schema-option|lint|releases)\./,
   /^packages\/(testing|nestjs|simulator)\/test\/integration\//,
   /\/integration\/(browser|system)\./,
   // Kills, outages and clusters.
@@ -21,6 +21,7 @@ const SLOW: readonly RegExp[] = [
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads)\./,
+  /\/topic-options\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

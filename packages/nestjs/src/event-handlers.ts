@@ -1,8 +1,8 @@
 import type { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import { createInbox, type Inbox, type MessageHandler } from '@quorate/outbox-and-event-sync';
+import { createInbox, type Inbox, type MessageHandler, type TopicOptions } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { TOPICS } from './on-outbox-event.js';
+import { type OnOutboxEventOptions, TOPIC_OPTIONS, TOPICS } from './on-outbox-event.js';
 
 /** Finds decorated methods in a container. */
 export interface Search {
@@ -16,6 +16,7 @@ interface Handler {
   /** Names its marks in the inbox: module, provider and method. */
   readonly consumer: string;
   readonly handle: MessageHandler;
+  readonly options: OnOutboxEventOptions | undefined;
 }
 
 /** The age at which marks of half-handled events go: by then they are handled, or dead letters. */
@@ -44,8 +45,11 @@ export function findHandlers({ discovery, scanner, reflector }: Search): Map<str
           'the default, because an event belongs to no request',
         );
       const consumer = `${wrapper.host?.name ?? ''}/${String(wrapper.name)}.${name}`;
-      const handler = { consumer, handle: method.bind(instance) };
-      for (const topic of topics) found.set(topic, [...(found.get(topic) ?? []), handler]);
+      const given = reflector.get<ReadonlyMap<string, OnOutboxEventOptions> | undefined>(TOPIC_OPTIONS, method);
+      for (const topic of topics) {
+        const handler = { consumer, handle: method.bind(instance), options: given?.get(topic) };
+        found.set(topic, [...(found.get(topic) ?? []), handler]);
+      }
     }
   }
   return found;
@@ -58,11 +62,19 @@ export function findHandlers({ discovery, scanner, reflector }: Search): Map<str
 export async function publisherOf(
   found: ReadonlyMap<string, readonly Handler[]>,
   db: SqlDatabase<Dialect>,
-): Promise<Record<string, MessageHandler>> {
-  const publish: Record<string, MessageHandler> = {};
+): Promise<Record<string, MessageHandler | TopicOptions>> {
+  const publish: Record<string, MessageHandler | TopicOptions> = {};
   for (const [topic, handlers] of found) {
     const [only, ...others] = handlers;
-    publish[topic] = others.length === 0 && only ? only.handle : await together(topic, handlers, db);
+    const givers = handlers.filter(({ options }) => options !== undefined);
+    if (givers.length > 1)
+      throw new InvalidOptionError(
+        `options for ${topic}`,
+        givers.map(({ consumer }) => consumer),
+        'given by one method, because they hold for the whole topic',
+      );
+    const handle = others.length === 0 && only ? only.handle : await together(topic, handlers, db);
+    publish[topic] = givers[0] === undefined ? handle : { ...givers[0].options, handle };
   }
   return publish;
 }

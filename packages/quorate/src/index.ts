@@ -5,6 +5,7 @@ export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
 // What a service writes its handlers, sagas and probes with.
 export {
+  type AsJson,
   NonRetryableError,
   type Outbox,
   RetryAfterError,

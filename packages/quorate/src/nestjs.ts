@@ -9,13 +9,14 @@ export {
   OncePerTick,
   type OncePerTickOptions,
   OnOutboxEvent,
+  type OnOutboxEventOptions,
   OUTBOX,
   QUORATE,
   QuorateModule,
   type QuorateOptions,
   WithLock,
 } from '@quorate/nestjs';
-export type { Outbox, Quorate, TopicMessage } from 'quorate';
+export type { AsJson, Outbox, Quorate, TopicMessage } from 'quorate';
 
 /** Options of {@link quorateModule}: those of `quorate()`. Handlers of events are methods with `OnOutboxEvent`. */
 export interface QuorateModuleOptions extends Omit<QuorateOptions, 'events' | 'start'> {
