@@ -3,6 +3,7 @@
 // An asynchronous fail-over takes back whole transactions, and nobody can help that. `taken_back` lists their rows exactly.
 // It excuses their absence, and the effects of calls that were in flight for them. What survived must be whole.
 import { ACCOUNTS, type Fact, TICK_MS, type Witnessed } from './bank/protocol.js';
+import { BROKEN_LIMITS } from './limits.js';
 import type { Site } from './site.js';
 
 const ID = 'varchar(40)';
@@ -26,6 +27,7 @@ export async function createTables(site: Site): Promise<void> {
     attempt: `order_id ${ID}, step ${ID}`,
     hold: `name ${ID}, fence bigint, asked_us bigint, from_us bigint, to_us bigint`,
     tick_run: `job ${ID}, tick_ms bigint, attempt int, from_us bigint`,
+    partner_call: 'branch int, from_us bigint, to_us bigint',
     clock: 'true_us bigint, wall_ms bigint',
     taken_back: `kind ${ID}, id ${ID}`,
     loss: 'from_us bigint, to_us bigint',
@@ -146,7 +148,7 @@ export async function countOwed(site: Site): Promise<number> {
 export async function audit(site: Site, facts: readonly Fact[]): Promise<string[]> {
   await site.sql('begin', ...facts.map(insertOf), 'commit');
   const findings: string[] = [];
-  for (const [what, select] of Object.entries({ ...OWED, ...WRONG })) {
+  for (const [what, select] of Object.entries({ ...OWED, ...WRONG, ...BROKEN_LIMITS })) {
     const rows = await site.sql(select);
     if (rows.length > 0)
       findings.push(`${what}: ${rows.length}, such as ${JSON.stringify(rows.slice(0, EXAMPLES))}`);

@@ -66,7 +66,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       `start on ${isOld ? LAST_RELEASE : 'the working tree'}; behind the pooler: ${plan.pooled.join(', ')}`,
     );
     await Promise.all(ROLES.map((role) => fleet.start(role, firstProgram, { isOld, retriesStart: false })));
-    await untilAllWorks(fleet);
+    await untilAllWorks(fleet, isOld);
     await upgrade(plan, world, say);
     const lanes = await Promise.allSettled(plan.lanes.map((lane) => inflictAll(lane, world, say)));
     for (const lane of lanes) if (lane.status === 'rejected') throw lane.reason;
@@ -121,8 +121,8 @@ async function inflictAll(lane: readonly Fault[], world: World, say: Say): Promi
   }
 }
 
-/** Waits until each server has taken a new order, each lock was held anew, and the job `interest` has run again. */
-async function untilAllWorks(fleet: Fleet): Promise<void> {
+/** Waits until each server has taken a new order, each lock was held anew, and the job `interest` and the partner's topic have run again. */
+async function untilAllWorks(fleet: Fleet, isOld = false): Promise<void> {
   const known = fleet.facts.length;
   const untilFact = (what: string, matches: (fact: Fleet['facts'][number]) => boolean): Promise<void> =>
     fleet.until(what, () => fleet.facts.slice(known).some(matches));
@@ -131,6 +131,7 @@ async function untilAllWorks(fleet: Fleet): Promise<void> {
   for (const lock of LOCKS)
     await untilFact(`${lock} is granted`, (fact) => fact.table === 'hold' && fact.row.name === lock);
   await untilFact('the job runs', (fact) => fact.table === 'tick_run' && fact.row.job === 'interest');
+  if (!isOld) await untilFact('the partner is called', ({ table }) => table === 'partner_call');
 }
 
 /** Ends the requests, and waits for as long as the owed work shrinks. The audit names what is left. */

@@ -22,6 +22,7 @@ import { s3Stores } from './stores/s3.js';
 import { sagaStores } from './stores/sagas.js';
 import { schemaStores } from './stores/schemas.js';
 import { steeredSagaStores } from './stores/steered-sagas.js';
+import { topicStores } from './stores/topics.js';
 
 const STORES = [
   answerStores,
@@ -43,6 +44,7 @@ const STORES = [
   sagaStores,
   schemaStores,
   steeredSagaStores,
+  topicStores,
 ].flat();
 
 export const GOLDEN = join(import.meta.dirname, 'golden');

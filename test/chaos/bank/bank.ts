@@ -13,6 +13,7 @@ import {
   saga,
 } from 'quorate';
 import type { SqlTransaction } from 'quorate/sql';
+import { partnerTopic } from './partner.js';
 import { sleep, witness } from './process.js';
 import { ACCOUNTS, LOCKS, type Settings, TICK_MS, trueTimeUs } from './protocol.js';
 
@@ -132,7 +133,7 @@ export async function openBank(
   };
 
   const work = {
-    events: { 'order.placed': receive, 'order.confirmed': receive },
+    events: { 'order.placed': receive, 'order.confirmed': receive, ...(!settings.isOld && { 'partner.told': partnerTopic(random) }) },
     jobs: { interest, ...(!settings.isOld && { fee }) },
   };
   const q: Quorate = await quorate({
@@ -162,6 +163,7 @@ export async function openBank(
           MEMO,
         );
         await publish(tx, 'order.placed', input.from);
+        if (!settings.isOld) await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
         if (kind === 'transfer') await q.coordinator.begin(transfer, { input, tx });
         else await q.coordinator.begin(payout, { input, tx });
       });

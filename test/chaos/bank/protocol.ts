@@ -8,6 +8,7 @@ export type Role = 'web' | 'worker' | 'both';
 export const ACCOUNTS = 20;
 export const LOCKS = ['vault/north', 'vault/south'] as const;
 export const TICK_MS = 1_000;
+export const PARTNER = { perSecond: 4, atOnce: 2, atOnceForBranch: 1 } as const;
 
 export interface Settings {
   /** Unique for each process. */
@@ -32,6 +33,8 @@ export interface Witnessed {
   hold: { name: string; fence: number; asked_us: number; from_us: number; to_us: number };
   /** A job began an attempt at a tick. The last release does not tell its tick, and reports zeros. */
   tick_run: { job: string; tick_ms: number; attempt: number; from_us: number };
+  /** A call of the partner, whose limits hold for all replicas together. */
+  partner_call: { branch: number; from_us: number; to_us: number };
   /** One moment on the monotonic clock and on the true wall clock. */
   clock: { true_us: number; wall_ms: number };
   /** A row that the old primary had and the promoted standby lacked. */

@@ -1,0 +1,48 @@
+// The options of topics: limits in use, a key that waits for one, a pause, and dedupe keys.
+import assert from 'node:assert/strict';
+import type { Dialect } from '@quorate/sql';
+import type { Site } from '../site.js';
+import { DIALECTS, HOUR_MS, ORDER, type Store } from '../store.js';
+import { openOutbox } from './outbox.js';
+
+/** The longest period. Its slots stay taken for a year after a release wrote them. */
+const YEAR_MS = 366 * 24 * HOUR_MS;
+
+async function openTopics(site: Site, dialect: Dialect, limit: number) {
+  const { kit, db } = await openOutbox(site, dialect);
+  const seen: unknown[] = [];
+  const handle = ({ payload }: { readonly payload: unknown }): unknown => seen.push(payload);
+  const rateLimit = { limit, perMs: YEAR_MS, key: () => ORDER.customer };
+  const relay = kit.createRelay({ db, publish: { limited: { handle, rateLimit }, paused: handle } });
+  site.atEnd(() => relay.close({ drainMs: 0 }));
+  return { kit, db, relay, seen };
+}
+
+const topics = (dialect: Dialect): Store<null> => ({
+  name: `topics-${dialect}`,
+  since: 4,
+  serverTimes: true,
+  goldenOnly: dialect !== 'sqlite',
+  async write(site) {
+    const { kit, db, relay } = await openTopics(site, dialect, 1);
+    await relay.topics.pause('paused');
+    const messages = [
+      ...[1, 2, 3].map((payload) => ({ topic: 'limited', key: 'k', payload })),
+      ...['replaced', 'latest'].map((payload) => ({ topic: 'paused', dedupeKey: ORDER.customer, payload })),
+    ];
+    await db.transaction((tx) => kit.createOutbox().publish(tx, messages));
+    await relay.drain();
+    return null;
+  },
+  async read(site) {
+    // One of the two slots was used before.
+    const { relay, seen } = await openTopics(site, dialect, 2);
+    await relay.drain();
+    assert.deepEqual(seen, [2]);
+    await relay.topics.resume('paused');
+    await relay.drain();
+    assert.deepEqual(seen, [2, 'latest']);
+  },
+});
+
+export const topicStores: Store[] = DIALECTS.map(topics);
