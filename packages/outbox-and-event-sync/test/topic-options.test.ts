@@ -116,12 +116,24 @@ describe('limits of a topic', () => {
 
   it('count a handler that ignores its time limit until it has ended', async () => {
     const { runtime, start, publish, calls, note, errors } = await stage();
-    const handle = (message: Received) => (note(message), sleep(runtime, 15_000));
-    await start({ mail: { handle, concurrency: 1, timeoutMs: 100, maxAttempts: 1 } });
+    const handle = (message: Received) => (note(message), sleep(runtime, 65_000));
+    const relay = await start({ mail: { handle, concurrency: 1, timeoutMs: 100, maxAttempts: 1 } });
     await publish(many(2, 'mail'));
-    await runtime.advance(16_000);
-    expect(calls.map(({ at }) => at - (calls[0]?.at ?? 0))).toEqual([0, 15_000]);
+    await runtime.advance(64_000);
+    expect([relay.health().status, errors.at(-1)]).toEqual(['degraded', expect.stringContaining('HANDLER_KEEPS_SLOT')]);
+    await runtime.advance(2_000);
+    expect(calls.map(({ at }) => at - (calls[0]?.at ?? 0))).toEqual([0, 65_000]);
     expect(errors[0]).toMatch(/the handler of "mail".*100 ms/);
+  });
+
+  it('let topics that share a limit take turns', async () => {
+    const { runtime, start, publish, calls, note } = await stage();
+    const handle = (message: Received) => (note(message), sleep(runtime, 100));
+    const options = { handle, concurrency: { name: 'partner', limit: 1 } };
+    await publish([...many(3, 'a'), ...many(3, 'b')]);
+    await start({ a: options, b: options });
+    await runtime.advance(1_000);
+    expect(calls.map(({ topic }) => topic).join('')).toBe('ababab');
   });
 
   it('fail only the message whose key cannot be had', async () => {

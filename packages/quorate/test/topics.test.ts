@@ -74,7 +74,7 @@ describe('the rate limit of a saga step', () => {
     const count = (what: string) => calls.filter((one) => one.what === what).length;
     expect(['run', 'undo', 'event'].map(count)).toEqual([4, 4, 2]);
     expect(calls.every(({ at, attempt }, index) => attempt === 1 && at - (calls[index - 2]?.at ?? 0) >= SECOND)).toBe(true);
-    for (const id of ids) expect((await q.coordinator.get(id))?.status).toBe('compensated');
+    for (const id of ids) expect((await q.coordinator.inspect(id))?.status).toBe('compensated');
   });
 
   it('may be one for each tenant', async () => {

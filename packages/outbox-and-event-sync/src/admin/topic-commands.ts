@@ -20,4 +20,9 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
 export const topicCommands: Readonly<Record<string, CliCommand>> = {
   pause: action('pause', 'Stops the handling of a topic in all relays within seconds. Its messages wait.'),
   resume: action('resume', 'Goes on with a paused topic.'),
+  paused: {
+    summary: 'Lists the topics that are paused.',
+    options: { ...DATABASE_OPTIONS },
+    run: (values) => withDatabase(values, async (db) => ({ paused: await topicAdmin(db).paused() })),
+  },
 };

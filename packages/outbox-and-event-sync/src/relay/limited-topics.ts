@@ -8,9 +8,10 @@
  * Memory holds only messages with a permit, and a time for each limit that something waits for.
  */
 import type { Health } from '@quorate/runtime';
-import { type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
+import { describeValue, HealthTracker, type Loop, OVERDUE_MS, startLoop, worstHealth } from '@quorate/runtime/internal';
 import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
 import type { InFlight } from '../core/delivery.js';
+import { OutboxError } from '../errors.js';
 import { BACKED_UP_MS, type Courier } from './courier.js';
 import { markReplaced } from './dedupe.js';
 import { type Hold, leasesOf } from './leases.js';
@@ -46,6 +47,8 @@ interface Lane {
   /** Parked and new messages take turns in asking first. */
   parkedFirst: boolean;
   searchAt: number;
+  /** Rises each time that the topic gets permits. Of topics that share a limit, the one with the lowest asks first. */
+  turn: number;
   lastPartition: number;
 }
 
@@ -66,6 +69,8 @@ export class LimitedTopics<T extends object> {
   readonly #host: LimitedTopicsHost<T>;
   readonly #limiter: Limiter;
   readonly #parkedKeys: ParkedKeys<T>;
+  /** Notices handlers that keep their slots long after their time limit. */
+  readonly #hangs: HealthTracker;
   readonly #lanes = new Map<string, Lane>();
   /** The buckets in which this relay has freed a slot since it last asked. */
   readonly #freed = new Set<string>();
@@ -74,12 +79,19 @@ export class LimitedTopics<T extends object> {
   #lastTurn: Promise<unknown> = Promise.resolve();
   #delayMs = MIN_POLL_MS;
   #lastBlockEndsAt = 0;
+  #turns = 0;
 
   constructor(settings: RelaySettings<T>, host: LimitedTopicsHost<T>) {
     const { db, runtime, leaseMs, failures } = settings;
     this.#settings = settings;
     this.#host = host;
     this.#parkedKeys = new ParkedKeys(db);
+    this.#hangs = new HealthTracker(runtime, {
+      stalledAfterMs: Infinity,
+      report: (error) => {
+        failures.report(error, 'a handler seems to hang');
+      },
+    });
     this.#limiter = new Limiter({
       db,
       runtime,
@@ -151,12 +163,13 @@ export class LimitedTopics<T extends object> {
   }
 
   health(): Health | undefined {
-    return this.#loop && worstHealth(this.#loop.health(), this.#limiter.health());
+    return this.#loop && worstHealth(this.#loop.health(), this.#limiter.health(), this.#hangs.health());
   }
 
   /** Fetches no more, and gives the slots back once the handlers have ended. */
   async close(handlersEnded: Promise<void>): Promise<void> {
     await Promise.all([this.#loop?.stop(Infinity), handlersEnded]);
+    this.#hangs.stopped();
     await this.#limiter.close();
   }
 
@@ -174,7 +187,7 @@ export class LimitedTopics<T extends object> {
       const hasRoom = courier.waiting(topic) < concurrency && inFlight.messages < maxInFlight;
       if (lane.closed === undefined && hasRoom && !this.#host.isPaused(topic)) open.set(topic, lane);
     }
-    return open;
+    return new Map([...open].sort(([, a], [, b]) => a.turn - b.turn));
   }
 
   async #serve(lane: Lane, topic: TopicSettings, found: readonly Hold[], signal: AbortSignal): Promise<boolean> {
@@ -199,6 +212,7 @@ export class LimitedTopics<T extends object> {
     } finally {
       for (const fetched of sorted.admitted) if (!passed.includes(fetched)) fetched.admission?.cancel();
     }
+    if (passed.length > 0) lane.turn = ++this.#turns;
     lane.isParking = sorted.toPark.length > 0;
     lane.lastPartition = passed.at(-1)?.partition ?? lane.lastPartition;
     return passed.length > 0 || lane.isParking || (lane.closed === undefined && this.#dueBuckets(lane).length > 0);
@@ -250,7 +264,7 @@ export class LimitedTopics<T extends object> {
   /** Asks for permits, and sorts the candidates by the answers. Those that are in no list stay as they are. */
   async #sort(
     lane: Lane,
-    { limits }: TopicSettings,
+    { limits, timeoutMs = this.#settings.publishTimeoutMs }: TopicSettings,
     candidates: readonly Candidate<T>[],
     most: number,
   ): Promise<{ admitted: Fetched<T>[]; unparked: Fetched<T>[]; toPark: Parking<T>[] }> {
@@ -284,7 +298,7 @@ export class LimitedTopics<T extends object> {
     const answers = asked.length === 0 ? [] : await this.#limiter.take(asked.map(({ buckets }) => buckets));
     for (const [index, candidate] of asked.entries()) {
       const answer = answers[index];
-      if (answer instanceof Permit) admit(candidate, answer);
+      if (answer instanceof Permit) admit(candidate, this.#watched(answer, lane.topic, timeoutMs));
       else if (answer !== undefined) {
         const { id: bucketId, isKeyed } = answer.bucket;
         const until = this.#freed.has(bucketId) ? 0 : this.#settings.runtime.monotonic() + answer.waitMs;
@@ -296,6 +310,28 @@ export class LimitedTopics<T extends object> {
       }
     }
     return sorted;
+  }
+
+  /** A handler that never ends keeps its slot, so its topic may stand still without any further failure. */
+  #watched(permit: Permit, topic: string, timeoutMs: number): Admission {
+    if (permit.buckets.every(({ perMs }) => perMs > 0)) return permit;
+    const overdue = (): Error =>
+      new OutboxError(
+        'HANDLER_KEEPS_SLOT',
+        `a handler of ${describeValue(topic)} still runs a minute after its time limit, and keeps its slot of the topic's ` +
+          'concurrency; let it end when its signal aborts, or restart this process',
+      );
+    return {
+      signal: permit.signal,
+      isValid: () => permit.isValid(),
+      cancel: permit.cancel.bind(permit),
+      run: (handler) => {
+        const debt = this.#hangs.owes(topic, timeoutMs + OVERDUE_MS, overdue);
+        return permit.run(handler).finally(() => {
+          debt.settled();
+        });
+      },
+    };
   }
 
   #dueBuckets({ parked }: Lane): string[] {
@@ -341,6 +377,7 @@ function newLane(topic: string): Lane {
     isParking: false,
     parkedFirst: false,
     searchAt: 0,
+    turn: 0,
     lastPartition: -1,
   };
 }
