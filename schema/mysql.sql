@@ -49,6 +49,15 @@ create table outbox_dead (
   primary key (partition, seq, id)
 ) engine = InnoDB;
 
+create table outbox_dedupe (
+  seq bigint not null auto_increment,
+  hash varbinary(64) not null,
+  id varbinary(255) not null,
+  state tinyint not null,
+  key outbox_dedupe_hash (hash),
+  primary key (seq)
+) engine = InnoDB;
+
 create table outbox_job (
   name varbinary(255) not null,
   state mediumtext character set utf8mb4 not null,
@@ -83,6 +92,10 @@ create table outbox_key_block (
   key varbinary(255) not null,
   until bigint not null,
   reason text character set utf8mb4 not null,
+  limit_id varbinary(64),
+  limit_rank tinyint,
+  limit_seq bigint,
+  key outbox_key_block_limit (topic, limit_id, limit_rank, limit_seq),
   key outbox_key_block_until (partition, until),
   primary key (partition, topic, key)
 ) engine = InnoDB;
@@ -121,6 +134,11 @@ create table outbox_partition (
   fence bigint not null default 0,
   lease_until bigint not null default 0,
   primary key (partition)
+) engine = InnoDB;
+
+create table outbox_paused_topic (
+  topic varbinary(255) not null,
+  primary key (topic)
 ) engine = InnoDB;
 
 create table outbox_published (
@@ -188,6 +206,13 @@ create table quorate_entry (
   value longblob,
   key quorate_entry_key (name, entry_key, seq),
   primary key (name, seq)
+) engine = InnoDB;
+
+create table quorate_limit (
+  id varbinary(64) not null,
+  state mediumtext character set utf8mb4 not null,
+  expires_at bigint not null,
+  primary key (id)
 ) engine = InnoDB;
 
 create table quorate_lock (

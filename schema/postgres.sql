@@ -75,6 +75,15 @@ create table outbox_dead (
 );
 CREATE INDEX outbox_dead_id ON outbox_dead USING btree (id);
 
+create table outbox_dedupe (
+  seq bigint not null generated always as identity,
+  hash text not null,
+  id text not null,
+  state smallint not null,
+  constraint outbox_dedupe_pkey PRIMARY KEY (seq)
+);
+CREATE INDEX outbox_dedupe_hash ON outbox_dedupe USING btree (hash);
+
 create table outbox_job (
   name text not null,
   state text not null,
@@ -109,8 +118,12 @@ create table outbox_key_block (
   key text not null,
   until timestamp with time zone not null,
   reason text not null,
+  limit_id text,
+  limit_rank smallint,
+  limit_seq bigint,
   constraint outbox_key_block_pkey PRIMARY KEY (partition, topic, key)
 );
+CREATE INDEX outbox_key_block_limit ON outbox_key_block USING btree (topic, limit_id, limit_rank, limit_seq);
 CREATE INDEX outbox_key_block_until ON outbox_key_block USING btree (partition, until);
 
 create table outbox_key_lock (
@@ -143,6 +156,11 @@ create table outbox_partition (
   first_seq bigint not null default 0,
   numbering text,
   constraint outbox_partition_pkey PRIMARY KEY (partition)
+);
+
+create table outbox_paused_topic (
+  topic text not null,
+  constraint outbox_paused_topic_pkey PRIMARY KEY (topic)
 );
 
 create table outbox_published (
@@ -244,6 +262,13 @@ create table quorate_entry (
   constraint quorate_entry_pkey PRIMARY KEY (name, seq)
 );
 CREATE INDEX quorate_entry_key ON quorate_entry USING btree (name, key, seq DESC);
+
+create table quorate_limit (
+  id text not null,
+  state text not null,
+  expires_at bigint not null,
+  constraint quorate_limit_pkey PRIMARY KEY (id)
+);
 
 create table quorate_lock (
   key bytea not null,
@@ -690,6 +715,31 @@ begin
     ) as m
   ) as m
   where m.ready or m.place = depth;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION outbox_find_topics(wanted integer[], topics text[])
+ RETURNS TABLE(topic text, partition integer)
+ LANGUAGE plpgsql
+ STABLE
+ SET enable_bitmapscan TO 'off'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+begin
+  return query
+  select t.topic, p.partition
+  from unnest(topics) as t (topic)
+  cross join unnest(wanted) as p (partition)
+  cross join unnest(array[1, 0, -1]) as l (priority)
+  cross join lateral (
+    select from outbox_message as m
+    where m.partition * 3 + m.priority = p.partition * 3 + l.priority
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" > left(t.topic, 255) || chr(1)
+      and (left(m.topic, 255) || chr(1) || left(m.key, 255)) collate "C" < left(t.topic, 255) || chr(2)
+    limit 1
+  ) as found;
 end
 $function$;
 

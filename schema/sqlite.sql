@@ -46,6 +46,14 @@ CREATE TABLE outbox_dead (
 );
 CREATE INDEX outbox_dead_id on outbox_dead (id);
 
+CREATE TABLE outbox_dedupe (
+  seq integer primary key autoincrement,
+  hash text not null,
+  id text not null,
+  state integer not null
+);
+CREATE INDEX outbox_dedupe_hash on outbox_dedupe (hash);
+
 CREATE TABLE outbox_job (
   name text primary key,
   state text not null
@@ -77,9 +85,10 @@ CREATE TABLE outbox_key_block (
   topic text not null,
   key text not null,
   until integer not null,
-  reason text not null,
+  reason text not null, limit_id text, limit_rank integer, limit_seq integer,
   primary key (partition, topic, key)
 ) without rowid;
+CREATE INDEX outbox_key_block_limit on outbox_key_block (topic, limit_id, limit_rank, limit_seq);
 CREATE INDEX outbox_key_block_until on outbox_key_block (partition, until);
 
 CREATE TABLE outbox_message (
@@ -106,6 +115,8 @@ CREATE TABLE outbox_partition (
   fence integer not null default 0,
   lease_until integer not null default 0
 );
+
+CREATE TABLE outbox_paused_topic (topic text primary key);
 
 CREATE TABLE outbox_published (
   seq integer primary key autoincrement,
@@ -166,6 +177,13 @@ CREATE TABLE quorate_entry (
   primary key (name, seq)
 ) without rowid;
 CREATE INDEX quorate_entry_key on quorate_entry (name, entry_key, seq);
+
+CREATE TABLE quorate_limit (
+  id text primary key,
+  state text not null,
+  -- From then on the row says no more than a missing one. Milliseconds since the Unix epoch.
+  expires_at bigint not null
+);
 
 CREATE TABLE quorate_migration (
   name text not null,

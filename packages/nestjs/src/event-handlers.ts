@@ -1,5 +1,10 @@
 import type { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
-import { createInbox, type Inbox, type MessageHandler, type TopicOptions } from '@quorate/outbox-and-event-sync';
+import {
+  createInbox,
+  type Inbox,
+  type MessageHandler,
+  type TopicOptions,
+} from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { type OnOutboxEventOptions, TOPIC_OPTIONS, TOPICS } from './on-outbox-event.js';
@@ -45,7 +50,10 @@ export function findHandlers({ discovery, scanner, reflector }: Search): Map<str
           'the default, because an event belongs to no request',
         );
       const consumer = `${wrapper.host?.name ?? ''}/${String(wrapper.name)}.${name}`;
-      const given = reflector.get<ReadonlyMap<string, OnOutboxEventOptions> | undefined>(TOPIC_OPTIONS, method);
+      const given = reflector.get<ReadonlyMap<string, OnOutboxEventOptions> | undefined>(
+        TOPIC_OPTIONS,
+        method,
+      );
       for (const topic of topics) {
         const handler = { consumer, handle: method.bind(instance), options: given?.get(topic) };
         found.set(topic, [...(found.get(topic) ?? []), handler]);

@@ -9,7 +9,10 @@ export const TOPICS = 'quorate:outbox-topics';
 export const TOPIC_OPTIONS = 'quorate:outbox-topic-options';
 
 /** The limits, retries and time limit of a topic. `Payload` is the type that the `key` of a limit gets. */
-export type OnOutboxEventOptions<Topic extends string = string, Payload = unknown> = Omit<TopicOptions<Topic, Payload>, 'handle'>;
+export type OnOutboxEventOptions<Topic extends string = string, Payload = unknown> = Omit<
+  TopicOptions<Topic, Payload>,
+  'handle'
+>;
 
 /**
  * Calls the method with each event of a topic that a transaction put into the outbox and committed. The event counts as

@@ -15,7 +15,11 @@ export type AsJson<T> = unknown extends T
         ? never
         : T extends readonly unknown[]
           ? ArrayAsJson<T>
-          : { [K in keyof T as K extends symbol ? never : [T[K]] extends [Callable] ? IfAny<T[K], K> : K]: AsJson<T[K]> };
+          : {
+              [
+                K in keyof T as K extends symbol ? never : [T[K]] extends [Callable] ? IfAny<T[K], K> : K
+              ]: AsJson<T[K]>;
+            };
 
 /** JSON writes null for an undefined element. */
 type ArrayAsJson<T extends readonly unknown[]> = number extends T['length']
@@ -27,7 +31,8 @@ type ArrayAsJson<T extends readonly unknown[]> = number extends T['length']
 type ElementAsJson<T> = unknown extends T ? T : T extends undefined ? null : AsJson<T>;
 type IfAny<T, Then> = 0 extends 1 & T ? Then : never;
 type Callable = (...args: never[]) => unknown;
-type PlainJson = string | number | boolean | null | readonly PlainJson[] | { readonly [name: string]: PlainJson };
+type PlainJson =
+  string | number | boolean | null | readonly PlainJson[] | { readonly [name: string]: PlainJson };
 
 /** A value that JSON would lose. */
 export interface Loss {
@@ -40,18 +45,22 @@ export interface Loss {
 /** Finds the first value that JSON would write as an empty object or as null. The payload must have no cycle. */
 export function findLoss(given: unknown): Loss | undefined {
   if (typeof given !== 'object' && typeof given !== 'number') return undefined;
-  if (types.isDate(given) && Number.isNaN(given.getTime())) return lost('an invalid Date', 'null', 'null or a valid one');
+  if (types.isDate(given) && Number.isNaN(given.getTime()))
+    return lost('an invalid Date', 'null', 'null or a valid one');
   const { toJSON } = (given ?? {}) as { readonly toJSON?: unknown };
   // Its author has chosen how it is written.
   if (typeof toJSON === 'function') return undefined;
-  if (typeof given === 'number') return Number.isFinite(given) ? undefined : lost(String(given), 'null', 'null or text');
+  if (typeof given === 'number')
+    return Number.isFinite(given) ? undefined : lost(String(given), 'null', 'null or text');
   if (given === null) return undefined;
   const isArray = Array.isArray(given);
-  const loss = isArray || Object.getPrototypeOf(given) === Object.prototype ? undefined : lossOfInstance(given);
+  const loss =
+    isArray || Object.getPrototypeOf(given) === Object.prototype ? undefined : lossOfInstance(given);
   if (loss !== undefined) return loss;
   for (const [name, member] of isArray ? given.entries() : Object.entries(given)) {
     const below = findLoss(member);
-    if (below !== undefined) return { ...below, path: `${isArray ? `[${String(name)}]` : `.${String(name)}`}${below.path}` };
+    if (below !== undefined)
+      return { ...below, path: `${isArray ? `[${String(name)}]` : `.${String(name)}`}${below.path}` };
   }
   return undefined;
 }
@@ -62,7 +71,8 @@ function lossOfInstance(value: object): Loss | undefined {
   if (types.isRegExp(value)) return lost('a RegExp', '{}', 'its source');
   if (types.isPromise(value)) return lost('a Promise', '{}', 'its result; is an await missing?');
   if (types.isNativeError(value)) return lost('an Error', 'an object without its message', 'its message');
-  if (types.isAnyArrayBuffer(value) || types.isDataView(value)) return lost('binary data', '{}', 'base64 text');
+  if (types.isAnyArrayBuffer(value) || types.isDataView(value))
+    return lost('binary data', '{}', 'base64 text');
   const name = Object.prototype.toString.call(value).slice('[object '.length, -1);
   const hidesContent = Symbol.iterator in value || name === 'Blob' || name === 'File';
   return hidesContent && name !== 'Object' && !types.isTypedArray(value) && Object.keys(value).length === 0

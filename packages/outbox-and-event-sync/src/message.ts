@@ -134,7 +134,11 @@ export function toRow(
     message.dedupeKey === undefined ? undefined : identifierOption(`${at}.dedupeKey`, message.dedupeKey);
   const headers = toJson(
     `${at}.headers`,
-    { ...commonHeaders, ...checkHeaders(`${at}.headers`, message.headers ?? {}), ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }) },
+    {
+      ...commonHeaders,
+      ...checkHeaders(`${at}.headers`, message.headers ?? {}),
+      ...(dedupeKey !== undefined && { [DEDUPE_HEADER]: dedupeKey }),
+    },
     bounds.maxHeaderBytes,
   );
   const { priority = 'normal', deliverAt } = message;

@@ -104,7 +104,9 @@ describe('limits of a topic', () => {
 
   it('let messages go that waited for a limit which the next deployment has removed', async () => {
     const { runtime, start, publish, calls, note } = await stage();
-    const old = await start({ mail: { handle: note, rateLimit: { limit: 1, perMs: 86_400_000, key: tenant } } });
+    const old = await start({
+      mail: { handle: note, rateLimit: { limit: 1, perMs: 86_400_000, key: tenant } },
+    });
     await publish(many(3, 'mail', { tenant: 'big' }));
     await runtime.advance(1_000);
     await old.close();
@@ -120,7 +122,10 @@ describe('limits of a topic', () => {
     const relay = await start({ mail: { handle, concurrency: 1, timeoutMs: 100, maxAttempts: 1 } });
     await publish(many(2, 'mail'));
     await runtime.advance(64_000);
-    expect([relay.health().status, errors.at(-1)]).toEqual(['degraded', expect.stringContaining('HANDLER_KEEPS_SLOT')]);
+    expect([relay.health().status, errors.at(-1)]).toEqual([
+      'degraded',
+      expect.stringContaining('HANDLER_KEEPS_SLOT'),
+    ]);
     await runtime.advance(2_000);
     expect(calls.map(({ at }) => at - (calls[0]?.at ?? 0))).toEqual([0, 65_000]);
     expect(errors[0]).toMatch(/the handler of "mail".*100 ms/);
@@ -178,7 +183,9 @@ describe('retries of a topic', () => {
     await publish(['own', 'never', 'later', 'free'].flatMap((topic) => many(1, topic)));
     await runtime.advance(20_000);
     const seconds = (topic: string) =>
-      calls.filter((call) => call.topic === topic).map(({ at }) => Math.floor((at - (calls[0]?.at ?? 0)) / 1_000));
+      calls
+        .filter((call) => call.topic === topic)
+        .map(({ at }) => Math.floor((at - (calls[0]?.at ?? 0)) / 1_000));
     expect(['own', 'never', 'later', 'free'].map(seconds)).toEqual([[0, 2, 6], [0], [0, 1], [0, 3, 6]]);
     const dead = (await listDead(db)).map(({ topic, attempts }) => [topic, attempts]);
     expect(Object.fromEntries(dead)).toEqual({ own: 3, never: 1, later: 2 });
@@ -220,7 +227,9 @@ describe('a topic without options', () => {
     await publish([...many(5, 'mail'), ...many(5, 'other')]);
     await runtime.advance(10_000);
     expect(calls).toHaveLength(10);
-    const extra = statements.filter((text) => /quorate_limit|limit_id|outbox_dedupe|topic_at|paused/.test(text));
+    const extra = statements.filter((text) =>
+      /quorate_limit|limit_id|outbox_dedupe|topic_at|paused/.test(text),
+    );
     expect(extra.filter((text) => !text.includes('from outbox_relay left join'))).toEqual([]);
   });
 });

@@ -3,7 +3,10 @@ import type { TopicHandlers } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError } from '@quorate/runtime';
 
 /** The handlers, each of which also calls `onHandled` when it has succeeded. */
-export function observed<Events extends object>(events: unknown, onHandled: () => unknown): TopicHandlers<Events> {
+export function observed<Events extends object>(
+  events: unknown,
+  onHandled: () => unknown,
+): TopicHandlers<Events> {
   if (typeof events !== 'object' || events === null || Array.isArray(events))
     throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
   const observe = (option: string, handle: unknown, owner: object): unknown => {

@@ -145,7 +145,9 @@ function join<Events extends object>(
   const relayOf = (events: TopicHandlers<Events> = {}): TableRelay | undefined => {
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
-    return part('relay', options.relay, (own) => namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })));
+    return part('relay', options.relay, (own) =>
+      namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })),
+    );
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;

@@ -49,42 +49,47 @@ describe('the jobs of quorate', () => {
   it.each([
     ['repeat', ['aborted', 'done'], 'succeeded'],
     ['fail', ['aborted'], 'failed'],
-  ] as const)('stop when they lose their lock, and with interrupted: %s', async (interrupted, ends, outcome) => {
-    const { runtime, space, replica } = stage();
-    let isCut = false;
-    const lockBackend = new Proxy(
-      { ...space.backend() },
-      {
-        get(target, name) {
-          const member: unknown = Reflect.get(target, name);
-          if (typeof member !== 'function') return member;
-          return (...args: unknown[]): unknown =>
-            isCut ? Promise.reject(new Error('the locks are away')) : Reflect.apply(member, target, args);
+  ] as const)(
+    'stop when they lose their lock, and with interrupted: %s',
+    async (interrupted, ends, outcome) => {
+      const { runtime, space, replica } = stage();
+      let isCut = false;
+      const lockBackend = new Proxy(
+        { ...space.backend() },
+        {
+          get(target, name) {
+            const member: unknown = Reflect.get(target, name);
+            if (typeof member !== 'function') return member;
+            return (...args: unknown[]): unknown =>
+              isCut ? Promise.reject(new Error('the locks are away')) : Reflect.apply(member, target, args);
+          },
         },
-      },
-    );
-    const seen: { tick: string; fence: unknown; end: string }[] = [];
-    const run: Job['run'] = async (signal, { fence }, { id }) => {
-      isCut = seen.length === 0;
-      const end = await sleep(runtime, isCut ? 5 * MINUTE : 1, { signal }).then(
-        () => 'done',
-        () => 'aborted',
       );
-      isCut = false;
-      // It returns as if all was well, but a run without its lock must not count as a success.
-      seen.push({ tick: id, fence, end });
-    };
-    const q = await replica({
-      lockBackend,
-      jobs: { report: { everyMs: 10 * MINUTE, maxAttempts: interrupted === 'fail' ? 1 : 2, interrupted, run } },
-    });
-    await runtime.advance(13 * MINUTE);
-    expect(seen.map(({ end }) => end)).toEqual(ends);
-    expect(new Set(seen.map(({ tick }) => tick)).size).toBe(1);
-    expect(new Set(seen.map(({ fence }) => fence)).size).toBe(ends.length);
-    expect(await q.jobs.runs('report')).toMatchObject([{ outcome }]);
-    await q.close({ drainMs: 0 });
-  });
+      const seen: { tick: string; fence: unknown; end: string }[] = [];
+      const run: Job['run'] = async (signal, { fence }, { id }) => {
+        isCut = seen.length === 0;
+        const end = await sleep(runtime, isCut ? 5 * MINUTE : 1, { signal }).then(
+          () => 'done',
+          () => 'aborted',
+        );
+        isCut = false;
+        // It returns as if all was well, but a run without its lock must not count as a success.
+        seen.push({ tick: id, fence, end });
+      };
+      const q = await replica({
+        lockBackend,
+        jobs: {
+          report: { everyMs: 10 * MINUTE, maxAttempts: interrupted === 'fail' ? 1 : 2, interrupted, run },
+        },
+      });
+      await runtime.advance(13 * MINUTE);
+      expect(seen.map(({ end }) => end)).toEqual(ends);
+      expect(new Set(seen.map(({ tick }) => tick)).size).toBe(1);
+      expect(new Set(seen.map(({ fence }) => fence)).size).toBe(ends.length);
+      expect(await q.jobs.runs('report')).toMatchObject([{ outcome }]);
+      await q.close({ drainMs: 0 });
+    },
+  );
 
   it('wait for other code that holds their lock', async () => {
     const { runtime, replica } = stage();

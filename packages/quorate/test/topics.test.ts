@@ -7,7 +7,9 @@ import { z } from 'zod';
 
 const SECOND = 1_000;
 
-async function open<Events extends object = Record<string, unknown>>(options: Omit<TestQuorateOptions<Events>, 'db'>) {
+async function open<Events extends object = Record<string, unknown>>(
+  options: Omit<TestQuorateOptions<Events>, 'db'>,
+) {
   const q = await testQuorate<Events>({ onError: () => undefined, ...options, db: new Database(':memory:') });
   const publish = (messages: Parameters<typeof q.outbox.publish>[1]) =>
     q.db.transaction((tx) => q.outbox.publish(tx, messages));
@@ -18,7 +20,9 @@ describe('options of topics in quorate', () => {
   it('limit, pause and debounce', async () => {
     const seen: number[] = [];
     await using q = await open<{ sync: number }>({
-      events: { sync: { handle: ({ payload }) => seen.push(payload), rateLimit: { limit: 2, perMs: SECOND } } },
+      events: {
+        sync: { handle: ({ payload }) => seen.push(payload), rateLimit: { limit: 2, perMs: SECOND } },
+      },
     });
     await q.publish([1, 2, 3].map((payload) => ({ topic: 'sync', key: 'k', payload })));
     await q.advance(SECOND - 1);
@@ -36,10 +40,12 @@ describe('options of topics in quorate', () => {
   });
 
   it('are refused by the name that the caller wrote', async () => {
-    await expect(open({ events: { 'crm.sync': { handle: () => 1, concurrency: 0 } } })).rejects.toMatchObject({
-      code: 'INVALID_OPTION',
-      option: 'events.crm.sync.concurrency',
-    });
+    await expect(open({ events: { 'crm.sync': { handle: () => 1, concurrency: 0 } } })).rejects.toMatchObject(
+      {
+        code: 'INVALID_OPTION',
+        option: 'events.crm.sync.concurrency',
+      },
+    );
   });
 });
 
@@ -73,7 +79,9 @@ describe('the rate limit of a saga step', () => {
     for (let steps = 0; steps < 30 && calls.length < 10; steps++) await q.advance(SECOND / 2);
     const count = (what: string) => calls.filter((one) => one.what === what).length;
     expect(['run', 'undo', 'event'].map(count)).toEqual([4, 4, 2]);
-    expect(calls.every(({ at, attempt }, index) => attempt === 1 && at - (calls[index - 2]?.at ?? 0) >= SECOND)).toBe(true);
+    expect(
+      calls.every(({ at, attempt }, index) => attempt === 1 && at - (calls[index - 2]?.at ?? 0) >= SECOND),
+    ).toBe(true);
     for (const id of ids) expect((await q.coordinator.inspect(id))?.status).toBe('compensated');
   });
 
@@ -112,7 +120,10 @@ describe('the payload of an event', () => {
     await using q = await open<{ invoice: Invoice }>({
       events: {
         invoice: (message) => {
-          expectTypeOf(message.payload).toEqualTypeOf<{ due: string; lines: { paidAt: string | null; note?: string }[] }>();
+          expectTypeOf(message.payload).toEqualTypeOf<{
+            due: string;
+            lines: { paidAt: string | null; note?: string }[];
+          }>();
           seen.push(message.payload.due);
         },
       },
@@ -131,12 +142,18 @@ describe('the payload of an event', () => {
 
   it('is parsed by a schema, and one that does not fit is a dead letter at once', async () => {
     const seen: number[] = [];
-    const handle = withPayloadSchema(z.object({ due: z.date() }), (message) => seen.push(message.payload.due.getTime()));
-    await using q = await open<{ invoice: Invoice | { due: number } }>({ events: { invoice: { handle, concurrency: 1 } } });
+    const handle = withPayloadSchema(z.object({ due: z.date() }), (message) =>
+      seen.push(message.payload.due.getTime()),
+    );
+    await using q = await open<{ invoice: Invoice | { due: number } }>({
+      events: { invoice: { handle, concurrency: 1 } },
+    });
     await q.publish([payload, { due: 5 }].map((one) => ({ topic: 'invoice', payload: one })));
     await q.drain();
     expect(seen).toEqual([0]);
-    expect(await listDead(q.db)).toMatchObject([{ attempts: 1, reason: expect.stringContaining('due') as string }]);
+    expect(await listDead(q.db)).toMatchObject([
+      { attempts: 1, reason: expect.stringContaining('due') as string },
+    ]);
   });
 
   it('is refused if JSON would lose a value, and nothing is written', async () => {
@@ -154,11 +171,14 @@ describe('the payload of an event', () => {
       '-Infinity': -Infinity,
     };
     for (const [what, value] of Object.entries(lost))
-      await expect(q.publish([1, { lines: [{ value }] }].map((one) => ({ topic: 't', payload: one })))).rejects.toThrow(
-        `PAYLOAD_NOT_JSON: messages[1].payload.lines[0].value is ${what},`,
-      );
+      await expect(
+        q.publish([1, { lines: [{ value }] }].map((one) => ({ topic: 't', payload: one }))),
+      ).rejects.toThrow(`PAYLOAD_NOT_JSON: messages[1].payload.lines[0].value is ${what},`);
     const written = Object.assign(new Set([1]), { toJSON: () => [1] });
-    await q.publish({ topic: 't', payload: [written, Buffer.from('x'), new URL('a:b'), { a: undefined }, null] });
+    await q.publish({
+      topic: 't',
+      payload: [written, Buffer.from('x'), new URL('a:b'), { a: undefined }, null],
+    });
     expect((await q.outbox.status(q.db)).pending).toBe(1);
   });
 });

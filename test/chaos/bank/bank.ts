@@ -133,7 +133,11 @@ export async function openBank(
   };
 
   const work = {
-    events: { 'order.placed': receive, 'order.confirmed': receive, ...(!settings.isOld && { 'partner.told': partnerTopic(random) }) },
+    events: {
+      'order.placed': receive,
+      'order.confirmed': receive,
+      ...(!settings.isOld && { 'partner.told': partnerTopic(random) }),
+    },
     jobs: { interest, ...(!settings.isOld && { fee }) },
   };
   const q: Quorate = await quorate({
@@ -163,7 +167,8 @@ export async function openBank(
           MEMO,
         );
         await publish(tx, 'order.placed', input.from);
-        if (!settings.isOld) await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
+        if (!settings.isOld)
+          await q.outbox.publish(tx, { topic: 'partner.told', payload: { branch: below(3) } });
         if (kind === 'transfer') await q.coordinator.begin(transfer, { input, tx });
         else await q.coordinator.begin(payout, { input, tx });
       });

@@ -3,7 +3,8 @@ import type { QuorateOptions } from 'quorate';
 import { sleep, witness } from './process.js';
 import { PARTNER, trueTimeUs } from './protocol.js';
 
-const branchOf = ({ payload }: { readonly payload: unknown }): number => (payload as { branch: number }).branch;
+const branchOf = ({ payload }: { readonly payload: unknown }): number =>
+  (payload as { branch: number }).branch;
 
 export function partnerTopic(random: () => number): NonNullable<QuorateOptions['events']>[string] {
   return {

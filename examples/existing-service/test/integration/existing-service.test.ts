@@ -141,7 +141,9 @@ describe.each([
     else {
       // The job runs every second here, so there is a report for each tick that it has recorded.
       const runs = `select 1 from invoices.outbox_job_run where job = 'report' and outcome = 'succeeded'`;
-      await expect.poll(async () => (await pool.query(runs)).rowCount === provider.count('/reports')).toBe(true);
+      await expect
+        .poll(async () => (await pool.query(runs)).rowCount === provider.count('/reports'))
+        .toBe(true);
     }
   });
 

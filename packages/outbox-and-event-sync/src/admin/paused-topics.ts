@@ -35,7 +35,9 @@ export function topicAdminOf(
     },
     async resume(topic) {
       const row = [identifierOption('topic', topic)];
-      await db.transaction((tx) => runPlain(tx, 'delete from outbox_paused_topic where topic = ?', row)).catch(explain);
+      await db
+        .transaction((tx) => runPlain(tx, 'delete from outbox_paused_topic where topic = ?', row))
+        .catch(explain);
       changed?.(topic, false);
     },
     async paused() {
@@ -48,5 +50,7 @@ export function topicAdminOf(
 
 function explain(cause: unknown): never {
   if (!isUndefinedTable(cause)) throw cause;
-  throw new OutboxNotMigratedError('the table of paused topics is missing (migration 13 of the outbox)', { cause });
+  throw new OutboxNotMigratedError('the table of paused topics is missing (migration 13 of the outbox)', {
+    cause,
+  });
 }

@@ -6,7 +6,10 @@ import { withDatabase } from '@quorate/sql/internal/open-database';
 function action(method: 'pause' | 'resume', summary: string): CliCommand {
   return {
     summary,
-    options: { ...DATABASE_OPTIONS, topic: { value: 'TOPIC', required: true, help: `the topic to ${method}` } },
+    options: {
+      ...DATABASE_OPTIONS,
+      topic: { value: 'TOPIC', required: true, help: `the topic to ${method}` },
+    },
     run: (values) =>
       withDatabase(values, async (db) => {
         const topics = topicAdmin(db);

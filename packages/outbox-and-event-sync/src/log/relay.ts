@@ -75,9 +75,14 @@ export function createLogRelay<T extends object = Topics>(options: LogRelayOptio
       throw new InvalidOptionError(name, value, 'left out, because it concerns tables');
   }
   const settings = relaySettings<T>({ ...common, timeoutMs: common.timeoutMs ?? 30_000 });
-  const [limit] = settings.handlers?.limited().flatMap((topic) => settings.handlers?.get(topic)?.limits ?? []) ?? [];
+  const [limit] =
+    settings.handlers?.limited().flatMap((topic) => settings.handlers?.get(topic)?.limits ?? []) ?? [];
   if (limit !== undefined)
-    throw new InvalidOptionError(limit.option, limit.limit, 'left out, because messages can wait for a limit only in a table');
+    throw new InvalidOptionError(
+      limit.option,
+      limit.limit,
+      'left out, because messages can wait for a limit only in a table',
+    );
   return new LogRelay(databaseOption('db', options.db, 'postgres'), functionOption('connect', connect), {
     ...settings,
     failures: new Failures(settings.owner, errorReporter(settings.runtime, options), 'deadLetter'),

@@ -14,7 +14,10 @@ export function dedupeHash(topic: string, dedupeKey: string): string {
 }
 
 /** Writes a row for each message that has a dedupe key, in their order. */
-export async function insertDedupeKeys(tx: SqlTransaction<Dialect>, rows: readonly MessageRow[]): Promise<void> {
+export async function insertDedupeKeys(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly MessageRow[],
+): Promise<void> {
   const noted = rows.flatMap(({ topic, dedupeKey, id }) =>
     dedupeKey === undefined ? [] : [[dedupeHash(topic, dedupeKey), id]],
   );

@@ -9,7 +9,13 @@ import {
   sleep,
 } from '@quorate/runtime';
 import { FairShare, HealthTracker, OVERDUE_MS, type Slot, worstHealth } from '@quorate/runtime/internal';
-import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome, type RetryPolicy } from '../core/delivery.js';
+import {
+  attemptsAfter,
+  CallJudge,
+  type InFlight,
+  type PublishOutcome,
+  type RetryPolicy,
+} from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
 import { Quarantine } from '../crashes/quarantine.js';
 import type { CrashWatch } from './crash-watch.js';
@@ -185,7 +191,8 @@ export class Courier<T extends object> {
   /** Acknowledges the messages of a call that later ones replace, and returns the others. */
   #withoutReplaced(call: readonly Fetched<T>[]): readonly Fetched<T>[] {
     if (!call.some(({ isReplaced }) => isReplaced)) return call;
-    for (const fetched of call) if (fetched.isReplaced) this.#verdicts.push({ fetched, verdict: { do: 'ack' } });
+    for (const fetched of call)
+      if (fetched.isReplaced) this.#verdicts.push({ fetched, verdict: { do: 'ack' } });
     void this.#write();
     return call.filter(({ isReplaced }) => !isReplaced);
   }

@@ -37,7 +37,8 @@ export async function markReplaced<T extends object>(
     }
     if (own.state === DedupeState.waiting) fetchedRows.push(own.seq);
     // Earlier messages may be due later, when this one is gone.
-    for (const { seq, state } of line) if (seq < own.seq && state !== DedupeState.replaced) replacedRows.push(seq);
+    for (const { seq, state } of line)
+      if (seq < own.seq && state !== DedupeState.replaced) replacedRows.push(seq);
     return fetched;
   });
   if (fetchedRows.length + replacedRows.length > 0)
@@ -77,7 +78,9 @@ async function readLines<T extends object>(
 ): Promise<Map<string, Row[]>> {
   const lines = new Map(messages.filter(hasDedupeKey).map((fetched) => [hashOf(fetched), [] as Row[]]));
   for (const some of inPowersOfTwo([...lines.keys()])) {
-    const { rows } = await runPlain<Record<'hash' | 'id', string | Uint8Array> & Record<'seq' | 'state', unknown>>(
+    const { rows } = await runPlain<
+      Record<'hash' | 'id', string | Uint8Array> & Record<'seq' | 'state', unknown>
+    >(
       db,
       `select seq, hash, id, state from outbox_dedupe where hash in (${some.map(() => '?').join()}) order by seq`,
       some,
@@ -88,16 +91,24 @@ async function readLines<T extends object>(
   return lines;
 }
 
-async function change(tx: SqlTransaction<Dialect>, rows: readonly number[], to: number | 'deleted'): Promise<void> {
+async function change(
+  tx: SqlTransaction<Dialect>,
+  rows: readonly number[],
+  to: number | 'deleted',
+): Promise<void> {
   if (rows.length === 0) return;
   const numbers = listOf(rows.toSorted((a, b) => a - b));
   // With a plain list, MariaDB scans a small table, and waits for each open transaction that has published.
   const joined = `json_table('[${numbers}]', '$[*]' columns (n bigint path '$')) as wanted
     straight_join outbox_dedupe force index (primary) on seq = wanted.n`;
   const [table, target, where] =
-    tx.dialect === 'mysql' ? [joined, 'outbox_dedupe', ''] : ['outbox_dedupe', '', `where seq in (${numbers})`];
+    tx.dialect === 'mysql'
+      ? [joined, 'outbox_dedupe', '']
+      : ['outbox_dedupe', '', `where seq in (${numbers})`];
   await runPlain(
     tx,
-    to === 'deleted' ? `delete ${target} from ${table} ${where}` : `update ${table} set state = ${String(to)} ${where}`,
+    to === 'deleted'
+      ? `delete ${target} from ${table} ${where}`
+      : `update ${table} set state = ${String(to)} ${where}`,
   );
 }

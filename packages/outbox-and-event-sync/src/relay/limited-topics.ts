@@ -8,7 +8,14 @@
  * Memory holds only messages with a permit, and a time for each limit that something waits for.
  */
 import type { Health } from '@quorate/runtime';
-import { describeValue, HealthTracker, type Loop, OVERDUE_MS, startLoop, worstHealth } from '@quorate/runtime/internal';
+import {
+  describeValue,
+  HealthTracker,
+  type Loop,
+  OVERDUE_MS,
+  startLoop,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type Bucket, bucketsOf, Limiter, Permit } from '@quorate/sql/internal';
 import type { InFlight } from '../core/delivery.js';
 import { OutboxError } from '../errors.js';
@@ -137,7 +144,10 @@ export class LimitedTopics<T extends object> {
   }
 
   /** Serves each topic once, and returns whether another turn may get further at once. A drain also asks for closed topics. */
-  fetch(signal: AbortSignal, turn: { readonly isDrain?: true; readonly progress?: () => void }): Promise<boolean> {
+  fetch(
+    signal: AbortSignal,
+    turn: { readonly isDrain?: true; readonly progress?: () => void },
+  ): Promise<boolean> {
     const done = this.#lastTurn.then(async () => {
       const { pages } = this.#host;
       const open = this.#openLanes(turn.isDrain === true);
@@ -148,7 +158,8 @@ export class LimitedTopics<T extends object> {
         const settings = this.#settings.handlers?.get(topic);
         lane.hasMessages = holds !== undefined;
         if (holds === undefined) lane.parked.clear();
-        else if (settings !== undefined && (await this.#serve(lane, settings, holds, signal))) hasMoved = true;
+        else if (settings !== undefined && (await this.#serve(lane, settings, holds, signal)))
+          hasMoved = true;
         turn.progress?.();
       }
       return hasMoved;
@@ -190,7 +201,12 @@ export class LimitedTopics<T extends object> {
     return new Map([...open].sort(([, a], [, b]) => a.turn - b.turn));
   }
 
-  async #serve(lane: Lane, topic: TopicSettings, found: readonly Hold[], signal: AbortSignal): Promise<boolean> {
+  async #serve(
+    lane: Lane,
+    topic: TopicSettings,
+    found: readonly Hold[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const { inFlight, pages } = this.#host;
     const holds = pages.turnAfter(lane.lastPartition, found);
     const totals = topic.limits.flatMap(({ key, limit }) => (key === undefined ? limit : []));
@@ -215,7 +231,9 @@ export class LimitedTopics<T extends object> {
     if (passed.length > 0) lane.turn = ++this.#turns;
     lane.isParking = sorted.toPark.length > 0;
     lane.lastPartition = passed.at(-1)?.partition ?? lane.lastPartition;
-    return passed.length > 0 || lane.isParking || (lane.closed === undefined && this.#dueBuckets(lane).length > 0);
+    return (
+      passed.length > 0 || lane.isParking || (lane.closed === undefined && this.#dueBuckets(lane).length > 0)
+    );
   }
 
   /** Reads the keys that are parked for limits which may have a slot by now. */
@@ -239,7 +257,9 @@ export class LimitedTopics<T extends object> {
       if (candidates.length >= most) break;
       const rows = await this.#parkedKeys.read(lane.topic, parkedFor, partitions, each);
       const free = rows.filter(({ keyHash }) => !busyKeys.has(Number(keyHash)));
-      candidates.push(...free.map((row) => ({ fetched: fetchedMessage<T>(row, leasesOf(holds)), parkedFor })));
+      candidates.push(
+        ...free.map((row) => ({ fetched: fetchedMessage<T>(row, leasesOf(holds)), parkedFor })),
+      );
       // It goes to the end of the map, so that the limits take turns.
       lane.parked.delete(parkedFor);
       const dueAt = free.length > 0 ? 0 : this.#settings.runtime.monotonic() + BACKED_UP_MS;
@@ -248,7 +268,12 @@ export class LimitedTopics<T extends object> {
     return candidates;
   }
 
-  async #readFresh(lane: Lane, topic: TopicSettings, holds: readonly Hold[], most: number): Promise<Candidate<T>[]> {
+  async #readFresh(
+    lane: Lane,
+    topic: TopicSettings,
+    holds: readonly Hold[],
+    most: number,
+  ): Promise<Candidate<T>[]> {
     const { runtime, batchSize } = this.#settings;
     const begunAt = runtime.monotonic();
     if (begunAt < lane.searchAt) return [];
@@ -278,14 +303,18 @@ export class LimitedTopics<T extends object> {
       if (parkedFor !== undefined) sorted.unparked.push(fetched);
       sorted.toPark.push({ fetched, bucketId, forMs: this.#nextBlockMs() });
     };
-    const marked = await markReplaced(this.#settings.db, candidates.map(({ fetched }) => fetched));
+    const marked = await markReplaced(
+      this.#settings.db,
+      candidates.map(({ fetched }) => fetched),
+    );
     const asking: (Candidate<T> & { readonly buckets: readonly Bucket[] })[] = [];
     for (const [index, fetched] of marked.entries()) {
       const candidate = { ...candidates[index], fetched };
       try {
         const buckets = fetched.isReplaced === true ? [] : bucketsOf(limits, fetched.message);
         // A new message joins the end of the line of its key.
-        const line = candidate.parkedFor === undefined ? buckets.find(({ id }) => lane.parked.has(id)) : undefined;
+        const line =
+          candidate.parkedFor === undefined ? buckets.find(({ id }) => lane.parked.has(id)) : undefined;
         if (buckets.length === 0) admit(candidate);
         else if (line !== undefined) park(candidate, line.id);
         else asking.push({ ...candidate, buckets });

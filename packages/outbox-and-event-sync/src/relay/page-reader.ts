@@ -71,10 +71,18 @@ export class PageReader<T extends object> {
     const found = new Map<string, Hold[]>();
     if (topics.length === 0 || holds.length === 0) return found;
     const partitions = holds.map(({ partition }) => partition);
-    const places = await (this.#db.dialect === 'postgres' ? findInPostgres : findPlain)(this.#db, topics, partitions);
+    const places = await (this.#db.dialect === 'postgres' ? findInPostgres : findPlain)(
+      this.#db,
+      topics,
+      partitions,
+    );
     for (const topic of new Set(places.map((place) => place.topic))) {
-      const filled = new Set(places.flatMap((place) => (place.topic === topic ? Number(place.partition) : [])));
-      const ours = holds.filter((hold) => filled.has(hold.partition) && hasTopic(this.#leases.topicsOf(hold), topic));
+      const filled = new Set(
+        places.flatMap((place) => (place.topic === topic ? Number(place.partition) : [])),
+      );
+      const ours = holds.filter(
+        (hold) => filled.has(hold.partition) && hasTopic(this.#leases.topicsOf(hold), topic),
+      );
       if (ours.length > 0) found.set(topic, ours);
     }
     return found;
@@ -116,8 +124,14 @@ async function findPlain(
           where m.\`partition\` = p.\`partition\` and m.priority = l.priority and m.topic = ? limit 1
         ) is not null`,
     );
-    const { rows } = await runPlain<{ topic_at: unknown; partition: number }>(db, queries.join(' union all '), some);
-    places.push(...rows.map(({ topic_at, partition }) => ({ topic: some[Number(topic_at)] ?? '', partition })));
+    const { rows } = await runPlain<{ topic_at: unknown; partition: number }>(
+      db,
+      queries.join(' union all '),
+      some,
+    );
+    places.push(
+      ...rows.map(({ topic_at, partition }) => ({ topic: some[Number(topic_at)] ?? '', partition })),
+    );
   }
   return places;
 }

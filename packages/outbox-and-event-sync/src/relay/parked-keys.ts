@@ -78,10 +78,12 @@ export class ParkedKeys<T extends object> {
         ]);
       }
       for (const some of inPowersOfTwo(parked)) {
-        const values = some.flatMap(({ fetched: { partition, topic, key, priority, seq }, bucketId, forMs }) => [
-          ...[partition, topic, key, REASON, bucketId, 0 - priority, seq],
-          Math.ceil(forMs),
-        ]);
+        const values = some.flatMap(
+          ({ fetched: { partition, topic, key, priority, seq }, bucketId, forMs }) => [
+            ...[partition, topic, key, REASON, bucketId, 0 - priority, seq],
+            Math.ceil(forMs),
+          ],
+        );
         await runPlain(tx, quoted(parkStatement(dialect, some.length)), values);
       }
     });

@@ -13,7 +13,11 @@ export function withPayloadSchema<Payload, K extends string = string>(
   handle: (message: TopicMessage<K, Payload>, signal: AbortSignal) => unknown,
 ): (message: TopicMessage<K, unknown>, signal: AbortSignal) => Promise<unknown> {
   if (typeof (schema as Partial<PayloadSchema> | undefined)?.['~standard']?.validate !== 'function')
-    throw new InvalidOptionError('schema', schema, 'a schema that follows Standard Schema, such as one of Zod');
+    throw new InvalidOptionError(
+      'schema',
+      schema,
+      'a schema that follows Standard Schema, such as one of Zod',
+    );
   functionOption('handle', handle);
   return async (message, signal) => {
     const checked = await readPayload(schema, message.payload);

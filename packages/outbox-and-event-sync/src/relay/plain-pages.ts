@@ -90,8 +90,9 @@ async function read(
     .replace('{wanted}', wanted.join(' '))
     .replace('{index}', index)
     .replace('{rest}', `${rest} limit ${depth}`);
-  return (await runPlain<PlainColumns>(db, text, [...(only ?? []), ...without, partition, priority, ...values]))
-    .rows;
+  return (
+    await runPlain<PlainColumns>(db, text, [...(only ?? []), ...without, partition, priority, ...values])
+  ).rows;
 }
 
 function stretchOf(rows: readonly PlainColumns[], depth: number): Stretch {

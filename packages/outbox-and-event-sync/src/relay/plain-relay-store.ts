@@ -132,9 +132,7 @@ export class PlainRelayStore<T extends object = Topics> implements RelayStore<T>
         history: String(partitions.rows[0]?.history),
         free: free.length - held.length,
         partitions: partitions.rows.length,
-        relays: relays
-          .filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner))
-          .map(liveRelay),
+        relays: relays.filter(({ owner, left_ms }) => Number(left_ms) > 0 && !isOurs(owner)).map(liveRelay),
       };
     }, signal);
   }

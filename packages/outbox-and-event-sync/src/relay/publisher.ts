@@ -83,7 +83,10 @@ export function callHandlers<T extends object>(
         using limit =
           timeoutMs === undefined
             ? undefined
-            : deadline(runtime, timeoutMs, { signal, what: `the handler of ${describeValue(message.topic)}` });
+            : deadline(runtime, timeoutMs, {
+                signal,
+                what: `the handler of ${describeValue(message.topic)}`,
+              });
         const call = (): unknown => handle(message, limit?.signal ?? signal);
         const handled = withSpan(
           () => processSpan(message),

@@ -202,13 +202,13 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
   const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
   const policy: RetryPolicy = {
-      maxAttempts:
-        maxAttempts === Number.POSITIVE_INFINITY
-          ? maxAttempts
-          : integerOption('maxAttempts', maxAttempts, { min: 1 }),
-      afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
-      delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
-    };
+    maxAttempts:
+      maxAttempts === Number.POSITIVE_INFINITY
+        ? maxAttempts
+        : integerOption('maxAttempts', maxAttempts, { min: 1 }),
+    afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
+    delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
+  };
   const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
   return {
     db,

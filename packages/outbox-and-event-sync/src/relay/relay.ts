@@ -348,7 +348,8 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#full = page === undefined;
     if (page === undefined) return patienceMs;
     // A publisher of batches does not name its topics, so it has to search past the paused ones.
-    const isSearch = page.withoutTopics.length > 0 || (handlers === undefined && this.#pauses.topics.size > 0);
+    const isSearch =
+      page.withoutTopics.length > 0 || (handlers === undefined && this.#pauses.topics.size > 0);
     const begunAt = runtime.monotonic();
     if (isSearch && begunAt < this.#searchAt) return Math.min(patienceMs, this.#searchAt - begunAt);
 
@@ -417,7 +418,10 @@ class OutboxRelay<T extends object> implements TableRelay {
     // A message without its row is delivered, so the row stays unless the message has certainly left.
     if (settlement.fenced + settlement.refused.length > 0) return settlement;
     const gone = judged.filter(({ verdict }) => verdict.do === 'ack' || verdict.do === 'bury');
-    await forgetDedupeKeys(this.#settings.db, gone.map(({ fetched }) => fetched)).catch((error: unknown) => {
+    await forgetDedupeKeys(
+      this.#settings.db,
+      gone.map(({ fetched }) => fetched),
+    ).catch((error: unknown) => {
       this.#settings.failures.error('settle', error);
     });
     return settlement;

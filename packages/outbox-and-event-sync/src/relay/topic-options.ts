@@ -50,7 +50,8 @@ export interface TopicOptions<K extends string = string, P = unknown> {
    * Retries count too.
    * @defaultValue no limit
    */
-  readonly rateLimit?: RateLimit<TopicMessage<K, AsJson<P>>> | readonly RateLimit<TopicMessage<K, AsJson<P>>>[];
+  readonly rateLimit?:
+    RateLimit<TopicMessage<K, AsJson<P>>> | readonly RateLimit<TopicMessage<K, AsJson<P>>>[];
   /**
    * Attempts in all before a message becomes a dead letter; `Infinity` for never.
    * @defaultValue that of the relay
@@ -168,6 +169,8 @@ function topicSettings(topic: string, given: unknown, policy: RetryPolicy, runti
           : backoffOption(`${at}.backoff`, backoff, 100, runtime),
     },
     timeoutMs:
-      timeoutMs === undefined ? timeoutMs : numberOption(`${at}.timeoutMs`, timeoutMs, { min: 1, max: WEEK_MS }),
+      timeoutMs === undefined
+        ? timeoutMs
+        : numberOption(`${at}.timeoutMs`, timeoutMs, { min: 1, max: WEEK_MS }),
   };
 }

@@ -12,7 +12,8 @@ export function verdictOn<M extends Deliverable>(
   if (typeof outcome !== 'object') return judge.judge(message, outcome);
   const { failed } = outcome;
   if (failed instanceof NonRetryableError) return judge.judge(message, { failed, retryAfterMs: Infinity });
-  if (failed instanceof RetryAfterError) return judge.judge(message, outcome, !failed.usesAttempt, failed.retryAfterMs);
+  if (failed instanceof RetryAfterError)
+    return judge.judge(message, outcome, !failed.usesAttempt, failed.retryAfterMs);
   return judge.judge(message, outcome, neverBegan(failed));
 }
 

@@ -13,6 +13,8 @@ export function mostInPeriod(times: readonly number[], periodMs: number): number
 
 /** The most calls that ran at one moment. */
 export function mostAtOnce(calls: readonly { readonly from: number; readonly to: number }[]): number {
-  const counts = calls.map(({ from }) => calls.filter((other) => other.from <= from && from < other.to).length);
+  const counts = calls.map(
+    ({ from }) => calls.filter((other) => other.from <= from && from < other.to).length,
+  );
   return Math.max(0, ...counts);
 }

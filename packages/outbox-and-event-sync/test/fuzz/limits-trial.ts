@@ -68,7 +68,13 @@ export async function limitsTrial(seed: number): Promise<Record<string, number>>
 
   async function handle(message: TopicMessage<string, unknown>, signal: AbortSignal): Promise<void> {
     const { topic, attempts } = message;
-    const call: Call = { ...(message.payload as Payload), topic, attempts, from: runtime.now(), to: Infinity };
+    const call: Call = {
+      ...(message.payload as Payload),
+      topic,
+      attempts,
+      from: runtime.now(),
+      to: Infinity,
+    };
     calls.push(call);
     try {
       await sleep(runtime, isCalm ? 10 : pick(1, 10, 10, 100, 400, below(8_000)), { signal });
@@ -126,10 +132,20 @@ export async function limitsTrial(seed: number): Promise<Record<string, number>>
   async function publish(): Promise<void> {
     const messages = Array.from({ length: pick(1, 3, 12) }, () => {
       const [topic, key] = [pick(...TOPICS), pick(undefined, undefined, `k${String(below(4))}`)];
-      const payload = { number: sent.length, tenant: pick('big', 'big', 'big', 'small', `t${String(below(9))}`) };
+      const payload = {
+        number: sent.length,
+        tenant: pick('big', 'big', 'big', 'small', `t${String(below(9))}`),
+      };
       const dedupeKey = below(5) === 0 ? pick('x', 'y') : undefined;
       const deliverAt = below(8) === 0 ? runtime.now() + below(3_000) : undefined;
-      sent.push({ ...payload, topic, key, dedupeKey, isScheduled: deliverAt !== undefined, at: runtime.now() });
+      sent.push({
+        ...payload,
+        topic,
+        key,
+        dedupeKey,
+        isScheduled: deliverAt !== undefined,
+        at: runtime.now(),
+      });
       return { topic, key, payload, dedupeKey, deliverAt };
     });
     await db.transaction((tx) => outbox.publish(tx, messages));
@@ -166,7 +182,8 @@ export async function limitsTrial(seed: number): Promise<Record<string, number>>
   }
   isCalm = true;
   await add();
-  const count = (table: string): number => world.sqlite.prepare(`select count(*) from ${table}`).pluck().get() as number;
+  const count = (table: string): number =>
+    world.sqlite.prepare(`select count(*) from ${table}`).pluck().get() as number;
   const left = (): number => count('outbox_message') + count('outbox_scheduled');
   // The time in which the tightest limits let all through, and that in which slow handlers and lost leases end.
   const paceMs = rules.reduce((sum, { perMs, limit }) => sum + perMs / limit, 100);
@@ -182,8 +199,18 @@ export async function limitsTrial(seed: number): Promise<Record<string, number>>
   const reached = checkLimits(rules, calls, says);
   const replaced = checkMessages(sent, calls, dead, says);
   for (const { topic, from, to } of pauses)
-    assert.ok(!calls.some((call) => call.topic === topic && call.from > from && call.from < to), `${says}: paused`);
-  return { messages: sent.length, calls: calls.length, dead: dead.length, replaced, rules: rules.length, reached };
+    assert.ok(
+      !calls.some((call) => call.topic === topic && call.from > from && call.from < to),
+      `${says}: paused`,
+    );
+  return {
+    messages: sent.length,
+    calls: calls.length,
+    dead: dead.length,
+    replaced,
+    rules: rules.length,
+    reached,
+  };
 }
 
 /** Returns how many of the limits were reached. */
@@ -193,7 +220,12 @@ function checkLimits(rules: readonly Rule[], calls: readonly Call[], says: strin
     const groups = rule.byTenant ? [...new Set(ruled.map(({ tenant }) => tenant))] : [undefined];
     const peaks = groups.map((group) => {
       const own = ruled.filter(({ tenant }) => group === undefined || tenant === group);
-      return rule.perMs === 0 ? mostAtOnce(own) : mostInPeriod(own.map(({ from }) => from), rule.perMs);
+      return rule.perMs === 0
+        ? mostAtOnce(own)
+        : mostInPeriod(
+            own.map(({ from }) => from),
+            rule.perMs,
+          );
     });
     assert.ok(Math.max(...peaks) <= rule.limit, `${says}: ${peaks.join()} exceeds ${JSON.stringify(rule)}`);
     return peaks.includes(rule.limit);
@@ -201,14 +233,21 @@ function checkLimits(rules: readonly Rule[], calls: readonly Call[], says: strin
 }
 
 /** Returns how many messages were replaced. */
-function checkMessages(sent: readonly Sent[], calls: readonly Call[], dead: readonly number[], says: string): number {
+function checkMessages(
+  sent: readonly Sent[],
+  calls: readonly Call[],
+  dead: readonly number[],
+  says: string,
+): number {
   const callsOf = ({ number }: Sent): Call[] => calls.filter((call) => call.number === number);
   const isOver = (message: Sent): boolean =>
     dead.includes(message.number) || callsOf(message).some(({ end }) => end === 'done');
   for (const message of sent) {
     const [own, about] = [callsOf(message), `${says}: ${JSON.stringify(message)}`];
     const later = sent.filter(({ number, topic }) => number > message.number && topic === message.topic);
-    const successors = later.filter(({ dedupeKey }) => dedupeKey !== undefined && dedupeKey === message.dedupeKey);
+    const successors = later.filter(
+      ({ dedupeKey }) => dedupeKey !== undefined && dedupeKey === message.dedupeKey,
+    );
     assert.ok(isOver(message) || successors.some(isOver), `${about} is lost`);
     assert.ok(!dead.includes(message.number) || own.some(({ end }) => end === 'fatal'), `${about} died`);
     for (const [index, { attempts }] of own.entries())
@@ -218,8 +257,13 @@ function checkMessages(sent: readonly Sent[], calls: readonly Call[], dead: read
       );
     if (message.key === undefined || message.isScheduled || !isOver(message)) continue;
     const endedAt = own.find(({ end }) => end === 'done' || end === 'fatal')?.to ?? Infinity;
-    const behind = later.filter(({ key, isScheduled }) => key === message.key && !isScheduled).flatMap(callsOf);
-    assert.ok(behind.every(({ from }) => from >= endedAt), `${about} was overtaken`);
+    const behind = later
+      .filter(({ key, isScheduled }) => key === message.key && !isScheduled)
+      .flatMap(callsOf);
+    assert.ok(
+      behind.every(({ from }) => from >= endedAt),
+      `${about} was overtaken`,
+    );
   }
   return sent.filter((message) => !isOver(message)).length;
 }

@@ -31,11 +31,15 @@ const { values } = parseArgs({
 const dialect = values.database === 'mysql' ? 'mysql' : 'postgres';
 
 async function beRelay(url: string): Promise<void> {
-  const db = dialect === 'mysql' ? mysqlDatabase(createPool(url)) : pgDatabase(new pg.Pool({ connectionString: url }));
+  const db =
+    dialect === 'mysql' ? mysqlDatabase(createPool(url)) : pgDatabase(new pg.Pool({ connectionString: url }));
   await createRelay({
     db,
     publish: {
-      limited: { handle: () => process.send?.({ startedAt: nowMs() }), rateLimit: { limit: LIMIT, perMs: 1_000 } },
+      limited: {
+        handle: () => process.send?.({ startedAt: nowMs() }),
+        rateLimit: { limit: LIMIT, perMs: 1_000 },
+      },
       other: ({ payload }) => process.send?.({ latencyMs: nowMs() - Number(payload) }),
     },
   }).start();
@@ -46,7 +50,8 @@ async function beRelay(url: string): Promise<void> {
 async function measure(): Promise<void> {
   await using database = await outboxDatabaseOn(dialect, 16);
   const outbox = createOutbox();
-  const publish = (messages: OutgoingMessage[]) => database.db.transaction((tx) => outbox.publish(tx, messages));
+  const publish = (messages: OutgoingMessage[]) =>
+    database.db.transaction((tx) => outbox.publish(tx, messages));
   const starts: number[] = [];
   const latencies: number[] = [];
   const relays = [1, 2, 3].map(() =>

@@ -87,7 +87,8 @@ export function withLatency(
   const travel = async (ms = delayMs()): Promise<void> => {
     if (ms > 0) await sleep(runtime, ms);
   };
-  const slowly = <Result>(call: () => Promise<Result>): Promise<Result> => travel().then(call).finally(travel);
+  const slowly = <Result>(call: () => Promise<Result>): Promise<Result> =>
+    travel().then(call).finally(travel);
   return {
     ...db,
     query: (...args) => slowly(() => db.query(...args)),

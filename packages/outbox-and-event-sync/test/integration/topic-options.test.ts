@@ -33,8 +33,13 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
         done.add(message);
       },
     };
-    await fixture.publish(...of('big', 20), ...of('big', 4).map((one) => ({ ...one, key: 'k' })), ...of('small', 1));
-    for (const owner of ['one', 'two']) await fixture.relay({ ...QUICK_HEARTBEATS, owner, publish: { mail } }).start();
+    await fixture.publish(
+      ...of('big', 20),
+      ...of('big', 4).map((one) => ({ ...one, key: 'k' })),
+      ...of('small', 1),
+    );
+    for (const owner of ['one', 'two'])
+      await fixture.relay({ ...QUICK_HEARTBEATS, owner, publish: { mail } }).start();
     await done.count(25);
     expect(peaks).toEqual({ total: 3, tenant: 2 });
     const ofKey = done.items.filter(({ key }) => key === 'k').map(({ seq }) => seq);
@@ -43,19 +48,25 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
 
   it('keep a rate limit from one drain to the next, and leave other topics alone', async () => {
     const seen: string[] = [];
-    const handle = (message: Received) => void seen.push(message.topic === 'mail' ? tenant(message) : 'other');
+    const handle = (message: Received) =>
+      void seen.push(message.topic === 'mail' ? tenant(message) : 'other');
     const rateLimit = [
       { limit: 2, perMs: HOUR, key: tenant },
       { limit: 5, perMs: HOUR },
     ];
-    const drain = () => fixture.relay({ batchSize: 4, publish: { mail: { handle, rateLimit }, other: handle } }).drain();
+    const drain = () =>
+      fixture.relay({ batchSize: 4, publish: { mail: { handle, rateLimit }, other: handle } }).drain();
     await fixture.publish(...of('big', 80), ...of('small', 1), { topic: 'other', payload: {} });
     await drain();
     expect(seen.toSorted()).toEqual(['big', 'big', 'other', 'small']);
     await fixture.publish(...of('b', 1), ...of('c', 1), ...of('d', 1));
     await drain();
     expect(seen).toHaveLength(6);
-    expect(await fixture.outbox.status(fixture.database.db)).toMatchObject({ pending: 79, blockedKeys: 0, dead: 0 });
+    expect(await fixture.outbox.status(fixture.database.db)).toMatchObject({
+      pending: 79,
+      blockedKeys: 0,
+      dead: 0,
+    });
   });
 
   it('pause a topic for other relays too, until it is resumed', async () => {
@@ -83,26 +94,35 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     await fixture.publish(message('failed'));
     await relay.drain();
     await fixture.publish(message('scheduled', { deliverAt: Date.now() + HOUR }), message('waiting'));
-    await fixture.publish(message('latest'), message('topic', { topic: 'other' }), message('key', { dedupeKey: 'x' }));
+    await fixture.publish(
+      message('latest'),
+      message('topic', { topic: 'other' }),
+      message('key', { dedupeKey: 'x' }),
+    );
     await relay.drain();
     const { db } = fixture.database;
     await db.query('delete from outbox_key_block');
     await db.query(`update outbox_scheduled set deliver_at = ${dialect === 'postgres' ? `'epoch'` : '0'}`);
     await relay.drain();
     expect(seen.sort()).toEqual(['failed', 'key', 'latest', 'topic']);
-    expect(await Promise.all(['outbox_message', 'outbox_scheduled', 'outbox_dedupe'].map(count))).toEqual([0, 0, 0]);
+    expect(await Promise.all(['outbox_message', 'outbox_scheduled', 'outbox_dedupe'].map(count))).toEqual([
+      0, 0, 0,
+    ]);
   });
 
-  it.skipIf(dialect === 'sqlite')('neither wait for nor drop the message of a transaction that is open', async () => {
-    const seen: unknown[] = [];
-    const relay = fixture.relay({ publish: { index: ({ payload }) => void seen.push(payload) } });
-    const message = (payload: string) => ({ topic: 'index', dedupeKey: 'doc', payload });
-    await fixture.database.db.transaction(async (tx) => {
-      await fixture.outbox.publish(tx, message('committed last'));
-      await fixture.publish(message('replaced'), message('committed first'));
+  it.skipIf(dialect === 'sqlite')(
+    'neither wait for nor drop the message of a transaction that is open',
+    async () => {
+      const seen: unknown[] = [];
+      const relay = fixture.relay({ publish: { index: ({ payload }) => void seen.push(payload) } });
+      const message = (payload: string) => ({ topic: 'index', dedupeKey: 'doc', payload });
+      await fixture.database.db.transaction(async (tx) => {
+        await fixture.outbox.publish(tx, message('committed last'));
+        await fixture.publish(message('replaced'), message('committed first'));
+        await relay.drain();
+      });
       await relay.drain();
-    });
-    await relay.drain();
-    expect(seen).toEqual(['committed first', 'committed last']);
-  });
+      expect(seen).toEqual(['committed first', 'committed last']);
+    },
+  );
 });

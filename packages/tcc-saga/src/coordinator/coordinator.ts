@@ -114,7 +114,8 @@ class TccCoordinator implements Coordinator {
     this.#store = storeOf(options.db, limits);
     offerSurvey(this, options.db, this.#store, limits);
     const report = errorReporter(this.#runtime, options);
-    const db = options.db instanceof MemoryStore ? undefined : bounded(options.db, limits, this.#abandon.signal);
+    const db =
+      options.db instanceof MemoryStore ? undefined : bounded(options.db, limits, this.#abandon.signal);
     this.#rateLimits = new RateLimits(db, this.#runtime, this.#leaseMs, report);
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
@@ -464,10 +465,16 @@ const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confi
 function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
   if (db instanceof MemoryStore) return db;
   const own = bounded(db, options, signal);
-  return own.dialect === 'postgres' ? new PostgresStore(own as SqlDatabase, options) : new PortableStore(own, options);
+  return own.dialect === 'postgres'
+    ? new PostgresStore(own as SqlDatabase, options)
+    : new PortableStore(own, options);
 }
 
-function bounded(db: SqlDatabase<Dialect>, options: StoreOptions, signal?: AbortSignal): SqlDatabase<Dialect> {
+function bounded(
+  db: SqlDatabase<Dialect>,
+  options: StoreOptions,
+  signal?: AbortSignal,
+): SqlDatabase<Dialect> {
   const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   return boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });

@@ -288,7 +288,10 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const work = async (controls: [AbortSignal, () => void]): Promise<StepResult> => {
       const context = stepContext(this.instance, call, this.#table.steps.get(name), ...controls);
       const answer = await this.#asked(name).request[op]?.(context, tx);
-      return { outcome: 'succeeded', ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)) };
+      return {
+        outcome: 'succeeded',
+        ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
+      };
     };
     const terms = { ...limits, hasConnection: tx !== undefined };
     return this.attempt(op, name, terms, (...given) => this.limited(limits, given, () => work(given)));

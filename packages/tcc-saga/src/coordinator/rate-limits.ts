@@ -37,7 +37,12 @@ export class RateLimits {
   #requests: Request[] = [];
   #isAsking = false;
 
-  constructor(db: SqlDatabase<Dialect> | undefined, runtime: Runtime, leaseMs: number, report: ErrorReporter) {
+  constructor(
+    db: SqlDatabase<Dialect> | undefined,
+    runtime: Runtime,
+    leaseMs: number,
+    report: ErrorReporter,
+  ) {
     this.#runtime = runtime;
     this.#report = report;
     this.#limiter = db && new Limiter({ db, runtime, leaseMs, report });
@@ -90,7 +95,8 @@ export class RateLimits {
       const requests = this.#requests;
       this.#requests = [];
       const answers = await this.#limiter?.take(requests.map(({ buckets }) => buckets)).catch(this.#failed);
-      for (const [id, endsAt] of this.#lineEnds) if (endsAt < this.#runtime.monotonic()) this.#lineEnds.delete(id);
+      for (const [id, endsAt] of this.#lineEnds)
+        if (endsAt < this.#runtime.monotonic()) this.#lineEnds.delete(id);
       for (const [index, { answer }] of requests.entries()) answer(answers?.[index]);
     }
     this.#isAsking = false;

@@ -1,4 +1,10 @@
-import { type BackoffOptions, identifierOption, integerOption, numberOption, optionNames } from '@quorate/runtime';
+import {
+  type BackoffOptions,
+  identifierOption,
+  integerOption,
+  numberOption,
+  optionNames,
+} from '@quorate/runtime';
 import { backoffOptions } from '@quorate/runtime/internal';
 import type { RateLimit } from '@quorate/sql';
 import { type Limit, rateLimitOption } from '@quorate/sql/internal';
@@ -118,7 +124,11 @@ export interface StepLimits {
 /** Checks the options `timeoutMs`, `retry` and `rateLimit` of a step. */
 export function stepLimits(
   name: string,
-  { timeoutMs = 10_000, retry, rateLimit }: Pick<StepOptions<unknown, unknown, unknown>, 'timeoutMs' | 'retry' | 'rateLimit'>,
+  {
+    timeoutMs = 10_000,
+    retry,
+    rateLimit,
+  }: Pick<StepOptions<unknown, unknown, unknown>, 'timeoutMs' | 'retry' | 'rateLimit'>,
 ): StepLimits {
   const {
     attempts = 5,

@@ -17,7 +17,8 @@ type PayloadOf<Signals, Name extends keyof Signals, Named> = string extends keyo
 type StepSettings = Pick<StepOptions<unknown, unknown, unknown>, 'pivot' | 'timeoutMs' | 'retry'>;
 
 /** Options of {@link SagaContext.step}. Its contexts have no `outputs` of other steps: those are variables of the function. */
-export interface FunctionStepOptions<Input, Output> extends StepSettings, Pick<StepOptions<Input, unknown, unknown>, 'rateLimit'> {
+export interface FunctionStepOptions<Input, Output>
+  extends StepSettings, Pick<StepOptions<Input, unknown, unknown>, 'rateLimit'> {
   /** Does the work, and may be repeated. Throw `BranchRefused` for a definite no. See {@link StepOptions.run}. */
   readonly run: (context: StepContext<Input, Outputs, 'run'>) => Output | Promise<Output>;
   /**

@@ -54,7 +54,11 @@ export function stepRequest(name: string, given: object, via?: 'transaction'): R
     rateLimit: true,
   });
   if (via !== undefined && options.rateLimit !== undefined)
-    throw new InvalidOptionError(`${name}.rateLimit`, options.rateLimit, 'left out of a transaction; use s.step');
+    throw new InvalidOptionError(
+      `${name}.rateLimit`,
+      options.rateLimit,
+      'left out of a transaction; use s.step',
+    );
   const run = callOf(`${name}.run`, options.run, via);
   const compensate = compensationOf(name, options.compensate, via);
   const traits: Request['traits'] = {

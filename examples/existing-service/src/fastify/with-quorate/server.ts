@@ -27,7 +27,10 @@ const q = await quorate<Events>({
   db: pool,
   schema: 'invoices',
   events: {
-    mail: { handle: ({ payload }) => sendMail(payload.to, payload.text), rateLimit: { limit: 5, perMs: 1_000 } },
+    mail: {
+      handle: ({ payload }) => sendMail(payload.to, payload.text),
+      rateLimit: { limit: 5, perMs: 1_000 },
+    },
   },
   jobs: { report: { cron: config.reportAt, timeZone: 'Europe/Berlin', run: reportOpenInvoices } },
 });

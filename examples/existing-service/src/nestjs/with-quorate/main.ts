@@ -72,7 +72,10 @@ class InvoicesController {
 const pool = new Pool({ connectionString: config.databaseUrl });
 
 @Module({
-  imports: [ScheduleModule.forRoot(), quorateModule({ db: pool, schema: 'invoices', onClosed: () => pool.end() })],
+  imports: [
+    ScheduleModule.forRoot(),
+    quorateModule({ db: pool, schema: 'invoices', onClosed: () => pool.end() }),
+  ],
   controllers: [InvoicesController],
   providers: [Invoices, PrismaService],
 })
