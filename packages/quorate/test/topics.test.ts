@@ -82,7 +82,7 @@ describe('the rate limit of a saga step', () => {
     expect(
       calls.every(({ at, attempt }, index) => attempt === 1 && at - (calls[index - 2]?.at ?? 0) >= SECOND),
     ).toBe(true);
-    for (const id of ids) expect((await q.coordinator.inspect(id))?.status).toBe('compensated');
+    for (const id of ids) expect((await q.coordinator.status(id))?.status).toBe('compensated');
   });
 
   it('may be one for each tenant', async () => {
