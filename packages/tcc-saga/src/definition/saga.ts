@@ -12,6 +12,7 @@ import type { SagaReason, StepPlan } from '../core/saga.js';
 import {
   type CompensationContext,
   type StepContext,
+  type StepLimits,
   stepLimits,
   type StepOptions,
   type WaitForOptions,
@@ -62,6 +63,7 @@ export interface SagaStep extends StepPlan {
   readonly scopeOf: (saga: Scope) => Scope;
   readonly timeoutMs: number;
   readonly retry: BackoffOptions;
+  readonly rateLimits: StepLimits['rateLimits'];
   /** Set for a step that waits instead of running. */
   readonly wait: SagaWait | undefined;
 }
