@@ -6,6 +6,7 @@ export type {
   BrokerDriver,
   BrokerRecord,
   ConsumeRequest,
+  CrashRecord,
   Delivery,
   DriverConsumer,
   GroupTopics,

@@ -54,7 +54,7 @@ export interface Delivery {
   readonly recalled?: AbortSignal;
   /**
    * Whether it may have been delivered before, and so may have ended a member's process. The subscription then notes its handler
-   * in a record of the driver's `leases`, which must keep it for as long as `swap` asks.
+   * in the driver's `crashRecord`, or else in a record of its `leases`, which must keep it for as long as `swap` asks.
    */
   readonly redelivered?: boolean;
   /** Called once, when the subscription has let go of the message, acknowledged or not. */
@@ -152,6 +152,15 @@ export interface LeaseRecords {
   readonly open: (name: string) => LeaseRecord;
 }
 
+/** A text that the members of a group share, for their notes on crashes. It is empty at first. Calls do not overlap. */
+export interface CrashRecord {
+  readonly read: () => Promise<string>;
+  /** Stores `next` if the text is still `expected`, which was read last, and returns whether it was. */
+  readonly swap: (expected: string, next: string) => Promise<boolean>;
+  /** Closes what it has opened. */
+  readonly close?: () => Promise<void>;
+}
+
 /**
  * A broker, for authors of adapters: pass it to `createBroker`, which adds everything that brokers have in common, and
  * check the result with `@quorate/outbox-and-event-sync/conformance`.
@@ -190,6 +199,8 @@ export interface BrokerDriver {
   readonly missing?: (topics: readonly string[], group: string) => Promise<readonly string[]>;
   /** Lets `remove` see the members of other processes. Without it the driver's own `remove` must refuse while there are any. */
   readonly leases?: LeaseRecords;
+  /** The record in which a member notes the handlers of `redelivered` messages, kept for `keepMs` after its last change. Asks the server nothing. */
+  readonly crashRecord?: (group: string, keepMs: number) => CrashRecord;
   /** Counts the messages of the topics that the group has not acknowledged. */
   readonly lag?: (topics: readonly string[], group: string) => Promise<number>;
   /** The messages of a topic that the group has not acknowledged, the oldest first. Read in pages, and left where they are. */

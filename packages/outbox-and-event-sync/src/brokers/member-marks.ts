@@ -3,8 +3,7 @@
 // So a group can seem empty for a moment, and its members must also notice a removal by themselves.
 import { randomId, type Runtime } from '@quorate/runtime';
 import { type Loop, startLoop } from '@quorate/runtime/internal';
-import type { SharedText } from '../crashes/crash-notes.js';
-import type { LeaseRecord, LeaseRecords } from './contract.js';
+import type { BrokerDriver, CrashRecord, LeaseRecord, LeaseRecords } from './contract.js';
 import { leasedTopics } from './topic-leases.js';
 
 /** No group has this name, because identifiers hold no control characters. */
@@ -13,8 +12,11 @@ export const markName = (group: string, topic: string): string => `${group}\u001
 /** Notes on crashes are forgotten a week after their last change. */
 const CRASH_NOTES_MS = 7 * 86_400_000;
 
-/** The record with a group's notes on crashes. No topic has its name. */
-export function crashRecord({ open }: LeaseRecords, group: string): SharedText {
+/** The record with a group's notes on crashes, if the driver has a place for it. Among leases, no topic has its name. */
+export function crashRecord(driver: BrokerDriver, group: string): CrashRecord | undefined {
+  if (driver.crashRecord !== undefined || driver.leases === undefined)
+    return driver.crashRecord?.(group, CRASH_NOTES_MS);
+  const { open } = driver.leases;
   const name = markName(group, '\u001fcrashes');
   return {
     read: () => open(name).read(),

@@ -4,7 +4,7 @@
 export interface JetStreamMessage {
   readonly seq: number;
   readonly data: Uint8Array;
-  readonly info: { readonly deliverySequence: number };
+  readonly info: { readonly deliverySequence: number; readonly redelivered?: boolean };
   ack(): void;
   nak(): void;
   working(): void;

@@ -147,7 +147,13 @@ class TopicReader {
     };
     this.#handed.set(seq, id);
     if ((this.#done.get(seq) ?? this.#doneBefore.get(seq)) === id) acknowledge();
-    else this.request.deliver({ record, signal: this.signal, acknowledge });
+    else
+      this.request.deliver({
+        record,
+        signal: this.signal,
+        acknowledge,
+        redelivered: message.info.redelivered === true,
+      });
   }
 
   #inOrder(): JetStreamMessage[] {

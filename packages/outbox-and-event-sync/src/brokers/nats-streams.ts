@@ -24,6 +24,9 @@ const CONSUMER_EXISTS = 10_148;
 
 const codeOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
 
+/** Whether JetStream has answered that there is no such stream. */
+export const isMissingStream = (error: unknown): boolean => codeOf(error) === NO_STREAM;
+
 /**
  * Creates a stream unless it exists, and raises its replicas to `replicas`. Without that number a new stream gets three
  * where there are servers for them. Returns a warning if one server of a cluster has the only copy.

@@ -37,6 +37,7 @@ import {
 import { natsLease } from './nats-lease.js';
 import { MAILBOX_STREAM, openMailbox } from './nats-mailbox.js';
 import { natsMember } from './nats-member.js';
+import { natsNotes } from './nats-notes.js';
 import {
   awaitedSubjects,
   consumerCounts,
@@ -215,6 +216,13 @@ export function natsBroker<T extends object = Topics>(
     },
     missing,
     leases: { leaseMs, open: leaseRecord },
+    crashRecord(group, keepMs) {
+      const name = `${stream}-crashes`;
+      const createStream = (): Promise<unknown> =>
+        ensure(name, { max_msgs_per_subject: 1, max_age: keepMs * NANOSECONDS });
+      const subject = subjectOf(name, group);
+      return natsNotes({ client, admin: manager.get, createStream, stream: name, subject });
+    },
     async groups() {
       const found: [group: string, topic: string][] = [];
       for await (const { config } of (await withStream.get()).consumers.list(stream)) {

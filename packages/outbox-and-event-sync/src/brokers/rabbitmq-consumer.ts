@@ -61,7 +61,8 @@ export class RabbitmqConsumer implements DriverConsumer {
       const acknowledge = (): void => {
         channel.ack(message);
       };
-      if (!stopping.aborted) deliver({ record: toRecord(message), signal: lost, acknowledge });
+      const redelivered = message.fields.redelivered === true;
+      if (!stopping.aborted) deliver({ record: toRecord(message), signal: lost, acknowledge, redelivered });
     };
     const sorter = this.#sorter(line, pass);
     const receive = (message: AmqpMessage | null): void => {

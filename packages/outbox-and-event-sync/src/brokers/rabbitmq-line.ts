@@ -28,6 +28,7 @@ export interface AmqpBrokerChannel {
     receive: (message: AmqpMessage | null) => void,
     options?: object,
   ): Promise<{ readonly consumerTag: string }>;
+  get?(queue: string): Promise<AmqpMessage | false>;
   cancel(consumerTag: string): Promise<unknown>;
   ack(message: AmqpMessage): void;
   nack?(message: AmqpMessage): void;

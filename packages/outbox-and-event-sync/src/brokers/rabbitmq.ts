@@ -42,6 +42,7 @@ import {
   openLine,
   replyCodeOf,
 } from './rabbitmq-line.js';
+import { RabbitmqNotes, watchingFirst } from './rabbitmq-notes.js';
 import { Queues } from './rabbitmq-queues.js';
 import { propertiesOf } from './rabbitmq-records.js';
 import { timeoutOption } from './timeout.js';
@@ -300,7 +301,8 @@ class RabbitmqDriver implements BrokerDriver {
     return this.layout.exchangeType === 'headers' ? { 'x-match': 'all', topic } : {};
   }
 
-  readonly consume: BrokerDriver['consume'] = async (request) => {
+  readonly consume: BrokerDriver['consume'] = async (given) => {
+    const request = watchingFirst(given);
     const { topics, group, ordered } = request;
     const open = async (): Promise<Line> => {
       const line = await this.#open();
@@ -323,6 +325,9 @@ class RabbitmqDriver implements BrokerDriver {
       ? join(request)
       : widening(join, request, this.runtime, { takesAllReturns: queueType === 'quorum' }));
   };
+
+  readonly crashRecord: NonNullable<BrokerDriver['crashRecord']> = (group, keepMs) =>
+    new RabbitmqNotes(this.#queues.open, `${group}.crashes`, keepMs, this.runtime);
 
   /** A queue that ends with its connection, on the exchange `<exchange>.members`. */
   async #openMailbox(team: string, member: string, receive: (text: string) => void): Promise<Mailbox> {

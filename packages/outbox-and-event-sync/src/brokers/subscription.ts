@@ -124,9 +124,10 @@ export class GroupSubscription implements Subscription {
     this.#quarantine = new Quarantine(runtime, () => {
       this.#admit();
     });
+    const record = crashRecord(driver, settings.group);
     this.#crashes =
-      driver.leases &&
-      new CrashNotes(crashRecord(driver.leases, settings.group), {
+      record &&
+      new CrashNotes(record, {
         runtime,
         maxAttempts: settings.attempts,
         report: (error) => {

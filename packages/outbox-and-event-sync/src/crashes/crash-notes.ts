@@ -22,6 +22,7 @@ export interface SharedText {
   read(): Promise<string>;
   /** Stores `next` if the text is still `expected`, and returns whether it was. */
   swap(expected: string, next: string): Promise<boolean>;
+  close?(): Promise<void>;
 }
 
 interface Identified {
@@ -54,6 +55,9 @@ export class CrashNotes {
   #known: Notes = new Map();
   #retry: Timer | undefined;
   #isClosed = false;
+  /** Whether the last try failed. Handlers then do not wait for the next one. */
+  #isFailing = false;
+  #hasWritten = false;
 
   constructor(
     text: SharedText,
@@ -74,7 +78,7 @@ export class CrashNotes {
 
   /** Reads the record. Never rejects. */
   refresh(): Promise<void> {
-    return this.#sync(undefined);
+    return this.#update();
   }
 
   /** Forgets what was read, because it may be outdated. */
@@ -104,7 +108,7 @@ export class CrashNotes {
   /** Notes that the handler is about to begin. Never rejects. */
   begin(message: Identified): Promise<void> {
     this.#running.add(nameOf(message));
-    return this.#sync(undefined);
+    return this.#update();
   }
 
   /** Takes this process's note back. With `clears`, also those of others: the message is innocent or given up. Never rejects. */
@@ -112,7 +116,7 @@ export class CrashNotes {
     const name = nameOf(message);
     this.#running.delete(name);
     if (clears) this.#cleared.add(name);
-    return this.#sync(undefined);
+    return this.#update();
   }
 
   /** Takes all notes of this process back, so that its orderly end is no crash. Never rejects. */
@@ -123,6 +127,13 @@ export class CrashNotes {
     this.#retry?.cancel();
     this.#running.clear();
     if (isOwing) await this.#sync(undefined);
+    await this.#text.close?.();
+  }
+
+  async #update(): Promise<void> {
+    if (this.#retry !== undefined) return;
+    const synced = this.#sync(undefined);
+    if (!this.#isFailing) await synced;
   }
 
   /** Calls that come together share one read and one write. */
@@ -131,10 +142,17 @@ export class CrashNotes {
     this.#retry = undefined;
     try {
       await this.#write();
+      this.#isFailing = false;
     } catch (error) {
+      this.#isFailing = true;
       this.#report(error);
-      // A note that stayed would count as a crash.
-      if (!this.#isClosed) this.#retry = this.#runtime.setTimer(RETRY_MS, () => void this.#sync(undefined));
+      if (!this.#hasWritten && this.#known.size === 0) this.#cleared.clear();
+      if (!this.#isClosed)
+        this.#retry = this.#runtime.setTimer(RETRY_MS, () => {
+          this.#retry = undefined;
+          // A note that stayed would count as a crash.
+          if (this.#hasWritten || this.#running.size + this.#cleared.size > 0) void this.#sync(undefined);
+        });
     }
     return [];
   });
@@ -145,6 +163,7 @@ export class CrashNotes {
       const cleared = [...this.#cleared];
       const notes = this.#updated(stored);
       const next = notes.size === 0 ? '' : JSON.stringify([...notes].slice(-MAX_NOTES));
+      this.#hasWritten ||= next !== stored;
       if (next !== stored && !(await this.#text.swap(stored, next))) continue;
       for (const name of cleared) this.#cleared.delete(name);
       this.#known = notes;

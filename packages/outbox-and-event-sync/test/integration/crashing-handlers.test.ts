@@ -1,14 +1,19 @@
 // A process that dies is played by a relay or member that is cut off at once, and whose handlers never return.
+import { jetstream } from '@nats-io/jetstream';
+import { connect as connectNats } from '@nats-io/transport-node';
 import { errorCode, randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { cuttingRelay, freshDatabase, service } from '@quorate/testing';
+import { connect as connectAmqp } from 'amqplib';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
 import pg from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Broker, createRelay, listDead } from '@quorate/outbox-and-event-sync';
+import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
+import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { useRelaysOn } from './relay-fixture.js';
 import { gate, LONG_LEASE_MS } from './support.js';
@@ -119,9 +124,11 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
 
 interface Server {
   readonly url: string;
-  open(url: string): Broker;
-  /** Ends the leases of the members at once. */
-  expire(): Promise<unknown>;
+  /** A name that no other test on this server has. */
+  readonly group: string;
+  open(url: string): Broker | Promise<Broker>;
+  /** Ends the leases of the member behind this line, as soon as the server allows. */
+  expire(line: { close(): Promise<unknown> }): Promise<unknown>;
 }
 
 async function postgres(): Promise<Server> {
@@ -136,6 +143,7 @@ async function postgres(): Promise<Server> {
   await migrate(db, queueSchema);
   return {
     url: database.url,
+    group: 'g',
     open: (url) => postgresBroker(connect(url), { leaseMs: LONG_LEASE_MS, pollMs: 10, onError }),
     expire: () => db.query(`delete from queue_lease where name = 'g'`),
   };
@@ -154,21 +162,62 @@ async function redis(): Promise<Server> {
   const admin = connect(url);
   return {
     url,
+    group: 'g',
     open: (address) => redisBroker(connect(address), { prefix, leaseMs: LONG_LEASE_MS, onError }),
     expire: async () => admin.del(await admin.keys(`${prefix}*lease*g`)),
+  };
+}
+
+/** These leases have to run out. */
+const SHORT = { leaseMs: 3_000, timeoutMs: 30_000, onError };
+
+async function nats(): Promise<Server> {
+  const stream = `crashes-${randomId(systemRuntime)}`;
+  return {
+    url: await service('nats'),
+    group: 'g',
+    async open(servers) {
+      const connection = await connectNats({ servers, reconnect: false });
+      onTestFinished(() => connection.close());
+      return natsBroker(jetstream(connection, { timeout: 30_000 }), { stream, ...SHORT });
+    },
+    expire: (line) => line.close(),
+  };
+}
+
+async function rabbitmq(): Promise<Server> {
+  const exchange = `crashes-${randomId(systemRuntime)}`;
+  let opened: string | undefined;
+  return {
+    url: await service('rabbitmq'),
+    group: exchange,
+    open(url) {
+      const isAdmin = opened === undefined;
+      opened = url;
+      // A dead member must not dial its line, which is closed.
+      const connect = (): ReturnType<typeof connectAmqp> =>
+        isAdmin || opened === url ? connectAmqp(url) : Promise.reject(new Error('dead'));
+      return rabbitmqBroker(connect, { exchange, ...SHORT });
+    },
+    expire(line) {
+      opened = '';
+      return line.close();
+    },
   };
 }
 
 describe.each([
   ['postgres', postgres],
   ['redis', redis],
+  ['nats', nats],
+  ['rabbitmq', rabbitmq],
 ] as const)('a group on %s', (_name, start) => {
   it.each([true, false])(
     'gives up the message that ends its members, and no other (partitioned: %s)',
     async (partitioned) => {
       const server = await start();
-      await using admin = server.open(server.url);
-      await admin.declare(['t'], 'g');
+      await using admin = await server.open(server.url);
+      await admin.declare(['t'], server.group);
       const ids = ['a', 'b', 'huge', 'c'];
       const rest = { topic: 't', payload: 0, headers: {}, createdAt: 0, attempts: 0, partition: 0, seq: 0 };
       await admin.publish(
@@ -179,7 +228,7 @@ describe.each([
       let deaths = 0;
       for (;;) {
         const line = await cuttingRelay(server.url);
-        const broker = server.open(line.url);
+        const broker = await server.open(line.url);
         onTestFinished(async () => {
           await Promise.all([broker.close({ drainMs: 0 }), line.close()]);
         });
@@ -196,15 +245,19 @@ describe.each([
         const report = (error: Error): void => {
           if (errorCode(error.cause) === 'HANDLER_CRASHED') ended.open(false);
         };
-        await broker.subscribe(['t'], 'g', handle, { partitioned, retry: { attempts: 2 }, onError: report });
+        await broker.subscribe(['t'], server.group, handle, {
+          partitioned,
+          retry: { attempts: 2 },
+          onError: report,
+        });
         if (!(await ended.opened)) break;
         expect(++deaths).toBeLessThanOrEqual(4);
-        await server.expire();
+        await server.expire(line);
       }
       await vi.waitFor(async () => {
-        expect(await admin.group('g').lag(['t'])).toBe(0);
+        expect(await admin.group(server.group).lag(['t'])).toBe(0);
       }, WAIT);
-      expect((await admin.group('g').listDead()).map(({ id }) => id)).toEqual(['huge']);
+      expect((await admin.group(server.group).listDead()).map(({ id }) => id)).toEqual(['huge']);
       expect([...handled].sort()).toEqual(['a', 'b', 'c']);
     },
   );

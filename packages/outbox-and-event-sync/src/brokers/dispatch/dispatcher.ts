@@ -1,6 +1,6 @@
 import { deferred, randomId, type Timer } from '@quorate/runtime';
 import { coalesce } from '@quorate/runtime/internal';
-import type { BrokerRecord, Delivery } from '../contract.js';
+import type { Delivery } from '../contract.js';
 import type { HeldMessages } from '../held-messages.js';
 import { keyHash } from '../kafka/client.js';
 import { sizeOf } from '../record-size.js';
@@ -12,6 +12,8 @@ interface Item {
   readonly number: number;
   readonly delivery: Delivery;
   readonly release: () => void;
+  /** Whether some worker may have had it. */
+  isRepeated: boolean;
 }
 
 /** The unfinished messages of a key. Those that were sent are all with one worker, and older than those that wait. */
@@ -124,7 +126,12 @@ export class Dispatcher {
     };
     const lane = this.#lanes.get(key) ?? { hash: keyHash(Buffer.from(key)), waiting: [], sent: 0 };
     this.#lanes.set(key, lane);
-    lane.waiting.push({ number: ++this.#count, delivery, release });
+    lane.waiting.push({
+      number: ++this.#count,
+      delivery,
+      release,
+      isRepeated: delivery.redelivered === true,
+    });
     this.#advance(lane);
   }
 
@@ -156,11 +163,13 @@ export class Dispatcher {
   /** The messages of one turn of the event loop share a frame. */
   readonly #flush = coalesce<Seat, undefined>((seats) => {
     for (const seat of this.isEnding ? [] : seats) {
-      const messages: [number, BrokerRecord][] = [];
-      for (const { number, delivery } of seat.unsent) {
+      const messages: NonNullable<Order['messages']>[number][] = [];
+      for (const item of seat.unsent) {
+        const { number, delivery } = item;
         if (seat.unconfirmedBytes >= TRANSIT_BYTES) break;
         seat.unconfirmedBytes += sizeOf(delivery.record);
-        messages.push([number, delivery.record]);
+        messages.push(item.isRepeated ? [number, delivery.record, true] : [number, delivery.record]);
+        item.isRepeated = true;
       }
       seat.unsent.splice(0, messages.length);
       if (messages.length > 0) seat.link.send({ messages, confirm: seat.unconfirmedBytes >= TRANSIT_BYTES });

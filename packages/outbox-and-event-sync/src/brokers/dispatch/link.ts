@@ -4,7 +4,7 @@ import type { BrokerRecord } from '../contract.js';
 
 /** A frame from the dispatcher. The first of a link is empty, and offers it. */
 export interface Order {
-  readonly messages?: readonly (readonly [number: number, record: BrokerRecord])[];
+  readonly messages?: readonly (readonly [number: number, record: BrokerRecord, redelivered?: true])[];
   /** Asks the worker to say that it has got this frame. No more messages come until then. */
   readonly confirm?: boolean;
   /** Returns a ping, which renews the worker's lease. */

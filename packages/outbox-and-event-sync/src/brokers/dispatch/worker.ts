@@ -61,10 +61,11 @@ export class Worker {
     if (end === 'recall') this.recall();
     if (end === 'abort') this.abort();
     if (this.#recalled.signal.aborted || this.#lease?.isHeld() !== true) return;
-    for (const [number, record] of messages) {
+    for (const [number, record, redelivered = false] of messages) {
       this.#held++;
       this.request.deliver({
         record,
+        redelivered,
         signal: this.#lost.signal,
         recalled: this.#recalled.signal,
         acknowledge: () => {
