@@ -150,7 +150,6 @@ async function settle({ site, fleet }: World): Promise<void> {
     const owed = await countOwed(site);
     if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
   }
-  // A replica that was never started reports `stalled`.
-  for (const replica of [fleet.of('worker'), fleet.of('both')])
+  for (const replica of replicas)
     await fleet.until(`${replica.name} is healthy`, () => replica.health === 'working');
 }

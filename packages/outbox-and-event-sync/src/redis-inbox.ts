@@ -9,7 +9,7 @@ import { identifierOption, integerOption, InvalidOptionError, optionNames } from
 import { describeValue } from '@quorate/runtime/internal';
 import { openRedis, redisScript } from '@quorate/runtime/internal/redis';
 import { resultCodec } from './inbox/inbox-result.js';
-import { gapCheck, identify } from './inbox/key-gaps.js';
+import { gapCheck, identify, reporterIn } from './inbox/key-gaps.js';
 import { lua } from './lua.gen.js';
 
 /** The method of an `ioredis` client that the inbox calls. */
@@ -71,6 +71,8 @@ export function redisInbox(client: InboxRedis | InboxNodeRedis, options: RedisIn
   optionNames('options', options, {
     consumer: true,
     onGap: true,
+    onError: true,
+    logger: true,
     keepMs: true,
     prefix: true,
     timeoutMs: true,
@@ -80,13 +82,19 @@ export function redisInbox(client: InboxRedis | InboxNodeRedis, options: RedisIn
   const consumer = encodeURIComponent(identifierOption('consumer', options.consumer));
   const prefix = `${identifierOption('prefix', options.prefix ?? 'quorate-inbox')}:${consumer}`;
   const keepMs = integerOption('keepMs', options.keepMs ?? WEEK_MS, { min: 1 });
-  const checkGap = gapCheck(options.onGap);
+  const checkGap = gapCheck(options);
+  const report = reporterIn(options);
   return {
     async once(message, work) {
       const { id, sequence } = identify(message);
       const [markKey, seriesKey] = [`${prefix}:seen:${id}`, `${prefix}:series`];
       const earlier = await redis.command(['get', markKey]);
-      void redis.warnOfEviction({ code: 'INBOX_EVICTABLE', what: 'the marks of an inbox', keysExpire: true });
+      void redis.warnOfEviction({
+        code: 'INBOX_EVICTABLE',
+        what: 'the marks of an inbox',
+        keysExpire: true,
+        report,
+      });
       if (typeof earlier === 'string') return recall(id, earlier);
       if (sequence !== undefined)
         await checkGap(sequence, Number(await redis.command(['hget', seriesKey, sequence.series])));

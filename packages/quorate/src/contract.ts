@@ -96,7 +96,7 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;
-  /** The health of the worst part. `stalled` before the start and after the close. */
+  /** The health of the worst part. Before the start only the locks count, so a replica that never starts is ready. `stalled` after the close. */
   health(): Health;
   /**
    * Closes the inspectors, then jobs and relay, then the coordinator, then the locks, so that each still has what it uses.

@@ -14,6 +14,7 @@ import {
 import {
   booleanOption,
   errorReporter,
+  type Health,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -126,7 +127,12 @@ function join<Events extends object>(
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...own, ...shared, db, definitions: sagas }),
   );
-  const inboxes = new RetainedInboxes(db, runtime, report, retention === false ? Infinity : ages.inboxMs);
+  const inboxes = new RetainedInboxes(
+    db,
+    runtime,
+    { onError, logger },
+    retention === false ? Infinity : ages.inboxMs,
+  );
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
@@ -147,6 +153,10 @@ function join<Events extends object>(
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;
+  let hasStarted = false;
+  /** A replica that only serves requests never starts its workers, and is ready without them. */
+  const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
+    hasStarted || closed !== undefined ? worker?.health() : undefined;
   const refuseWhenClosed = (): void => {
     if (closed)
       throw new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
@@ -191,9 +201,9 @@ function join<Events extends object>(
         // A panel of the user's takes the place of ours with its name.
         panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
         parts: {
-          Coordinator: coordinator,
-          Relay: { health: () => relay?.health() },
-          Scheduler: jobs,
+          Coordinator: { health: () => workerHealth(coordinator) },
+          Relay: { health: () => workerHealth(relay) },
+          Scheduler: { health: () => workerHealth(jobs) },
           'Lock backend': locks,
           ...parts,
         },
@@ -206,6 +216,7 @@ function join<Events extends object>(
       if (events !== undefined && relay !== undefined)
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       relay ??= relayOf(events);
+      hasStarted = true;
       reminder?.cancel();
       // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.
       await jobs.prepare();
@@ -231,7 +242,7 @@ function join<Events extends object>(
       }
     },
     prune: () => prune(tables, ages),
-    health: () => worstHealth(coordinator.health(), locks.health(), relay?.health(), jobs.health()),
+    health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,
     [Symbol.asyncDispose]: () => close(),
   };

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { createInbox, type Inbox } from '@quorate/outbox-and-event-sync';
-import type { ErrorReporter, Runtime } from '@quorate/runtime';
+import { type ErrorReporter, errorReporter, type ErrorReportOptions, type Runtime } from '@quorate/runtime';
 import { settleWithin } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, textOf } from '@quorate/sql/internal';
@@ -22,6 +22,7 @@ const REWRITE_MS = 600_000;
 export class RetainedInboxes {
   readonly #db: SqlDatabase<Dialect>;
   readonly #runtime: Runtime;
+  readonly #reporting: ErrorReportOptions;
   readonly #report: ErrorReporter;
   readonly #used = new Map<string, { readonly inbox: Inbox; writeAt: number }>();
   readonly #keepMs: number | null;
@@ -29,11 +30,12 @@ export class RetainedInboxes {
   readonly #outside = new AsyncResource('RetainedInboxes');
   #writes: Promise<unknown> = Promise.resolve();
 
-  constructor(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter, keepMs: number) {
+  constructor(db: SqlDatabase<Dialect>, runtime: Runtime, reporting: ErrorReportOptions, keepMs: number) {
     this.#keepMs = keepMs === Infinity ? null : keepMs;
     this.#db = boundedDatabase(db, { runtime, statementTimeoutMs: TIMEOUT_MS, idleTimeoutMs: TIMEOUT_MS });
     this.#runtime = runtime;
-    this.#report = report;
+    this.#reporting = reporting;
+    this.#report = errorReporter(runtime, reporting);
   }
 
   /** The inbox of a consumer. Writes its name down in the background. */
@@ -70,6 +72,6 @@ export class RetainedInboxes {
 
   #create(consumer: string): Inbox {
     const schema = this.#db.quorateSchema;
-    return createInbox({ consumer, ...(schema !== undefined && { schema }) });
+    return createInbox({ consumer, ...this.#reporting, ...(schema !== undefined && { schema }) });
   }
 }

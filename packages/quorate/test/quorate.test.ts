@@ -1,8 +1,9 @@
 import Database from 'better-sqlite3';
 import { type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
 import { memoryBackend, memoryLockSpace } from 'quorate/distributed-lock/memory';
-import { deferred } from 'quorate/runtime';
+import { deferred, sleep, systemRuntime } from 'quorate/runtime';
 import { createVirtualRuntime } from 'quorate/runtime/virtual';
+import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { describe, expect, it } from 'vitest';
 
 const open = (options: Partial<QuorateOptions> = {}) =>
@@ -28,12 +29,52 @@ describe('quorate', () => {
 
   it('works from its start to its close', async () => {
     const q = await open({ start: false });
-    expect(q.health().status).toBe('stalled');
+    expect(q.health().status).toBe('working');
     await q.start();
     expect(q.health().status).toBe('working');
     await Promise.all([q.close(), q.close()]);
     expect(q.health().status).toBe('stalled');
     await expect(q.drain()).rejects.toMatchObject({ code: 'QUORATE_CLOSED' });
+  });
+
+  it('is ready without a start, as a replica that only serves requests', async () => {
+    const q = await open({ start: false, events: { t: () => undefined } });
+    const url = await q.inspector({ token: 'a-secret-of-this-test' }).listen(0);
+    expect((await fetch(new URL('ready', url))).status).toBe(200);
+    await q.close();
+    expect(q.health().status).toBe('stalled');
+  });
+
+  it('runs no handler before the caller has the result, however slow the database is', async () => {
+    const db = sqliteDatabase(new Database(':memory:'));
+    await using first = await open({ db, start: false });
+    await db.transaction((tx) => first.outbox.publish(tx, { topic: 't', payload: 0 }));
+    const slow: typeof db = {
+      dialect: db.dialect,
+      session: (...call) => db.session(...call),
+      transaction: (...call) => db.transaction(...call),
+      async query(text, ...rest) {
+        if (text.includes('outbox_job')) await sleep(systemRuntime, 100);
+        return db.query(text, ...rest);
+      },
+    };
+    const handled = deferred<boolean>();
+    let hasResult = false;
+    const t = (): void => {
+      handled.resolve(hasResult);
+    };
+    const q = await open({ db: slow, events: { t } });
+    hasResult = true;
+    expect(await handled.promise).toBe(true);
+    await q.close();
+  });
+
+  it("gives the gaps that an inbox finds to the service's logger", async () => {
+    const logged: string[] = [];
+    await using q = await open({ start: false, logger: { error: ({ message }) => logged.push(message) } });
+    const third = { id: 'm', topic: 't', key: 'k', headers: { 'key-sequence': 'series:3' } };
+    await q.inbox('books').transaction(q.db, third, () => undefined);
+    expect(logged).toEqual([expect.stringMatching(/KEY_GAP: messages 1 to 2 of "t"/)]);
   });
 
   it.each([

@@ -99,7 +99,7 @@ class RedisBackend implements LockBackend {
   readonly #prefix: string;
   readonly #wait: RedisBackendOptions['wait'];
   readonly #grants: GrantChannel;
-  #hasWritten = false;
+  #hasClaimed = false;
   #closed = false;
 
   constructor(client: RedisClient | NodeRedisClient, options: RedisBackendOptions) {
@@ -121,6 +121,8 @@ class RedisBackend implements LockBackend {
 
   async claim(request: ClaimRequest, call: BackendCall, watch: ClaimWatch): Promise<ClaimResult> {
     const { key, owner, mode, permits, total, leaseMs } = request;
+    if (!this.#hasClaimed) warnOfEviction(this.#redis, call);
+    this.#hasClaimed = true;
     const isWaiting = this.#grants.isWaiting(owner);
     const args = [owner, this.#channelFor(request, watch), String(leaseMs), MODE_LETTERS[mode]];
     if (mode === 'permits') args.push(String(permits), String(total));
@@ -180,8 +182,6 @@ class RedisBackend implements LockBackend {
   /** Runs a script whose effect should survive a failover. */
   #write(script: RedisScript, key: string, args: readonly string[], isNew = false): Promise<unknown> {
     const keys = [this.#nameOf(key)];
-    if (!this.#hasWritten) warnOfEviction(this.#redis);
-    this.#hasWritten = true;
     if (this.#wait !== undefined) return this.#replicate(script, keys, args, this.#wait);
     const run = (): Promise<unknown> => this.#redis.run(script, keys, args);
     return isNew ? this.#reachability.ifReachable(run) : run();
@@ -221,7 +221,7 @@ class RedisBackend implements LockBackend {
     const answer = Number(given);
     if (answer === -1) {
       // A claim that was given up meanwhile may have left the queue already.
-      if (!call.signal.aborted) this.#grants.listen(owner, this.#listener(request, watch));
+      if (!call.signal.aborted) this.#grants.listen(owner, this.#listener(request, watch), call.report);
       return { state: 'waiting' };
     }
     this.#grants.forget(owner);

@@ -1,4 +1,4 @@
-import { LockBackendError } from '@quorate/distributed-lock';
+import { type BackendCall, LockBackendError } from '@quorate/distributed-lock';
 import { InvalidOptionError, type Runtime } from '@quorate/runtime';
 import { openRedis, type Redis } from '@quorate/runtime/internal/redis';
 
@@ -28,6 +28,11 @@ export function assertOpen(redis: Redis, key: string): void {
 }
 
 /** Warns, once for each client, if its server may evict locks to free memory. */
-export function warnOfEviction(redis: Redis): void {
-  void redis.warnOfEviction({ code: 'QUORATE_LOCK_EVICTION', what: 'locks that are held', keysExpire: true });
+export function warnOfEviction(redis: Redis, call: BackendCall | undefined): void {
+  void redis.warnOfEviction({
+    code: 'QUORATE_LOCK_EVICTION',
+    what: 'locks that are held',
+    keysExpire: true,
+    report: call?.report,
+  });
 }

@@ -25,7 +25,8 @@ export class GrantChannel {
   readonly #client: object;
   readonly #redis: Redis;
   readonly #listeners = new Map<string, GrantListener>();
-  readonly #report: ErrorReporter;
+  /** That of the locks whose claim has waited last. */
+  #report: ErrorReporter;
   #users = 0;
   #subscription: RedisSubscription | undefined;
 
@@ -68,7 +69,8 @@ export class GrantChannel {
   }
 
   /** Listens for the grant of a claim that waits. */
-  listen(owner: string, listener: GrantListener): void {
+  listen(owner: string, listener: GrantListener, report?: ErrorReporter): void {
+    this.#report = report ?? this.#report;
     const wasExpected = this.#listeners.has(owner);
     this.#listeners.set(owner, listener);
     if (this.#subscription === undefined && this.#users > 0) this.#subscription = this.#subscribe();

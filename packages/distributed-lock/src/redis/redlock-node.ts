@@ -1,4 +1,4 @@
-import type { ClaimId, ClaimRequest, LockMode } from '@quorate/distributed-lock';
+import type { BackendCall, ClaimId, ClaimRequest, LockMode } from '@quorate/distributed-lock';
 import type { Reachability, Redis, RedisScript } from '@quorate/runtime/internal/redis';
 import { assertOpen, warnOfEviction } from './client.js';
 import { lockName, MODE_LETTERS, NO_WAIT, scripts } from './scripts.js';
@@ -22,11 +22,17 @@ export class RedlockNode {
     this.#prefix = prefix;
   }
 
-  async claim({ key, owner, mode, leaseMs }: ClaimRequest, timeoutMs: number): Promise<NodeAnswer> {
+  async claim(
+    { key, owner, mode, leaseMs }: ClaimRequest,
+    timeoutMs: number,
+    call?: BackendCall,
+  ): Promise<NodeAnswer> {
     // If the server lacks the script of a release, its text would follow this claim, and take the vote.
     this.#undoing.get(owner)?.abort();
     const args = [owner, NO_WAIT, String(leaseMs), MODE_LETTERS[mode]];
-    return Number(await this.#run(scripts.claim, key, args, timeoutMs)) > 0 ? 'yes' : 'no';
+    const answer = await this.#run(scripts.claim, key, args, timeoutMs);
+    warnOfEviction(this.#redis, call);
+    return Number(answer) > 0 ? 'yes' : 'no';
   }
 
   async renew({ key, owner }: ClaimId, leaseMs: number, timeoutMs: number): Promise<NodeAnswer> {
@@ -70,7 +76,6 @@ export class RedlockNode {
     // The client would queue the command, and send it long after the timeout.
     const { status } = this.#redis;
     if (status === 'reconnecting' || status === 'close') throw new Error('not connected');
-    warnOfEviction(this.#redis);
     return this.#redis.run(script, [lockName(this.#prefix, key)], args, { timeoutMs, signal });
   }
 }

@@ -127,7 +127,7 @@ class RedlockBackend implements LockBackend {
     const startedAtMs = this.#runtime.monotonic();
     const { yes, no, failures } = await this.#ask(
       this.#timeoutMs(leaseMs),
-      (node, timeoutMs) => node.claim(request, timeoutMs),
+      (node, timeoutMs) => node.claim(request, timeoutMs, call),
       // This does not stop as soon as a majority is out of reach: with one server down, the first server that is taken
       // would then look like a majority that could not be asked.
       this.#decided,

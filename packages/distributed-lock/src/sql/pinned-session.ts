@@ -1,4 +1,4 @@
-import { LockBackendError, LockClosedError } from '@quorate/distributed-lock';
+import { type BackendCall, LockBackendError, LockClosedError } from '@quorate/distributed-lock';
 import {
   asError,
   deadline,
@@ -19,6 +19,7 @@ export interface SessionOperation {
   readonly id: string;
   /** The lease that the operation begins or prolongs. */
   readonly leaseMs?: number;
+  readonly report?: BackendCall['report'];
 }
 
 /** How one kind of server handles sessions. */
@@ -155,7 +156,8 @@ export class PinnedSession {
     results: readonly (number | undefined)[],
   ): Promise<readonly (number | undefined)[]> {
     const fences = (await this.#dialect.raiseFences?.(connection, this.#fence, sent.length)) ?? [];
-    warnOfSetback(results.find((result, at) => isGrant(sent[at], result)) ?? 0, this.#fence);
+    const first = results.findIndex((result, at) => isGrant(sent[at], result));
+    warnOfSetback(results[first] ?? 0, this.#fence, sent[first]?.report);
     this.#fence = fences.at(-1) ?? this.#fence;
     return results.map((result, at) => (isGrant(sent[at], result) ? fences[at] : result));
   }

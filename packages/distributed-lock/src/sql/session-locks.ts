@@ -88,14 +88,14 @@ export class SessionLocks implements LockBackend {
     );
   }
 
-  claim(request: ClaimRequest, _: unknown, watch: ClaimWatch): Promise<ClaimResult> {
+  claim(request: ClaimRequest, call: BackendCall | undefined, watch: ClaimWatch): Promise<ClaimResult> {
     const { key, owner } = request;
     if (this.#closed) return Promise.reject(new LockClosedError(key));
     const place = this.#placeOf(key);
     const entry = find(place, key, owner);
     return entry === undefined || entry.releasing !== undefined
-      ? this.#begin(place, request, watch)
-      : this.#claimAgain(entry, request, watch);
+      ? this.#begin(place, request, watch, call)
+      : this.#claimAgain(entry, request, watch, call);
   }
 
   async renew({ key, owner }: ClaimId, leaseMs: number): Promise<RenewResult> {
@@ -129,11 +129,17 @@ export class SessionLocks implements LockBackend {
     await this.#session.close(this.#takeAll().length === 0, call?.signal);
   }
 
-  #begin(place: Place, { key, owner, mode, leaseMs }: ClaimRequest, watch: ClaimWatch): Promise<ClaimResult> {
+  #begin(
+    place: Place,
+    { key, owner, mode, leaseMs }: ClaimRequest,
+    watch: ClaimWatch,
+    call: BackendCall | undefined,
+  ): Promise<ClaimResult> {
     const { id, entries } = place;
     const shared = mode === 'shared';
     if (entries.some((other) => !shared || !other.shared)) return Promise.resolve({ state: 'busy' });
-    const claiming = this.#session.run({ kind: shared ? 'lock-shared' : 'lock', id, leaseMs }).then(
+    const kind = shared ? 'lock-shared' : 'lock';
+    const claiming = this.#session.run({ kind, id, leaseMs, report: call?.report }).then(
       (result): ClaimResult => {
         if (result > 0) {
           entry.held = true;
@@ -154,7 +160,12 @@ export class SessionLocks implements LockBackend {
   }
 
   /** The claim may have been answered and the answer lost: its result counts, if the session still lives. */
-  async #claimAgain(entry: Entry, request: ClaimRequest, watch: ClaimWatch): Promise<ClaimResult> {
+  async #claimAgain(
+    entry: Entry,
+    request: ClaimRequest,
+    watch: ClaimWatch,
+    call: BackendCall | undefined,
+  ): Promise<ClaimResult> {
     const { key, owner, leaseMs } = request;
     entry.watch = watch;
     await entry.claiming;
@@ -162,7 +173,7 @@ export class SessionLocks implements LockBackend {
     // A place that nobody had meanwhile may have been forgotten.
     const place = this.#placeOf(key);
     const found = find(place, key, owner);
-    if (found === undefined) return this.#begin(place, request, watch);
+    if (found === undefined) return this.#begin(place, request, watch, call);
     const result = await found.claiming;
     return result.state === 'granted' ? { ...result, validMs: leaseMs } : result;
   }

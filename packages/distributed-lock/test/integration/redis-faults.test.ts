@@ -469,9 +469,10 @@ describe('a server without memory', () => {
 
   it('that may evict locks causes a warning', async () => {
     await admin.config('SET', 'maxmemory-policy', 'volatile-lru');
-    const warned = once(process, 'warning') as Promise<[Error]>;
-    await (await locksOf({}, client()).acquire('evicted')).release();
-    expect((await warned)[0].message).toMatch(/maxmemory-policy is volatile-lru/);
+    const told: string[] = [];
+    const locks = locksOf({ onError: ({ message }) => told.push(message) }, client());
+    await (await locks.acquire('evicted')).release();
+    await expect.poll(() => told.join()).toMatch(/QUORATE_LOCK_EVICTION.*maxmemory-policy is volatile-lru/);
   });
 });
 

@@ -109,7 +109,9 @@ it.concurrent('a lock inside a transaction says how large the pool must be', asy
 
 it.concurrent('session locks repeat no fence after their sequence was restored', async ({ expect }) => {
   const { db } = await database('postgres');
-  await using locks = createLocks(postgres.sessionLockBackend(db));
+  const told: unknown[] = [];
+  const onError = ({ cause }: Error): unknown => told.push(cause);
+  await using locks = createLocks(postgres.sessionLockBackend(db), { onError });
   const fencesOf = (...keys: string[]) =>
     Promise.all(keys.map((key) => locks.using(key, (_, { fence }) => fence)));
   let before = Math.max(...(await fencesOf('a', 'b', 'c')));
@@ -120,6 +122,7 @@ it.concurrent('session locks repeat no fence after their sequence was restored',
     expect(Math.min(...after)).toBeGreaterThan(before);
     before = Math.max(...after);
   }
+  expect(told).toMatchObject([{ code: 'QUORATE_LOCK_SETBACK' }, { code: 'QUORATE_LOCK_SETBACK' }]);
   await db.query(`select setval('quorate_lock_fence', 1)`);
   await postgres.raiseFences(db);
   await using restarted = createLocks(postgres.sessionLockBackend(db));

@@ -42,8 +42,8 @@ const MAX_MESSAGES = 10_000;
 
 /** An inbox for batches, over the tables of `inboxSchema`. Prune its marks with `createInbox`. */
 export function createBatchInbox(options: InboxOptions): BatchInbox {
-  optionNames('options', options, { consumer: true, onGap: true, schema: true });
-  const checkGap = gapCheck(options.onGap);
+  optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
+  const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);
   const schema = schemaOption(options.schema);
 

@@ -1,4 +1,4 @@
-import { identifierOption, optionNames } from '@quorate/runtime';
+import { type ErrorReportOptions, identifierOption, optionNames } from '@quorate/runtime';
 import type {
   Dialect,
   PruneOptions,
@@ -28,7 +28,7 @@ import { inboxTransaction } from './work-not-begun.js';
 import { sql } from '../sql.gen.js';
 
 /** Options of {@link createInbox}. */
-export interface InboxOptions {
+export interface InboxOptions extends ErrorReportOptions {
   /**
    * Names the consumer: each takes every message once. Two services that share a database need two names. 1 to 255
    * bytes.
@@ -38,7 +38,7 @@ export interface InboxOptions {
    * Called before the work when earlier messages of the key have not taken effect: the broker lost them, they are dead letters,
    * or the consumer joined later. Return to go on without them; throw to refuse the message. Needs
    * `createOutbox({ numbered: true })`, delivery in order, and the whole message passed to `once`.
-   * @defaultValue a warning of the process with the code `KEY_GAP`
+   * @defaultValue reports `KEY_GAP` to `onError` and `logger`, or else as a warning of the process
    */
   readonly onGap?: (gap: KeyGap) => unknown;
   /**
@@ -138,8 +138,8 @@ const SQL = {
 
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
 export function createInbox(options: InboxOptions): Inbox {
-  optionNames('options', options, { consumer: true, onGap: true, schema: true });
-  const checkGap = gapCheck(options.onGap);
+  optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
+  const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);
   const schema = schemaOption(options.schema);
   const own = <H extends SqlConnection<Dialect>>(handle: H): H =>

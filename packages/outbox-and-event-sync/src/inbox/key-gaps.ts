@@ -4,8 +4,16 @@
  * A numbered message has the header `key-sequence: <series>:<number>`. A series is a random name for the messages of one
  * outbox, topic, key and priority, so two services that publish the same key do not confuse a consumer.
  */
-import { functionOption, identifierOption } from '@quorate/runtime';
+import {
+  type ErrorReporter,
+  errorReporter,
+  type ErrorReportOptions,
+  functionOption,
+  identifierOption,
+  systemRuntime,
+} from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
+import { OutboxError } from '../errors.js';
 
 export const SEQUENCE_HEADER = 'key-sequence';
 
@@ -51,18 +59,31 @@ export function identify(message: string | InboxMessage): {
 
 /** Makes the check of a message against the highest number of its series so far. */
 export function gapCheck(
-  onGap: (gap: KeyGap) => unknown = warnOfGap,
+  options: ErrorReportOptions & { readonly onGap?: (gap: KeyGap) => unknown },
 ): (sequence: KeySequence, last: number) => Promise<void> {
+  const report = reporterIn(options);
+  const {
+    onGap = (gap: KeyGap): void => {
+      warnOfGap(gap, report);
+    },
+  } = options;
   functionOption('onGap', onGap);
   return async ({ topic, key, number }, last) => {
     if (number > last + 1) await onGap({ topic, key, expected: last + 1, received: number });
   };
 }
 
-function warnOfGap({ topic, key, expected, received }: KeyGap): void {
-  process.emitWarning(
+/** The reporter of an inbox. Undefined without `onError` and `logger`: warnings of the process then keep their own codes. */
+export function reporterIn({ onError, logger }: ErrorReportOptions): ErrorReporter | undefined {
+  return onError === undefined && logger === undefined
+    ? undefined
+    : errorReporter(systemRuntime, { onError, logger });
+}
+
+function warnOfGap({ topic, key, expected, received }: KeyGap, report: ErrorReporter | undefined): void {
+  const text =
     `messages ${expected} to ${received - 1} of ${describeValue(topic)} with key ${describeValue(key)} are missing; ` +
-      'give the inbox an onGap to act on it',
-    { code: 'KEY_GAP' },
-  );
+    'give the inbox an onGap to act on it';
+  if (report === undefined) process.emitWarning(text, { code: 'KEY_GAP' });
+  else report(new OutboxError('KEY_GAP', text), 'an inbox goes on without some messages');
 }

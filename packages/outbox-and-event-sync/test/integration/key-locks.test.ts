@@ -82,6 +82,36 @@ describe.each(['postgres', 'mysql'] as const)('the locks of keys on %s', (dialec
     expect(await Promise.all(waiting.map(waits))).toEqual([true, true]);
   });
 
+  if (dialect === 'postgres') {
+    it('an import locks the row of a busy key once, however often it publishes for it', async () => {
+      const inserts = async (tx: SqlTransaction<Dialect>): Promise<number> => {
+        const { rows } = await tx.query(
+          `select pg_stat_get_xact_tuples_inserted('outbox_key_lock'::regclass) as n`,
+        );
+        return Number(rows[0]?.['n']);
+      };
+      await holding(async (tx) => {
+        await publishing(...keys('product', 40))(tx);
+        const before = await inserts(tx);
+        for (let n = 0; n < 100; n++) await publishing('busy')(tx);
+        expect((await inserts(tx)) - before).toBe(1);
+      });
+      expect(await waits(publishing('busy'))).toBe(true);
+    });
+
+    it('an import locks a key again after a savepoint has taken the lock back', async () => {
+      await holding(async (tx) => {
+        await publishing(...keys('product', 40))(tx);
+        const undone = tx.savepoint((inner) =>
+          publishing('k')(inner).then(() => Promise.reject(new Error('undo'))),
+        );
+        await expect(undone).rejects.toThrow('undo');
+        await publishing('k')(tx);
+      });
+      expect(await waits(publishing('k'))).toBe(true);
+    });
+  }
+
   it('small and large transactions wait for a publisher of release 3', async () => {
     await holding(lockingSlot('k'));
     const waiting = [publishing('k'), publishing('k', ...keys('other', 50))];

@@ -1,5 +1,11 @@
 /** The user's client: its checks, its commands, and the connections that we open like it. */
-import { InvalidOptionError, numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
+import {
+  InvalidOptionError,
+  numberOption,
+  QuorateError,
+  type Runtime,
+  systemRuntime,
+} from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import { type Call, RedisCommands } from './commands.js';
 import type { Driver } from './driver.js';
@@ -142,13 +148,14 @@ export class Redis extends RedisCommands {
   }
 
   /**
-   * Emits a process warning with `code`, once for each client, if the server may evict `what` to free memory. Keys that expire are
+   * Warns with `code` through `report`, or else as a warning of the process, once for each client, if the server may evict `what` to free memory. Keys that expire are
    * at risk under every policy but `noeviction`, others only under `allkeys-*`. It never rejects.
    */
   async warnOfEviction(risk: {
     readonly code: string;
     readonly what: string;
     readonly keysExpire: boolean;
+    readonly report?: ((cause: unknown, what: string) => void) | undefined;
   }): Promise<void> {
     const codes = warnings.get(this.#client) ?? new Set();
     if (codes.has(risk.code)) return;
@@ -158,12 +165,9 @@ export class Redis extends RedisCommands {
     const policy = /^maxmemory_policy:(\S+)/m.exec(String(memory))?.[1] ?? 'noeviction';
     if (risk.keysExpire ? policy === 'noeviction' : !policy.startsWith('allkeys')) return;
     const safe = risk.keysExpire ? 'noeviction' : 'noeviction or volatile-*';
-    process.emitWarning(
-      `Redis may evict ${risk.what}: its maxmemory-policy is ${policy}, and must be ${safe}`,
-      {
-        code: risk.code,
-      },
-    );
+    const text = `Redis may evict ${risk.what}: its maxmemory-policy is ${policy}, and must be ${safe}`;
+    if (risk.report === undefined) process.emitWarning(text, { code: risk.code });
+    else risk.report(new QuorateError(risk.code, text), 'Redis is not set up safely');
   }
 
   protected begin(): Call {
