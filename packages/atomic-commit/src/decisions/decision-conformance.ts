@@ -156,6 +156,13 @@ export function decisionConformance({ name, emptyLog, runner }: DecisionConforma
       }
     }
     runner.it(
+      'gets a commit again from its coordinator, after a fail-over of the log and a participant',
+      async () => {
+        await using scene = new Scene(emptyLog);
+        await checkFailOver(scene);
+      },
+    );
+    runner.it(
       'lets recovery roll back an undecided branch, with or without an epoch in its name',
       async () => {
         await using scene = new Scene(emptyLog);
@@ -203,4 +210,17 @@ async function checkLoss(
   await scene.restore(whole);
   await survivor.recover();
   assert.equal(right.branches.get(id), 'commit', 'the right log must finish the transaction');
+}
+
+/** A transaction commits everywhere. Then the server of the log and of one account goes back to just before the decision. */
+async function checkFailOver(scene: Scene): Promise<void> {
+  const [left] = scene.accounts;
+  const coordinator = await scene.start();
+  const id = await scene.transfer(coordinator);
+  await scene.restore(scene.writes.slice(0, -1));
+  left.branches.set(id, 'prepared');
+  await coordinator.recover();
+  assert.equal(left.branches.get(id), 'commit');
+  assert.equal(await coordinator.outcome(id), 'commit');
+  assert.deepEqual(scene.told, ['DECISION_LOST']);
 }

@@ -23,6 +23,9 @@ import { atomicCommitEvents, type TransactionPoint } from '../events.js';
 
 type Settings = Pick<BranchOptions, 'isolation' | 'timeoutMs'>;
 
+/** The wait for participants that are asked again after slow votes. Their pools may be full. */
+const ASKING_MS = 1_000;
+
 /** A transaction over several participants. */
 export class GlobalTransaction {
   readonly #open = new Map<string, Branch<unknown>>();
@@ -99,7 +102,7 @@ export class GlobalTransaction {
     if (command.do === 'decide')
       command = afterDecision(
         first,
-        (await this.#mayDecide(votingSince)) ? await this.#decide(first) : 'abort',
+        (await this.#mayDecide(first.writers, votingSince)) ? await this.#decide(first) : 'abort',
       );
     if (command.do !== 'finish' || command.outcome === 'abort')
       throw asError(this.#refusal ?? new AbandonedError(this.id));
@@ -125,10 +128,30 @@ export class GlobalTransaction {
     }
   }
 
-  /** After slow votes another process may have stored "abort". A log that was replaced since would not show that. */
-  async #mayDecide(votingSince: number): Promise<boolean> {
-    const { runtime, abandonedAfterMs } = this.coordinator.options;
-    return runtime.monotonic() - votingSince < abandonedAfterMs / 2 || this.coordinator.logKnows(this.id);
+  /**
+   * After slow votes another process may have stored "abort", and rolled branches back. A log that was replaced since, or has
+   * failed over, would not show that.
+   */
+  async #mayDecide(writers: readonly string[], votingSince: number): Promise<boolean> {
+    const { runtime, abandonedAfterMs, participants } = this.coordinator.options;
+    if (runtime.monotonic() - votingSince < abandonedAfterMs / 2) return true;
+    using limit = deadline(runtime, ASKING_MS);
+    const isStillPrepared = (participant: Participant): Promise<boolean> =>
+      this.coordinator
+        .call(
+          `asking ${participant.name} for ${this.id}`,
+          (call) => participant.inDoubt(this.id, call),
+          limit.signal,
+        )
+        // One that does not answer has given its vote, and the log decides.
+        .then(
+          (ids) => ids.includes(this.id),
+          () => true,
+        );
+    const answers = await Promise.all(
+      participants.filter(({ name }) => writers.includes(name)).map(isStillPrepared),
+    );
+    return !answers.includes(false) && (await this.coordinator.logKnows(this.id));
   }
 
   /** Stores "commit", with the commit of the last resource if there is one, and returns the stored outcome. */

@@ -24,12 +24,17 @@ interface Listing {
 /** The age from which on no branch of an epoch is expected to prepare any more: one of this process, and one of another. */
 const EPOCH_OVER_MS = { own: 60_000, other: 3_600_000 };
 
+/** A process remembers at least this many of its finished commits, because a fail-over can make their branches prepared again. */
+const REMEMBERED = 32_768;
+
 /** The open records of one coordinator. */
 export class DecisionRecords {
   readonly #open = new Map<string, OpenRecord>();
   readonly #listings = new Map<string, Listing>();
   /** Records to complete with the next round. */
   #followed: string[] = [];
+  #finished = new Set<string>();
+  #finishedBefore = new Set<string>();
   /** Orders readings of the log and listings of participants. */
   #tick = 0;
 
@@ -39,6 +44,9 @@ export class DecisionRecords {
   followed(id: string): void {
     this.#open.delete(id);
     this.#followed.push(id);
+    if (this.#finished.size >= REMEMBERED)
+      [this.#finishedBefore, this.#finished] = [this.#finished, new Set<string>()];
+    this.#finished.add(id);
   }
 
   /** Keeps a decision to commit while a branch waits for it, also if the log loses it. */
@@ -46,10 +54,11 @@ export class DecisionRecords {
     if (!this.#open.has(id)) this.#open.set(id, { id, receipts, knownAt: ++this.#tick });
   }
 
-  /** The decision to commit a transaction, if this process knows of one that is open. */
+  /** The decision to commit a transaction, if this process knows of one that is open or was finished lately. */
   commitOf(id: string): Decision | undefined {
     const record = this.#open.get(id);
-    return record && { id, receipts: record.receipts };
+    if (record !== undefined) return { id, receipts: record.receipts };
+    return this.#finished.has(id) || this.#finishedBefore.has(id) ? { id, receipts: {} } : undefined;
   }
 
   /** Lists the prepared transactions of a participant by `list`, and notes them. */

@@ -10,7 +10,7 @@ import type { Participant } from '../contract.js';
 import type { Coordinator } from '../manager/coordinator.js';
 import { type Outcome, recover } from '../core/two-phase.js';
 import { DecisionRecords } from './decision-records.js';
-import { ForeignBranchError } from '../errors.js';
+import { AtomicCommitError, ForeignBranchError } from '../errors.js';
 import { atomicCommitEvents } from '../events.js';
 
 /** A prepared branch: `participant` still waits for the outcome of transaction `id`. */
@@ -204,7 +204,8 @@ export class Recovery {
     if (ageMs < Math.min(COURTESY_MS, abandonedAfterMs)) return 'waiting';
 
     const commit = this.records.commitOf(id);
-    const stored = commit === undefined ? await call((options) => decisions.find(id, options)) : 'commit';
+    const found = await call((options) => decisions.find(id, options));
+    const stored = commit === undefined ? found : 'commit';
     const next = recover(stored, ageMs >= abandonedAfterMs);
     if (next === 'wait') return 'waiting';
     const isForeign = async (): Promise<boolean> => !(await this.coordinator.logKnows(id, signal));
@@ -215,11 +216,23 @@ export class Recovery {
     );
     // The log may have changed between the check and the write.
     if (outcome === 'abort' && (await isForeign())) return this.#leaveForeign(id, participant.name, sighting);
+    if (commit !== undefined && found === undefined && outcome === 'commit') this.#reportLost(id);
     const end = await call((options) => participant.finish(id, outcome, options));
-    if (end === 'heuristic') this.coordinator.heuristic(id, participant.name);
+    // Another process has presumed an abort after the log lost the commit.
+    const isSplit = commit !== undefined && outcome === 'abort';
+    if (end === 'heuristic' || isSplit) this.coordinator.heuristic(id, participant.name);
     if (atomicCommitEvents.recovered.active)
       atomicCommitEvents.recovered.publish({ id, participant: participant.name, outcome });
     return outcome;
+  }
+
+  #reportLost(id: string): void {
+    const lost = new AtomicCommitError(
+      'DECISION_LOST',
+      `the decision log had lost the commit of ${id}, as after a fail-over to a replica that lagged; this process remembered ` +
+        'it and has stored it again. Keep decisions on synchronous replicas',
+    );
+    this.coordinator.options.report(lost, 'the decision log went back');
   }
 
   #leaveForeign(id: string, participant: string, sighting: Sighting): 'foreign' {
