@@ -1,5 +1,8 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import Database from 'better-sqlite3';
-import { type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
+import { healthHandler, type Quorate, quorate, type QuorateOptions, saga } from 'quorate';
 import { memoryBackend, memoryLockSpace } from 'quorate/distributed-lock/memory';
 import { deferred, sleep, systemRuntime } from 'quorate/runtime';
 import { createVirtualRuntime } from 'quorate/runtime/virtual';
@@ -39,8 +42,10 @@ describe('quorate', () => {
 
   it('is ready without a start, as a replica that only serves requests', async () => {
     const q = await open({ start: false, events: { t: () => undefined } });
-    const url = await q.inspector({ token: 'a-secret-of-this-test' }).listen(0);
-    expect((await fetch(new URL('ready', url))).status).toBe(200);
+    await using server = createServer(healthHandler({ q })).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const { port } = server.address() as AddressInfo;
+    expect((await fetch(`http://127.0.0.1:${port}/ready`)).status).toBe(200);
     await q.close();
     expect(q.health().status).toBe('stalled');
   });

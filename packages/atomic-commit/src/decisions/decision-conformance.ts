@@ -217,7 +217,10 @@ async function checkFailOver(scene: Scene): Promise<void> {
   const [left] = scene.accounts;
   const coordinator = await scene.start();
   const id = await scene.transfer(coordinator);
-  await scene.restore(scene.writes.slice(0, -1));
+  const beforeDecision = scene.writes.slice(0, -1);
+  // This completes the record, so that the coordinator has no more use for it.
+  await coordinator.recover();
+  await scene.restore(beforeDecision);
   left.branches.set(id, 'prepared');
   await coordinator.recover();
   assert.equal(left.branches.get(id), 'commit');
