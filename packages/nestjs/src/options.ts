@@ -1,5 +1,5 @@
 import type { Locks } from '@quorate/distributed-lock';
-import type { Handlers, Outbox, Relay, RelayOptions } from '@quorate/outbox-and-event-sync';
+import type { Outbox, Relay, RelayOptions, TopicHandlers } from '@quorate/outbox-and-event-sync';
 import { InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { Coordinator } from '@quorate/tcc-saga';
@@ -11,7 +11,7 @@ export interface JoinedParts {
   readonly outbox: Outbox;
   readonly relay: Relay | undefined;
   readonly coordinator: Coordinator;
-  start(events?: Handlers): Promise<void>;
+  start(events?: TopicHandlers): Promise<void>;
   close(): Promise<void>;
 }
 
