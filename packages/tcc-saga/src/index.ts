@@ -131,6 +131,7 @@ export type {
   CompensationContext,
   StepContext,
   StepOptions,
+  StepRateLimit,
   StepRetryOptions,
   WaitForOptions,
 } from './definition/step.js';

@@ -39,7 +39,7 @@ export type {
   StepRecord,
 } from './saga-record.js';
 
-/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits. */
+/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits, `throttled` that it never began. */
 export type StepResult =
   | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'unstorable'; readonly error: string }
@@ -49,6 +49,7 @@ export type StepResult =
       readonly retryMs: number;
       readonly stack?: string | undefined;
     }
+  | { readonly outcome: 'throttled'; readonly retryMs: number }
   | { readonly outcome: 'later'; readonly untilMs: number };
 
 /** An order from outside: by a caller, or a person at the command line. */
@@ -280,6 +281,8 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
         dueMs: nowMs + result.retryMs,
       };
     }
+    case 'throttled':
+      return { ...known, dueMs: nowMs + result.retryMs };
     case 'later':
       return { ...known, untilMs: result.untilMs, dueMs: result.untilMs };
   }
@@ -294,6 +297,7 @@ export function afterCompensation(
 ): StepRecord {
   if (result.outcome === 'succeeded')
     return { ...without(known, 'attempts', 'dueMs'), state: 'compensated', compensatedMs: nowMs };
+  if (result.outcome === 'throttled') return { ...known, dueMs: nowMs + result.retryMs };
   // A compensation has to succeed in the end, so a refusal is a failure too.
   const compensationError = 'error' in result ? result.error : 'it did not end';
   const retryMs = 'retryMs' in result ? result.retryMs : 0;

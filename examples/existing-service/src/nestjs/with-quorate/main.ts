@@ -33,7 +33,7 @@ class Invoices {
     });
   }
 
-  @OnOutboxEvent('invoice.created')
+  @OnOutboxEvent('invoice.created', { rateLimit: { limit: 5, perMs: 1_000 } })
   async mail({ payload: { id, customer, cents } }: TopicMessage<'invoice.created', Invoice>): Promise<void> {
     await sendMail(customer, `Invoice ${id}: ${cents} cents`);
   }
@@ -72,7 +72,10 @@ class InvoicesController {
 const pool = new Pool({ connectionString: config.databaseUrl });
 
 @Module({
-  imports: [ScheduleModule.forRoot(), quorateModule({ db: pool, onClosed: () => pool.end() })],
+  imports: [
+    ScheduleModule.forRoot(),
+    quorateModule({ db: pool, schema: 'invoices', onClosed: () => pool.end() }),
+  ],
   controllers: [InvoicesController],
   providers: [Invoices, PrismaService],
 })
