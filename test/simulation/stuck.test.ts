@@ -3,12 +3,13 @@ import { afterAll, it } from 'vitest';
 import type { Timings } from '../silence/days.js';
 import { type StuckRow, throughStuckDay } from '../silence/stuck-days.js';
 import { tableOf } from '../silence/table.js';
+import { rows as followers } from './stuck/followers.js';
 import { rows as groups } from './stuck/groups.js';
 import { rows as workers } from './stuck/workers.js';
 
 const results = new Map<string, Timings>();
 
-const rows = [...workers, ...groups];
+const rows = [...workers, ...groups, ...followers];
 
 /** The first row of a part stays calm for longer than any of its bounds, so that a false alarm would show. */
 function calmMsOf(row: StuckRow): number {
@@ -18,7 +19,7 @@ function calmMsOf(row: StuckRow): number {
 
 for (const row of rows)
   it(`${row.part} tells the truth when ${row.day}`, async () => {
-    results.set(`${row.part}: ${row.day}`, await throughStuckDay(row, calmMsOf(row)));
+    results.set(`${row.part}: ${row.day} (${row.becomes})`, await throughStuckDay(row, calmMsOf(row)));
   });
 
 afterAll(() => {

@@ -9,9 +9,6 @@ import {
   type Message,
   outboxSchemaWith,
 } from '@quorate/outbox-and-event-sync';
-import { sleep } from '@quorate/runtime';
-import { migrate } from '@quorate/sql';
-import { sqliteDatabase } from '@quorate/sql/sqlite';
 import {
   type AnyDefinition,
   createCoordinator,
@@ -20,37 +17,15 @@ import {
   saga,
   tccSagaSchema,
 } from '@quorate/tcc-saga';
-import Database from 'better-sqlite3';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
+import { database, FAILURE, fails, fine, hangs, overdue, REFUSAL, row, timeLimit, type Work } from './scenery.js';
 
-/** A database on the virtual clock. `refuse` makes it refuse one kind of write, and returns the methods for a patient. */
-async function database({ runtime, defer }: Stage) {
-  const sqlite = new Database(':memory:');
-  defer(() => sqlite.close());
-  sqlite.function('unixepoch', { varargs: true }, () => (runtime.now() + 0.1) / 1_000);
-  const db = sqliteDatabase(sqlite, { runtime });
-  for (const schema of [tccSagaSchema, outboxSchemaWith({ partitions: 2 })]) await migrate(db, schema);
-  const refuse = (write: string | undefined): Pick<Patient, 'spoil' | 'cure'> => {
-    if (write === undefined) return {};
-    const trigger = `create trigger refusal before ${write} begin select raise(abort, 'disk is full'); end`;
-    return { spoil: () => db.query(trigger), cure: () => db.query('drop trigger refusal') };
-  };
-  return { db, refuse };
-}
-
-/** Takes three seconds on a good day. */
-type Work = (stage: Stage) => Promise<unknown>;
-const fine: Work = ({ runtime }) => sleep(runtime, 3_000);
-const hangs: Work = (stage) => fine(stage).then(stage.hang);
-const fails: Work = async (stage) => {
-  if (stage.isBad()) throw new Error('401 from the payment service');
-  await fine(stage);
-};
+const SCHEMAS = [tccSagaSchema, outboxSchemaWith({ partitions: 2 })];
 
 function coordinator(define: (stage: Stage, done: () => void) => AnyDefinition, write?: string) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
-    const { db, refuse } = await database(stage);
+    const { db, refuse } = await database(stage, SCHEMAS);
     let done = 0;
     const definition = define(stage, () => void done++);
     const part = createCoordinator({ db, runtime, onError, definitions: [definition] });
@@ -70,7 +45,7 @@ const declared = (pay: Work) => (stage: Stage, done: () => void) =>
 function relay(handle: Work, write?: string) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
-    const { db, refuse } = await database(stage);
+    const { db, refuse } = await database(stage, SCHEMAS);
     let [done, sent] = [0, 0];
     const publish = { pay: () => handle(stage).then(() => done++), mail: () => undefined };
     const part = createRelay({ db, runtime, onError, publish });
@@ -89,7 +64,7 @@ function relay(handle: Work, write?: string) {
 function scheduler(run: Work, write?: string) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
-    const { db, refuse } = await database(stage);
+    const { db, refuse } = await database(stage, SCHEMAS);
     let done = 0;
     const jobs = { report: { everyMs: 10_000, run: () => run(stage).then(() => done++) } };
     const part = createScheduler({ db, runtime, onError, jobs });
@@ -144,23 +119,6 @@ const refusingClaims = (backend: LockBackend, { isBad }: Stage): LockBackend =>
       return typeof member === 'function' ? (member.bind(target) as unknown) : member;
     },
   });
-
-type Expected = Omit<StuckRow, 'part' | 'day' | 'start'>;
-const FAILURE: Expected = { withinMs: 1_000, cause: /401 from/, becomes: 'degraded', told: 'each' };
-const REFUSAL: Expected = { withinMs: 7_000, cause: /disk is full/, becomes: 'degraded', told: 'each' };
-const timeLimit = (ms: number): Expected => ({
-  ...FAILURE,
-  withinMs: ms + 1_000,
-  cause: /DEADLINE_EXCEEDED/,
-});
-const overdue = (cause: RegExp): Expected => ({ withinMs: 63_000, cause, becomes: 'degraded', told: 'once' });
-
-const row = (part: string, day: string, expected: Expected, start: StuckRow['start']): StuckRow => ({
-  ...expected,
-  part,
-  day,
-  start,
-});
 
 export const rows: StuckRow[] = [
   row('Coordinator', 'a step is refused by its service', FAILURE, coordinator(declared(fails))),

@@ -13,7 +13,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption, type Loop, startLoop } from '@quorate/runtime/internal';
+import { describeValue, drainOption, type Loop, OVERDUE_MS, startLoop, type Turn } from '@quorate/runtime/internal';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption, workLimits, type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import type { LogMachine } from './log-machine.js';
@@ -61,7 +61,7 @@ export interface LogFollower extends AsyncDisposable, HealthSource {
    * @throws AtomicCommitError with the code `FOLLOWER_CLOSED` if the follower is closed before that
    */
   reached(index: number, options?: { readonly signal?: AbortSignal }): Promise<void>;
-  /** Not `working` while the database fails, or holds another history than the log (`LOG_HISTORY_CHANGED`, `LOG_BEHIND`). */
+  /** Not `working` while `apply` hangs, or the database fails or holds another history than the log (`LOG_HISTORY_CHANGED`, `LOG_BEHIND`). */
   health(): Health;
   /** Lets the transaction in flight end, for up to `drainMs` (5000 by default). */
   close(options?: { readonly drainMs?: number }): Promise<void>;
@@ -93,6 +93,9 @@ const STEP_TIMEOUT_MS = 600_000;
 /** A position before every log, which an operator sets to have the database copied anew. */
 const COPY_ANEW = -1;
 
+const applyHangs = (ms: number): Error =>
+  new AtomicCommitError('CALLBACK_HANGS', `apply has been running for ${String(ms)} ms. Give the calls in it a time limit`);
+
 class Follower implements LogFollower {
   readonly #options: FollowOptions;
   readonly #runtime: Runtime;
@@ -119,9 +122,9 @@ class Follower implements LogFollower {
       report: errorReporter(runtime, options),
       turnTimeoutMs: Math.max(STEP_TIMEOUT_MS, timeoutMs),
       keepAlive: false,
-      turn: async ({ signal }) => {
+      turn: async ({ signal, watch }) => {
         const position = await workTransaction(options.db, { ...this.#limits, signal }, (tx) =>
-          this.#step(tx),
+          this.#step(tx, watch),
         );
         if (position !== undefined) this.#reach(position);
         return timeoutMs / 2;
@@ -174,7 +177,7 @@ class Follower implements LogFollower {
   }
 
   /** Moves the database to the newest state that this node knows. Returns how far it holds this log, if that is known. */
-  async #step(tx: SqlTransaction): Promise<number | undefined> {
+  async #step(tx: SqlTransaction, watch: Turn['watch']): Promise<number | undefined> {
     const { machine, prefix, apply } = this.#options;
     const stored = await lockPosition(tx, prefix);
     const { at, written, mark } = machine.head();
@@ -187,7 +190,11 @@ class Follower implements LogFollower {
       key: key.slice(prefix.length),
       value: value === undefined ? undefined : (JSON.parse(value) as unknown),
     }));
-    if (reset || changed.length > 0) await apply(tx, changed, { reset });
+    if (reset) await apply(tx, changed, { reset });
+    else if (changed.length > 0) {
+      const withinMs = Math.max(OVERDUE_MS, this.#timeoutMs);
+      await watch(Promise.resolve(apply(tx, changed, { reset })), withinMs, () => applyHangs(withinMs));
+    }
     // Not `at`: the mark vouches only for entries up to its own.
     await savePosition(tx, prefix, { index: written, mark });
     return at;

@@ -138,12 +138,11 @@ export class KeptRegistration implements Registration {
   }
 
   async #restore(signal: AbortSignal): Promise<void> {
-    const { backend, runtime, report } = this.#host;
+    const { backend, runtime } = this.#host;
     const entry = await entryOf(backend, this.key, { signal });
     if (entry !== undefined && ownerOf(entry) !== this.#owner) {
-      this.#presence.failed(
-        new ConfigError('CONFIG_CONFLICT', `another process is registered as ${this.key}`),
-      );
+      const message = `another process is registered as ${this.key}; end one of the two, or give each its own id`;
+      this.#absent(new ConfigError('CONFIG_CONFLICT', message));
       return;
     }
     if ((await entryOf(backend, evictionKey(this.key), { signal }))?.value === this.#owner) {
@@ -151,8 +150,7 @@ export class KeptRegistration implements Registration {
         'CONFIG_EVICTED',
         `${this.key} was evicted; restart it, or wait until that ends`,
       );
-      if (this.#presence.health().status === 'working') report(error, 'this instance gets no calls');
-      this.#presence.failed(error);
+      this.#absent(error);
       return;
     }
     const sentAtMs = runtime.monotonic();
@@ -160,6 +158,11 @@ export class KeptRegistration implements Registration {
       signal,
     });
     if (state === 'published') this.#hold(sentAtMs);
+  }
+
+  #absent(error: ConfigError): void {
+    if (!this.#presence.hasProblems) this.#host.report(error, 'this instance gets no calls');
+    this.#presence.failed(error);
   }
 
   #hold(sentAtMs: number): void {

@@ -104,11 +104,9 @@ describe('the page', () => {
       [3, 2, 1].map((n) => `notify, attempt ${n}`),
     );
     expect(await page.locator('.attempts pre').innerText()).toMatch(/at notifyBank [^]*caused by <img/);
-    await page.screenshot({ path: '/tmp/health-1.png', fullPage: true }); //SHOT
 
     await page.getByRole('button', { name: 'send signal approval' }).click();
     await page.keyboard.type('{"by": "Zoë"}');
-    await page.screenshot({ path: '/tmp/health-2.png' }); //SHOT
     await page.getByRole('dialog').getByRole('button', { name: 'send signal' }).click();
     expect((await coordinator.wait<typeof refund>('it')).result).toEqual({ by: 'Zoë' });
     expect(await page.title()).toBe('Quorate inspector');

@@ -215,6 +215,8 @@ class LogRelay<T extends object> implements Relay {
     using ended = linkSignals(signal);
     let connected = false;
     const batches = pgChanges({
+      // A pause is no fault, and the dispatcher has its own health.
+      overdueMs: Infinity,
       slot,
       publication: PUBLICATION,
       snapshot: false,

@@ -87,6 +87,8 @@ function logSource(
       let isReload = false;
       const reloadTables = run?.reloads === 'tables' && stream.snapshot !== false;
       const batches: PgChangeStream = pgChanges({
+        // Targets have deadlines of their own.
+        overdueMs: Infinity,
         ...(form === 'many' && { maxChanges: run?.batchSize ?? 5_000 }),
         ...stream,
         ...(signal && { signal }),

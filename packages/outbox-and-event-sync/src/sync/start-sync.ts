@@ -6,9 +6,10 @@ import {
   type Health,
   type HealthSource,
   numberOption,
+  QuorateError,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
+import { drainOption, type Loop, OVERDUE_MS, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
 import type { PgChangesHealth } from '@quorate/sql/pg-changes';
 import { Run, type SynchronizeOptions } from './synchronize.js';
 
@@ -52,12 +53,12 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     what: `synchronizing ${name}`,
     report: errorReporter(runtime, { onError, logger }),
     turnTimeoutMs: NO_DEADLINE_MS,
-    async turn({ signal, stopping, progress }) {
+    async turn({ signal, stopping, progress, watch }) {
       const stored: typeof onProgress = (counts) => {
         progress();
         onProgress?.(counts);
       };
-      run = new Run({ ...steps, signal: stopping, onProgress: stored }, signal);
+      run = new Run({ ...watched(steps, watch), signal: stopping, onProgress: stored }, signal);
       try {
         await run.run();
       } catch (error) {
@@ -86,5 +87,24 @@ export function startSync<Row>(options: StartSyncOptions<Row>): Sync {
     },
     close,
     [Symbol.asyncDispose]: () => close(),
+  };
+}
+
+/** The user's callbacks have no deadline, and the whole copy waits for them. So one that hangs must show in `health()`. */
+function watched<Row>(steps: SynchronizeOptions<Row>, watch: Turn['watch']): SynchronizeOptions<Row> {
+  const { validate, quarantine, onConflict, timeoutMs = 0 } = steps;
+  const withinMs = Math.max(OVERDUE_MS, timeoutMs);
+  function timed<T>(name: string, result: T | Promise<T>): T | Promise<T> {
+    if (!(result instanceof Promise)) return result;
+    const cure = 'Give the calls in it a time limit, or raise timeoutMs';
+    const overdue = (): Error =>
+      new QuorateError('CALLBACK_HANGS', `${name} has been running for ${String(withinMs)} ms. ${cure}`);
+    return watch(result, withinMs, overdue);
+  }
+  return {
+    ...steps,
+    ...(validate && { validate: (change) => timed('validate', validate(change)) }),
+    ...(quarantine && { quarantine: (change, reason) => timed('quarantine', quarantine(change, reason)) }),
+    ...(onConflict && { onConflict: (conflict) => timed('onConflict', onConflict(conflict)) }),
   };
 }

@@ -161,7 +161,8 @@ class Follower {
     const checkpoint = (): Promise<string> => this.#call(stopping, 1, () => this.#checkpoint());
     const restorable = target.checkpoint !== undefined;
     const reloadTables = restorable && target.reloads === true;
-    this.stream = pgChanges({ ...this.#options, signal: stopping, checkpoint, restorable, reloadTables });
+    // The target has a deadline of its own, so it is never overdue.
+    this.stream = pgChanges({ overdueMs: Infinity, ...this.#options, signal: stopping, checkpoint, restorable, reloadTables });
     /** The tables of the last batch. The rows of one that leaves are removed. */
     let known: string | undefined;
     try {

@@ -25,6 +25,11 @@ export interface Turn {
   readonly stopping: AbortSignal;
   /** Counts as a success and restarts the deadline. For long turns, such as a stream, at each sign of life. */
   readonly progress: () => void;
+  /**
+   * Waits for the user's code, which may rightly take long and so has no deadline. After `withinMs` the loop is not `working`,
+   * and reports the error from `overdue` once. The wait ends with `signal`.
+   */
+  readonly watch: <T>(call: Promise<T>, withinMs: number, overdue: () => Error) => Promise<T>;
 }
 
 /** Options of {@link startLoop}. */
@@ -91,7 +96,12 @@ class BackgroundLoop implements Loop {
     this.#alarm = new Alarm(runtime, { keepAlive: options.keepAlive });
     this.#slice = new TimeSlice(runtime, { keepAlive: options.keepAlive });
     this.#pauses = backoff(runtime, options.backoff ?? { minMs: 50, maxMs: 2_000 });
-    this.#health = new HealthTracker(runtime, { stalledAfterMs: options.stalledAfterMs });
+    this.#health = new HealthTracker(runtime, {
+      stalledAfterMs: options.stalledAfterMs,
+      report: (error) => {
+        options.report(error, `${options.what} seems to hang`);
+      },
+    });
     this.#finished = this.#run();
   }
 
@@ -144,9 +154,9 @@ class BackgroundLoop implements Loop {
     const abandon = this.#abandon;
     let dueAt = runtime.monotonic() + turnTimeoutMs;
     let timer: Timer | undefined;
-    const watch = (): void => {
+    const check = (): void => {
       const leftMs = dueAt - runtime.monotonic();
-      timer = leftMs > 0 ? runtime.setTimer(leftMs, watch, { keepAlive }) : undefined;
+      timer = leftMs > 0 ? runtime.setTimer(leftMs, check, { keepAlive }) : undefined;
       if (timer === undefined) abandon.abort(new DeadlineError(turnTimeoutMs, what));
     };
     const progress = (): void => {
@@ -154,10 +164,16 @@ class BackgroundLoop implements Loop {
       dueAt = runtime.monotonic() + turnTimeoutMs;
       this.#succeeded();
     };
-    watch();
+    const watch: Turn['watch'] = (call, withinMs, overdue) => {
+      const debt = this.#health.owes('call', withinMs, overdue);
+      return abortable(call, abandon.signal).finally(() => {
+        debt.settled();
+      });
+    };
+    check();
     try {
       const { signal } = abandon;
-      return await abortable(turn({ signal, stopping: this.#stopping.signal, progress }), signal);
+      return await abortable(turn({ signal, stopping: this.#stopping.signal, progress, watch }), signal);
     } finally {
       timer?.cancel();
       timer = undefined;

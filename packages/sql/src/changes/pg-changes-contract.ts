@@ -101,6 +101,12 @@ export interface PgChangesOptions extends ErrorReportOptions {
    */
   readonly timeoutMs?: number;
   /**
+   * Milliseconds that the consumer may spend on one batch. If it does not ask for the next one by then, `health()` is `degraded`
+   * and `onError` gets `CONSUMER_HANGS`, once. Nothing is interrupted. `Infinity` turns this off.
+   * @defaultValue 60_000
+   */
+  readonly overdueMs?: number;
+  /**
    * Bytes of the server's log that the slot may hold back while this reads, also if the consumer hangs. Above it the slot is
    * dropped before the log fills the disk, and reading ends with `SLOT_LOST`; from half of it on, `onError` gets `SLOT_BEHIND`.
    * Checked every ten seconds.

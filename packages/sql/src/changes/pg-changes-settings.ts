@@ -50,6 +50,7 @@ const OPTIONS = {
   combine: true,
   maxBufferedBytes: true,
   timeoutMs: true,
+  overdueMs: true,
   maxRetainedBytes: true,
   onAlive: true,
   signal: true,

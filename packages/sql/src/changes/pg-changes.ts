@@ -39,6 +39,7 @@ import {
   type PgChangeStream,
   type PgTableName,
 } from './pg-changes-contract.js';
+import { ConsumerHealth } from './pg-consumer-health.js';
 import { type ReaderSettings, readerSettings } from './pg-changes-settings.js';
 import { CANCEL, followLog } from './pg-follow.js';
 import { Publication } from './pg-publication.js';
@@ -99,6 +100,7 @@ type Batches<Result = void> = AsyncGenerator<PgChangeBatch, Result, undefined>;
 export function pgChanges(options: PgChangesOptions): PgChangeStream {
   const settings = readerSettings(options);
   const { slot, maxRetainedBytes, health, states } = settings;
+  const consumer = new ConsumerHealth(settings);
   const closing = new AbortController();
   health.stopped();
 
@@ -108,7 +110,7 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
     using ended = linkSignals(options.signal, closing.signal, limit?.exceeded);
     health.succeeded();
     try {
-      yield* new SlotReader({ ...settings, limit, signal: ended.signal }).read();
+      yield* consumer.watch(new SlotReader({ ...settings, limit, signal: ended.signal }).read());
     } catch (thrown) {
       if (closing.signal.aborted) return;
       const error = limit?.exceeded.aborted === true ? lostSlot(slot, String(limit.exceeded.reason)) : thrown;
@@ -123,7 +125,7 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
 
   const batches = read();
   return Object.assign(batches, {
-    health: () => ({ ...worstHealth(health.health(), states.health()), ...states.status() }),
+    health: () => ({ ...worstHealth(health.health(), states.health(), consumer.health()), ...states.status() }),
     reload({ schema, name }: PgTableName, reason = 'the consumer asked for it') {
       if (options.checkpoint === undefined || options.snapshot === false)
         throw new InvalidOptionError(

@@ -47,6 +47,20 @@ async function next(changes: AsyncGenerator<PgChangeBatch>): Promise<PgChangeBat
   return result.value;
 }
 
+test('a consumer that holds a batch for too long makes the stream degraded, and is reported once', async () => {
+  const errors: string[] = [];
+  const options = { connect: connectTo(server.url), slot: 'overdue', publication: 'search', overdueMs: 20 };
+  const changes = pgChanges({ ...options, onError: (error) => errors.push(error.message) });
+  await next(changes);
+  await expect.poll(() => changes.health().status).toBe('degraded');
+  expect(changes.health().lastError).toMatchObject({ code: 'CONSUMER_HANGS' });
+  expect(errors).toEqual([expect.stringContaining('the consumer of slot overdue seems to hang')]);
+  const asked = changes.next();
+  await expect.poll(() => changes.health().status).toBe('working');
+  await Promise.all([changes.close(), asked]);
+  await pool.query("select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'overdue' and not active");
+});
+
 test('a copy and then every change, also when the consumer and the server are killed while others write', async () => {
   let writing = true;
   let written = 0;

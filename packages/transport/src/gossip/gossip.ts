@@ -9,6 +9,7 @@ import {
   InvalidOptionError,
   numberOption,
   optionNames,
+  QuorateError,
   type Runtime,
   sleep,
   systemRuntime,
@@ -198,7 +199,12 @@ class GossipNode implements Gossip {
     this.#tickMs = numberOption('periodMs', options.periodMs ?? 1_000, { min: 10 }) / TICKS_PER_PERIOD;
     this.#joinTimeoutMs = numberOption('joinTimeoutMs', options.joinTimeoutMs ?? 5_000);
     this.#report = errorReporter(this.#runtime, options);
-    this.#health = new HealthTracker(this.#runtime, { stalledAfterMs: Infinity });
+    this.#health = new HealthTracker(this.#runtime, {
+      stalledAfterMs: Infinity,
+      report: (error) => {
+        this.#report(error, `${this.self} is alone`);
+      },
+    });
     this.#seal = this.#sealWith(secretsOf(options.auth));
   }
 
@@ -370,9 +376,10 @@ class GossipNode implements Gossip {
       if (origin !== undefined && isPresent(origin))
         swim.send(origin.address, { kind: 'repeat', from, until });
     }
-    if (!swim.cutOff) this.#health.succeeded();
-    else if (this.health().status === 'working')
-      this.#health.failed(new Error(`${this.self} reaches no other member`));
+    if (!swim.cutOff) this.#health.has('members');
+    // `join` reports a node that has never had company.
+    else if (!this.#health.hasProblems)
+      this.#health.lacks('members', this.#alone(), { reportAfterMs: swim.joined ? 0 : Infinity });
     if (this.#flapping.settle(this.#period)) this.#changed();
     this.#after(swim);
     if (swim.rival === undefined || !this.#joined) return;
@@ -381,6 +388,11 @@ class GossipNode implements Gossip {
       `${this.self} is not unique`,
     );
     swim.rival = undefined;
+  }
+
+  #alone(): Error {
+    const cure = 'Start them, open the UDP port between them, and give all the same clusterId and secret';
+    return new QuorateError('MEMBERS_MISSING', `${this.self} reaches no other member. ${cure}`);
   }
 
   get #period(): number {
