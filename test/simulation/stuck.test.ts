@@ -3,13 +3,14 @@ import { afterAll, it } from 'vitest';
 import type { Timings } from '../silence/days.js';
 import { type StuckRow, throughStuckDay } from '../silence/stuck-days.js';
 import { tableOf } from '../silence/table.js';
+import { rows as commits } from './stuck/commits.js';
 import { rows as followers } from './stuck/followers.js';
 import { rows as groups } from './stuck/groups.js';
 import { rows as workers } from './stuck/workers.js';
 
 const results = new Map<string, Timings>();
 
-const rows = [...workers, ...groups, ...followers];
+const rows = [...workers, ...groups, ...followers, ...commits];
 
 /** The first row of a part stays calm for longer than any of its bounds, so that a false alarm would show. */
 function calmMsOf(row: StuckRow): number {

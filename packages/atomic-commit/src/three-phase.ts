@@ -10,6 +10,8 @@ import { AtomicCommitError, type Decision, type DecisionLog, type Outcome } from
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import type { LogStorage } from '@quorate/durable-log';
 import {
+  errorReporter,
+  type ErrorReportOptions,
   type Health,
   type HealthSource,
   InvalidOptionError,
@@ -29,7 +31,7 @@ import {
 } from './core/three-phase.js';
 
 /** Options of {@link threePhaseDecisions}. */
-export interface ThreePhaseOptions {
+export interface ThreePhaseOptions extends ErrorReportOptions {
   readonly transport: Transport;
   /** The nodes of all processes that run this coordinator, this one included. The same list everywhere. */
   readonly members: readonly NodeId[];
@@ -45,7 +47,7 @@ export interface ThreePhaseOptions {
 
 /** Decisions that live with their members. Made by {@link threePhaseDecisions}. */
 export interface ThreePhaseDecisions extends DecisionLog, HealthSource {
-  /** `degraded` while the last message found a member silent. */
+  /** `degraded` while the last message found a member silent, or the last write to `storage` failed. Each is reported once. */
   health(): Health;
   /** Answers the other members no more. */
   close(): void;
@@ -56,7 +58,7 @@ export interface ThreePhaseDecisions extends DecisionLog, HealthSource {
  * is dead. Read the assumption above first.
  */
 export function threePhaseDecisions(options: ThreePhaseOptions): ThreePhaseDecisions {
-  optionNames('options', options, { transport: true, members: true, storage: true, timeoutMs: true });
+  optionNames('options', options, { transport: true, members: true, storage: true, timeoutMs: true, onError: true, logger: true });
   const { transport, members } = options;
   if (!members.includes(transport.self))
     throw new InvalidOptionError('members', members, `a list with ${transport.self}, which this process is`);
@@ -92,13 +94,20 @@ class Member implements ThreePhaseDecisions {
   readonly #turns = new Map<string, Promise<unknown>>();
   #isClosed = false;
 
-  constructor({ transport, members, storage }: ThreePhaseOptions, timeoutMs: number) {
+  constructor(options: ThreePhaseOptions, timeoutMs: number) {
+    const { transport, members, storage } = options;
+    const report = errorReporter(transport.runtime, options);
     this.#transport = transport;
     this.#members = members;
     this.#timeoutMs = timeoutMs;
     this.#stored = logDecisions(storage);
     // The protocol goes on without silent members, so they never stall it.
-    this.#health = new HealthTracker(transport.runtime, { stalledAfterMs: Infinity });
+    this.#health = new HealthTracker(transport.runtime, {
+      stalledAfterMs: Infinity,
+      report: (error) => {
+        report(error, `three-phase commit at ${transport.self} is degraded`);
+      },
+    });
     const stop = transport.respond(CHANNEL, async ({ body }) => {
       const reader = new ByteReader(body);
       if (reader.u8() !== VERSION) reader.fail('a message of an unknown version', 0);
@@ -124,7 +133,7 @@ class Member implements ThreePhaseDecisions {
 
   /** Only this member keeps its epochs. The others know a transaction by its announcement. */
   async openEpoch(epoch: Decision): Promise<void> {
-    await this.#stored.decide(epoch, 'commit');
+    await this.#store(epoch, 'commit');
   }
 
   async hasEpoch(epoch: string, id: string): Promise<boolean> {
@@ -188,8 +197,11 @@ class Member implements ThreePhaseDecisions {
     const answers = await Promise.all(this.#send(message, decision));
     if (this.#isClosed) return answers;
     const silent = this.#members.filter((_, index) => answers[index] === 'silent');
-    if (silent.length === 0) this.#health.succeeded();
-    else this.#health.failed(new AtomicCommitError('MEMBERS_MISSING', `no answer from ${silent.join(', ')}`));
+    if (silent.length === 0) this.#health.has('members');
+    else {
+      const message = `no answer from ${silent.join(', ')}. Start them, or look at their health and that of the transport`;
+      this.#health.lacks('members', new AtomicCommitError('MEMBERS_MISSING', message));
+    }
     return answers;
   }
 
@@ -234,13 +246,23 @@ class Member implements ThreePhaseDecisions {
       return after;
     }
     const preCommitted = { ...decision, id: id + PRE_COMMIT };
-    if (after === 'pre-committed') await this.#stored.decide(preCommitted, 'commit');
+    if (after === 'pre-committed') await this.#store(preCommitted, 'commit');
     else {
-      await this.#stored.decide(decision, after === 'committed' ? 'commit' : 'abort');
+      await this.#store(decision, after === 'committed' ? 'commit' : 'abort');
       if (before === 'pre-committed') await this.#stored.complete([preCommitted.id]);
     }
     this.#uncertain.delete(id);
     return after;
+  }
+
+  async #store(decision: Decision, outcome: Outcome): Promise<void> {
+    try {
+      await this.#stored.decide(decision, outcome);
+      this.#health.has('storage');
+    } catch (error) {
+      this.#health.lacks('storage', error);
+      throw error;
+    }
   }
 
   async #stateOf(id: string): Promise<MemberState> {

@@ -44,6 +44,7 @@ it('three-phase commit says that a member is silent, and calls no branch foreign
     members: ['a', 'b'],
     storage: createMemoryLog(),
     timeoutMs: 10,
+    onError: () => undefined,
   });
   await member.announce?.('quorate/a/1-0');
   expect(member.health()).toMatchObject({ status: 'degraded', lastError: { code: 'MEMBERS_MISSING' } });

@@ -223,6 +223,7 @@ export const rows: Row[] = [
           members: ['here', 'there'],
           storage: createMemoryLog(),
           timeoutMs: site.timeoutMs,
+          onError: site.tell,
         });
       member(there);
       return managing(site, databases(site), member(here));

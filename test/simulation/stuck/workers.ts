@@ -22,15 +22,20 @@ import { database, FAILURE, fails, fine, hangs, overdue, REFUSAL, row, timeLimit
 
 const SCHEMAS = [tccSagaSchema, outboxSchemaWith({ partitions: 2 })];
 
-function coordinator(define: (stage: Stage, done: () => void) => AnyDefinition, write?: string) {
+/** Work that waits for its rate limit all day is no fault. The first row of a part has some. */
+const RARELY = { limit: 1, perMs: 3_600_000 };
+const rare = saga('rare').step('call', { run: () => 1, compensate: 'none', rateLimit: RARELY });
+
+function coordinator(define: (stage: Stage, done: () => void) => AnyDefinition, write?: string, hasRare = false) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
     const { db, refuse } = await database(stage, SCHEMAS);
     let done = 0;
     const definition = define(stage, () => void done++);
-    const part = createCoordinator({ db, runtime, onError, definitions: [definition] });
+    const part = createCoordinator({ db, runtime, onError, definitions: [definition, rare] });
     defer(() => part.close({ drainMs: 0 }));
     await part.start();
+    if (hasRare) for (const id of ['first', 'waiting']) await part.begin(rare, { id, input: null });
     const work = () => part.begin(definition, { input: null });
     return { health: () => part.health(), work, done: () => done, ...refuse(write) };
   };
@@ -42,19 +47,19 @@ const declared = (pay: Work) => (stage: Stage, done: () => void) =>
     .step('pay', { run: () => pay(stage), compensate: 'none' })
     .onCompleted(done);
 
-function relay(handle: Work, write?: string) {
+function relay(handle: Work, write?: string, hasRare = false) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
     const { db, refuse } = await database(stage, SCHEMAS);
     let [done, sent] = [0, 0];
-    const publish = { pay: () => handle(stage).then(() => done++), mail: () => undefined };
+    const publish = { pay: () => handle(stage).then(() => done++), mail: () => undefined, ...(hasRare && { rare: { handle: () => undefined, rateLimit: RARELY } }) };
     const part = createRelay({ db, runtime, onError, publish });
     defer(() => part.close({ drainMs: 0 }));
     await part.start();
     // A topic that works must not hide the one that does not.
     const work = () =>
       db.transaction(async (tx) => {
-        for (const topic of ['pay', 'mail'])
+        for (const topic of Object.keys(publish))
           await createOutbox({ runtime }).publish(tx, { topic, key: `${topic} ${++sent}`, payload: 1 });
       });
     return { health: () => part.health(), work, done: () => done, ...refuse(write) };
@@ -121,7 +126,7 @@ const refusingClaims = (backend: LockBackend, { isBad }: Stage): LockBackend =>
   });
 
 export const rows: StuckRow[] = [
-  row('Coordinator', 'a step is refused by its service', FAILURE, coordinator(declared(fails))),
+  row('Coordinator', 'a step is refused by its service', FAILURE, coordinator(declared(fails), undefined, true)),
   row('Coordinator', 'a step hangs', timeLimit(10_000), coordinator(declared(hangs))),
   row(
     'Coordinator',
@@ -156,7 +161,7 @@ export const rows: StuckRow[] = [
       "update on saga_instance when new.status = 'completed'",
     ),
   ),
-  row('Relay', 'one topic is refused', FAILURE, relay(fails)),
+  row('Relay', 'one topic is refused', FAILURE, relay(fails, undefined, true)),
   row('Relay', 'the handler of one topic hangs', timeLimit(30_000), relay(hangs)),
   row(
     'Relay',

@@ -29,9 +29,11 @@ import {
   HealthTracker,
   settleWithin,
   withDeadline,
+  worstHealth,
 } from '@quorate/runtime/internal';
 import { TransactionAbortedError, UnknownOutcomeError } from '@quorate/sql';
 import type { Transport } from '@quorate/transport';
+import { CommitHealth } from '../manager/commit-health.js';
 import { type Answer, channelOf, parseRequest, type Request } from './remote-messages.js';
 
 /** An operation that a service offers inside of a transaction. Input and output travel as JSON. */
@@ -60,7 +62,7 @@ export interface ServeOptions<Tx> {
 /** A participant that is being served. Calling it is `close({ drainMs: 0 })` without waiting. */
 export interface ServedParticipant extends HealthSource {
   (): void;
-  /** The outcome of the last attempts to list or end branches, which every coordinator's recovery makes. */
+  /** Not `working` while branches cannot be begun, prepared, listed or ended. The coordinators get the errors. */
   health(): Health;
   /**
    * Begins no more branches, and waits up to `drainMs` (5000 by default) for the open ones. The rest is rolled back, or left to
@@ -82,7 +84,7 @@ export function serveParticipant<Tx>(transport: Transport, options: ServeOptions
   let closing: Promise<void> | undefined;
   const close: ServedParticipant['close'] = async (given) =>
     (closing ??= server.close(drainOption(given?.drainMs)));
-  return Object.assign(() => void close({ drainMs: 0 }), { close, health: () => server.health.health() });
+  return Object.assign(() => void close({ drainMs: 0 }), { close, health: () => server.health() });
 }
 
 interface OpenBranch<Tx> {
@@ -103,7 +105,9 @@ interface OpenBranch<Tx> {
 }
 
 class ParticipantServer<Tx> {
-  readonly health: HealthTracker;
+  /** Of listing and ending branches, which every coordinator's recovery does. */
+  readonly #calls: HealthTracker;
+  readonly #votes: CommitHealth;
   readonly #runtime: Runtime;
   readonly #open = new Map<string, OpenBranch<Tx>>();
   readonly #halted = new AbortController();
@@ -115,7 +119,8 @@ class ParticipantServer<Tx> {
     private readonly options: Required<ServeOptions<Tx>>,
   ) {
     this.#runtime = transport.runtime;
-    this.health = new HealthTracker(transport.runtime);
+    this.#calls = new HealthTracker(transport.runtime);
+    this.#votes = new CommitHealth(transport.runtime);
     this.#stopAnswering = transport.respond(channelOf(options.participant.name), async ({ body }) => {
       let request: Request | undefined;
       try {
@@ -129,9 +134,14 @@ class ParticipantServer<Tx> {
     });
   }
 
+  health(): Health {
+    return worstHealth(this.#calls.health(), this.#votes.health());
+  }
+
   async close(drainMs: number): Promise<void> {
     this.#isClosing = true;
-    this.health.stopped();
+    this.#calls.stopped();
+    this.#votes.close();
     const ends = Promise.all([...this.#open.values()].map(({ ended }) => ended.promise));
     if (drainMs > 0) await settleWithin(this.#runtime, drainMs, ends);
     this.#stopAnswering();
@@ -158,7 +168,7 @@ class ParticipantServer<Tx> {
       case 'prepare': {
         const open = this.#find(request.id);
         return (open.vote ??= this.#inTurn(this.#working(request.id), (branch) =>
-          sound(branch, open).prepare(),
+          this.#votes.ofParticipant('prepare', sound(branch, open).prepare()),
         ));
       }
       case 'commit-alone':
@@ -193,7 +203,7 @@ class ParticipantServer<Tx> {
     const branch = participant.begin(id, { isolation, signal: abandon.signal, ...limits });
     this.#open.set(id, { branch, abandon, ended: deferred(), turn: Promise.resolve() });
     const open = this.#working(id);
-    await branch.catch((error: unknown) => {
+    await this.#votes.ofParticipant('begin', branch).catch((error: unknown) => {
       this.#take(id)?.ended.resolve();
       throw error;
     });
@@ -326,10 +336,10 @@ class ParticipantServer<Tx> {
     try {
       const limit = { timeoutMs: this.options.timeoutMs, what, signal: this.#halted.signal };
       const result = await withDeadline(this.#runtime, limit, work);
-      if (!this.#isClosing) this.health.succeeded();
+      if (!this.#isClosing) this.#calls.succeeded();
       return result;
     } catch (error) {
-      this.health.failed(error);
+      this.#calls.failed(error);
       throw error;
     }
   }
