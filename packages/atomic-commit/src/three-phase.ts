@@ -58,7 +58,14 @@ export interface ThreePhaseDecisions extends DecisionLog, HealthSource {
  * is dead. Read the assumption above first.
  */
 export function threePhaseDecisions(options: ThreePhaseOptions): ThreePhaseDecisions {
-  optionNames('options', options, { transport: true, members: true, storage: true, timeoutMs: true, onError: true, logger: true });
+  optionNames('options', options, {
+    transport: true,
+    members: true,
+    storage: true,
+    timeoutMs: true,
+    onError: true,
+    logger: true,
+  });
   const { transport, members } = options;
   if (!members.includes(transport.self))
     throw new InvalidOptionError('members', members, `a list with ${transport.self}, which this process is`);

@@ -34,8 +34,11 @@ const PATIENT = { timeoutMs: 60_000 };
 
 export async function panels(site: Site, answers: Answers): Promise<void> {
   const all = [eventFeed()];
-  for (const make of [ofConfiguration, ofConsumers, ofLocks, ofNodes, ofTransactions]) all.push(...(await make(site)));
-  const rights = [...new Set(all.flatMap(({ actions = {} }) => Object.values(actions).map(({ right }) => right)))];
+  for (const make of [ofConfiguration, ofConsumers, ofLocks, ofNodes, ofTransactions])
+    all.push(...(await make(site)));
+  const rights = [
+    ...new Set(all.flatMap(({ actions = {} }) => Object.values(actions).map(({ right }) => right))),
+  ];
   const token = 'a-token-of-some-length';
   const made = createInspector({ token, panels: all, rights, enabled: true });
   site.atEnd(() => made.close());
@@ -59,13 +62,16 @@ export async function panels(site: Site, answers: Answers): Promise<void> {
 
 function firstId(panel: Panel): Promise<string> {
   const read = async (): Promise<string> =>
-    (await panel.read({ after: undefined, limit: 1 })).rows[0]?.id ?? assert.fail(`${panel.name} has no rows`);
+    (await panel.read({ after: undefined, limit: 1 })).rows[0]?.id ??
+    assert.fail(`${panel.name} has no rows`);
   return retry(systemRuntime, read, { attempts: 300, maxMs: 200 });
 }
 
 async function ofConfiguration(site: Site): Promise<Panel[]> {
   const backend = memoryConfig();
-  const limit = { '~standard': { version: 1, vendor: 'test', validate: (value: unknown) => ({ value }) } } as const;
+  const limit = {
+    '~standard': { version: 1, vendor: 'test', validate: (value: unknown) => ({ value }) },
+  } as const;
   const config = await openConfig({ backend, namespace: 'shop', schemas: { limit } });
   const naming = await openNaming({ backend, onError });
   site.atEnd(() => Promise.all([config.close(), naming.close()]));
@@ -80,7 +86,9 @@ async function ofConsumers(site: Site): Promise<Panel[]> {
   const broker = memoryBroker({ onError });
   site.atEnd(() => broker.close());
   const consumers = consumerPanel(broker);
-  await consumers.subscribe(['placed'], 'tax', () => Promise.reject(new Error('no rate')), { retry: { attempts: 1 } });
+  await consumers.subscribe(['placed'], 'tax', () => Promise.reject(new Error('no rate')), {
+    retry: { attempts: 1 },
+  });
   const message = { id: 'one', topic: 'placed', key: 'k', payload: { to: 'ann' }, headers: {}, createdAt: 1 };
   await broker.publish([message as unknown as Message], new AbortController().signal);
   const isBuried = async (): Promise<void> => {
@@ -101,13 +109,19 @@ async function ofNodes(site: Site): Promise<Panel[]> {
   const transport = createTransport(createMemoryNetwork().link('a'));
   await transport.start();
   const node = await startNode({
-    core: (recovered, seed) => createRaft({ id: 'a', recovered, seed, membership: { voters: ['a'], learners: [] } }),
+    core: (recovered, seed) =>
+      createRaft({ id: 'a', recovered, seed, membership: { voters: ['a'], learners: [] } }),
     codec: raftCodec({ group: 'test' }),
     transport,
     storage: createMemoryLog(),
     stateMachine: new KvMachine(),
   });
-  const replica = await replicate<number>({ mode: 'primary', members: ['a'], transport, store: memoryStore() });
+  const replica = await replicate<number>({
+    mode: 'primary',
+    members: ['a'],
+    transport,
+    store: memoryStore(),
+  });
   site.atEnd(() => Promise.all([node.close(), replica.close()]).then(() => transport.close()));
   await Promise.all([createKvClient(node).put('key', 'value', PATIENT), replica.write('key', 1, PATIENT)]);
   const ring = createRing().with({ add: ['a', 'b'] });
@@ -125,7 +139,8 @@ async function ofTransactions(site: Site): Promise<Panel[]> {
   const id = `quorate/shop/${randomId(systemRuntime).slice(0, 16)}-1`;
   await db.query('create table ledger (n int)');
   await db.session(async (session) => {
-    for (const text of ['begin', 'insert into ledger values (1)', `prepare transaction '${id}/bank'`]) await session.query(text);
+    for (const text of ['begin', 'insert into ledger values (1)', `prepare transaction '${id}/bank'`])
+      await session.query(text);
   });
   site.atEnd(() => db.query(`rollback prepared '${id}/bank'`));
   await sqlDecisions(db).decide({ id, receipts: {} }, 'commit');

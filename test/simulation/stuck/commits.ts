@@ -1,5 +1,10 @@
 // The parts of atomic commit, with participants of the user's own that keep nothing.
-import { AtomicCommitError, createTransactionManager, type DecisionLog, type Participant } from '@quorate/atomic-commit';
+import {
+  AtomicCommitError,
+  createTransactionManager,
+  type DecisionLog,
+  type Participant,
+} from '@quorate/atomic-commit';
 import { logDecisions } from '@quorate/atomic-commit/durable-log';
 import { threePhaseDecisions } from '@quorate/atomic-commit/three-phase';
 import { remoteParticipant, serveParticipant } from '@quorate/atomic-commit/transport';
@@ -17,7 +22,9 @@ function participant(name: string, isStandby: () => boolean): Participant<undefi
     tx: undefined,
     hasChanges: () => Promise.resolve(true),
     prepare: () =>
-      isStandby() ? Promise.reject(new AtomicCommitError('PARTICIPANT_READ_ONLY', 'it is a standby')) : Promise.resolve(undefined),
+      isStandby()
+        ? Promise.reject(new AtomicCommitError('PARTICIPANT_READ_ONLY', 'it is a standby'))
+        : Promise.resolve(undefined),
     commitAlone: () => Promise.resolve(),
     finish,
     leave: () => undefined,
@@ -65,7 +72,10 @@ async function served(stage: Stage): Promise<Patient> {
   const { a, b } = await pair(stage);
   const part = serveParticipant(b, { participant: participant('left', stage.isBad), operations: {} });
   stage.defer(() => part.close({ drainMs: 0 }));
-  return { ...manager(stage, remoteParticipant(a, { name: 'left', node: 'b' })), health: () => part.health() };
+  return {
+    ...manager(stage, remoteParticipant(a, { name: 'left', node: 'b' })),
+    health: () => part.health(),
+  };
 }
 
 async function threePhase(stage: Stage): Promise<Patient> {
@@ -82,7 +92,12 @@ async function threePhase(stage: Stage): Promise<Patient> {
   };
 }
 
-const STANDBY = { withinMs: 1_000, cause: /PARTICIPANT_READ_ONLY/, becomes: 'degraded', told: 'caller' } as const;
+const STANDBY = {
+  withinMs: 1_000,
+  cause: /PARTICIPANT_READ_ONLY/,
+  becomes: 'degraded',
+  told: 'caller',
+} as const;
 
 export const rows: StuckRow[] = [
   row('TransactionManager', 'decisions cannot be stored', { ...STANDBY, cause: /disk is full/ }, withFullLog),
@@ -90,5 +105,10 @@ export const rows: StuckRow[] = [
     Promise.resolve(manager(stage, participant('left', stage.isBad))),
   ),
   row('ServedParticipant', 'it cannot prepare', STANDBY, served),
-  row('ThreePhaseDecisions', 'a member is missing', { ...STANDBY, withinMs: 6_000, cause: /no answer from b/, told: 'once' }, threePhase),
+  row(
+    'ThreePhaseDecisions',
+    'a member is missing',
+    { ...STANDBY, withinMs: 6_000, cause: /no answer from b/, told: 'once' },
+    threePhase,
+  ),
 ];

@@ -1,5 +1,10 @@
 // The parts that follow something else: copies, a database behind a log, configuration, registrations and gossip.
-import { createLogTransactions, followerSchema, followLog, LogMachine } from '@quorate/atomic-commit/ordered-log';
+import {
+  createLogTransactions,
+  followerSchema,
+  followLog,
+  LogMachine,
+} from '@quorate/atomic-commit/ordered-log';
 import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
 import { createMemoryLog } from '@quorate/durable-log';
@@ -9,7 +14,18 @@ import { startNode } from '@quorate/replicated-log';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { type Datagrams, joinGossip } from '@quorate/transport/gossip';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
-import { database, FAILURE, fails, fine, hangs, overdue, REFUSAL, row, timeLimit, type Work } from './scenery.js';
+import {
+  database,
+  FAILURE,
+  fails,
+  fine,
+  hangs,
+  overdue,
+  REFUSAL,
+  row,
+  timeLimit,
+  type Work,
+} from './scenery.js';
 
 const atOnce: Work = () => Promise.resolve();
 const STALLS = { becomes: 'stalled' } as const;
@@ -43,7 +59,8 @@ function follower(apply: Work, write?: string) {
     await transport.start();
     const machine = new LogMachine();
     const log = await startNode({
-      core: (recovered, seed) => createRaft({ id: 'a', recovered, seed, membership: { voters: ['a'], learners: [] } }),
+      core: (recovered, seed) =>
+        createRaft({ id: 'a', recovered, seed, membership: { voters: ['a'], learners: [] } }),
       codec: raftCodec({ group: 'test' }),
       transport,
       storage: createMemoryLog(),
@@ -51,7 +68,14 @@ function follower(apply: Work, write?: string) {
       runtime,
     });
     defer(() => log.close({ drainMs: 0 }));
-    const part = followLog({ machine, db, prefix: 'a/', runtime, onError, apply: async () => void (await apply(stage)) });
+    const part = followLog({
+      machine,
+      db,
+      prefix: 'a/',
+      runtime,
+      onError,
+      apply: async () => void (await apply(stage)),
+    });
     defer(() => part.close({ drainMs: 0 }));
     const transactions = createLogTransactions({ log, runtime });
     let done = 0;
@@ -88,7 +112,9 @@ function naming(fault: 'refusal' | 'rival') {
     const direct = memoryBackend({ runtime });
     let done = 0;
     const guarded = <T>(write: () => Promise<T>): Promise<T> =>
-      fault === 'refusal' && isBad() ? Promise.reject(new Error('disk is full')) : write().finally(() => done++);
+      fault === 'refusal' && isBad()
+        ? Promise.reject(new Error('disk is full'))
+        : write().finally(() => done++);
     const backend: Backend = {
       ...direct,
       publish: (...args) => guarded(() => direct.publish(...args)),
@@ -100,7 +126,12 @@ function naming(fault: 'refusal' | 'rival') {
     const instance = { id: 'one', address: 'stock-1' };
     await part.register('stock', instance);
     const rival = { spoil: () => other.register('stock', instance), cure: () => other.close() };
-    return { health: () => part.health(), work: () => Promise.resolve(), done: () => done, ...(fault === 'rival' && rival) };
+    return {
+      health: () => part.health(),
+      work: () => Promise.resolve(),
+      done: () => done,
+      ...(fault === 'rival' && rival),
+    };
   };
 }
 
@@ -118,7 +149,15 @@ async function gossip({ runtime, tell, defer, isBad }: Stage): Promise<Patient> 
   });
   async function join(self: string, onError: Stage['tell']) {
     const [clusterId, seeds, auth] = ['test', ['b:1'], { secret: 'a secret that is long enough for gossip' }];
-    const node = await joinGossip({ self, clusterId, seeds, auth, datagrams: datagrams(`${self}:1`), runtime, onError });
+    const node = await joinGossip({
+      self,
+      clusterId,
+      seeds,
+      auth,
+      datagrams: datagrams(`${self}:1`),
+      runtime,
+      onError,
+    });
     defer(() => node.close());
     return node;
   }
@@ -136,10 +175,20 @@ export const rows: StuckRow[] = [
   row('Sync', 'the target hangs', { ...timeLimit(30_000), ...STALLS }, sync(atOnce, hangs)),
   row('Sync', 'validate hangs', CALLBACK_HANGS, sync(hangs, atOnce)),
   row('LogFollower', 'apply hangs', CALLBACK_HANGS, follower(hangs)),
-  row('LogFollower', 'its position cannot be stored', { ...REFUSAL, ...STALLS }, follower(fine, 'update on tx_log_position')),
+  row(
+    'LogFollower',
+    'its position cannot be stored',
+    { ...REFUSAL, ...STALLS },
+    follower(fine, 'update on tx_log_position'),
+  ),
   row('Config', 'a schema refuses the new value', FAILURE, config(fails)),
   row('Config', 'a schema hangs', { ...timeLimit(30_000), ...STALLS }, config(hangs)),
   row('Naming', 'the registry refuses writes', { ...REFUSAL, ...STALLS }, naming('refusal')),
-  row('Naming', 'another process takes its id', { ...overdue(/CONFIG_CONFLICT/), withinMs: 1_000 }, naming('rival')),
+  row(
+    'Naming',
+    'another process takes its id',
+    { ...overdue(/CONFIG_CONFLICT/), withinMs: 1_000 },
+    naming('rival'),
+  ),
   row('Gossip', 'the others refuse its packets', { ...overdue(/MEMBERS_MISSING/), withinMs: 30_000 }, gossip),
 ];

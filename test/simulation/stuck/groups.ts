@@ -21,7 +21,9 @@ const hangingAt = (...at: string[]): DiskFault => ({ at, write: ({ hang }) => ha
 const fullAt = (...at: string[]): DiskFault => ({
   at,
   write: ({ isBad }) =>
-    isBad() ? Promise.reject(Object.assign(new Error('no space left'), { code: 'ENOSPC' })) : Promise.resolve(),
+    isBad()
+      ? Promise.reject(Object.assign(new Error('no space left'), { code: 'ENOSPC' }))
+      : Promise.resolve(),
 });
 
 function world(stage: Stage, fault: DiskFault | undefined) {
@@ -88,18 +90,20 @@ const consensus = (fault?: DiskFault) => async (stage: Stage) => {
   return { ...patient(replica, () => replica.write('key', 1)), ...faults };
 };
 
-const group = (mode: (typeof MODES)[number], fault?: DiskFault, more = (_id: string) => ({})) => async (stage: Stage) => {
-  const { faults, of, disk } = world(stage, fault);
-  const start = async (id: string): Promise<Replicated<number>> => {
-    const store = disk(id, memoryStore(), 'append');
-    const options = { ...({ mode } as { mode: 'causal' }), ...(await of(id)), ...more(id) };
-    const node = await replicate<number>({ ...options, members: IDS, store });
-    stage.defer(() => node.close({ drainMs: 0 }));
-    return node;
+const group =
+  (mode: (typeof MODES)[number], fault?: DiskFault, more = (_id: string) => ({})) =>
+  async (stage: Stage) => {
+    const { faults, of, disk } = world(stage, fault);
+    const start = async (id: string): Promise<Replicated<number>> => {
+      const store = disk(id, memoryStore(), 'append');
+      const options = { ...({ mode } as { mode: 'causal' }), ...(await of(id)), ...more(id) };
+      const node = await replicate<number>({ ...options, members: IDS, store });
+      stage.defer(() => node.close({ drainMs: 0 }));
+      return node;
+    };
+    const [node] = await Promise.all([start('a'), start('b'), start('c')]);
+    return { ...patient(node, () => node.write('key', 1)), ...faults };
   };
-  const [node] = await Promise.all([start('a'), start('b'), start('c')]);
-  return { ...patient(node, () => node.write('key', 1)), ...faults };
-};
 
 const LEASE = { fence: 1, signal: new AbortController().signal, release: () => Promise.resolve() };
 const MINORITY = { day: 'it is in a minority', withinMs: 5_000, told: 'once' } as const;
@@ -111,7 +115,12 @@ const DISKS_HANG = {
   becomes: 'stalled',
   told: 'once',
 } as const;
-const OWN_DISK = { day: 'its disk is full', withinMs: 2_000, cause: /no space left/, becomes: 'stalled' } as const;
+const OWN_DISK = {
+  day: 'its disk is full',
+  withinMs: 2_000,
+  cause: /no space left/,
+  becomes: 'stalled',
+} as const;
 const OTHER_DISKS = { day: 'the disks of the others are full', becomes: 'degraded' } as const;
 
 export const rows: StuckRow[] = [
@@ -163,7 +172,8 @@ export const rows: StuckRow[] = [
     start: group('primary', fullAt('b', 'c'), (id) => ({
       ack: 'async',
       // Only node a ever gets the lease.
-      lease: (signal: AbortSignal) => (id === 'a' ? Promise.resolve(LEASE) : abortable(new Promise(() => undefined), signal)),
+      lease: (signal: AbortSignal) =>
+        id === 'a' ? Promise.resolve(LEASE) : abortable(new Promise(() => undefined), signal),
     })),
   },
 ];

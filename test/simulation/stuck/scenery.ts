@@ -31,13 +31,23 @@ export const fails: Work = async (stage) => {
 
 type Expected = Omit<StuckRow, 'part' | 'day' | 'start'>;
 export const FAILURE: Expected = { withinMs: 1_000, cause: /401 from/, becomes: 'degraded', told: 'each' };
-export const REFUSAL: Expected = { withinMs: 7_000, cause: /disk is full/, becomes: 'degraded', told: 'each' };
+export const REFUSAL: Expected = {
+  withinMs: 7_000,
+  cause: /disk is full/,
+  becomes: 'degraded',
+  told: 'each',
+};
 export const timeLimit = (ms: number): Expected => ({
   ...FAILURE,
   withinMs: ms + 1_000,
   cause: /DEADLINE_EXCEEDED/,
 });
-export const overdue = (cause: RegExp): Expected => ({ withinMs: 63_000, cause, becomes: 'degraded', told: 'once' });
+export const overdue = (cause: RegExp): Expected => ({
+  withinMs: 63_000,
+  cause,
+  becomes: 'degraded',
+  told: 'once',
+});
 
 export const row = (part: string, day: string, expected: Expected, start: StuckRow['start']): StuckRow => ({
   ...expected,
@@ -45,4 +55,3 @@ export const row = (part: string, day: string, expected: Expected, start: StuckR
   day,
   start,
 });
-

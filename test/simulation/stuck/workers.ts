@@ -18,7 +18,18 @@ import {
   tccSagaSchema,
 } from '@quorate/tcc-saga';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
-import { database, FAILURE, fails, fine, hangs, overdue, REFUSAL, row, timeLimit, type Work } from './scenery.js';
+import {
+  database,
+  FAILURE,
+  fails,
+  fine,
+  hangs,
+  overdue,
+  REFUSAL,
+  row,
+  timeLimit,
+  type Work,
+} from './scenery.js';
 
 const SCHEMAS = [tccSagaSchema, outboxSchemaWith({ partitions: 2 })];
 
@@ -26,7 +37,11 @@ const SCHEMAS = [tccSagaSchema, outboxSchemaWith({ partitions: 2 })];
 const RARELY = { limit: 1, perMs: 3_600_000 };
 const rare = saga('rare').step('call', { run: () => 1, compensate: 'none', rateLimit: RARELY });
 
-function coordinator(define: (stage: Stage, done: () => void) => AnyDefinition, write?: string, hasRare = false) {
+function coordinator(
+  define: (stage: Stage, done: () => void) => AnyDefinition,
+  write?: string,
+  hasRare = false,
+) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
     const { db, refuse } = await database(stage, SCHEMAS);
@@ -52,7 +67,11 @@ function relay(handle: Work, write?: string, hasRare = false) {
     const { runtime, tell: onError, defer } = stage;
     const { db, refuse } = await database(stage, SCHEMAS);
     let [done, sent] = [0, 0];
-    const publish = { pay: () => handle(stage).then(() => done++), mail: () => undefined, ...(hasRare && { rare: { handle: () => undefined, rateLimit: RARELY } }) };
+    const publish = {
+      pay: () => handle(stage).then(() => done++),
+      mail: () => undefined,
+      ...(hasRare && { rare: { handle: () => undefined, rateLimit: RARELY } }),
+    };
     const part = createRelay({ db, runtime, onError, publish });
     defer(() => part.close({ drainMs: 0 }));
     await part.start();
@@ -126,7 +145,12 @@ const refusingClaims = (backend: LockBackend, { isBad }: Stage): LockBackend =>
   });
 
 export const rows: StuckRow[] = [
-  row('Coordinator', 'a step is refused by its service', FAILURE, coordinator(declared(fails), undefined, true)),
+  row(
+    'Coordinator',
+    'a step is refused by its service',
+    FAILURE,
+    coordinator(declared(fails), undefined, true),
+  ),
   row('Coordinator', 'a step hangs', timeLimit(10_000), coordinator(declared(hangs))),
   row(
     'Coordinator',

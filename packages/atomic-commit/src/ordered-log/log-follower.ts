@@ -13,7 +13,14 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption, type Loop, OVERDUE_MS, startLoop, type Turn } from '@quorate/runtime/internal';
+import {
+  describeValue,
+  drainOption,
+  type Loop,
+  OVERDUE_MS,
+  startLoop,
+  type Turn,
+} from '@quorate/runtime/internal';
 import type { SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { databaseOption, workLimits, type WorkLimits, workTransaction } from '@quorate/sql/internal';
 import type { LogMachine } from './log-machine.js';
@@ -94,7 +101,10 @@ const STEP_TIMEOUT_MS = 600_000;
 const COPY_ANEW = -1;
 
 const applyHangs = (ms: number): Error =>
-  new AtomicCommitError('CALLBACK_HANGS', `apply has been running for ${String(ms)} ms. Give the calls in it a time limit`);
+  new AtomicCommitError(
+    'CALLBACK_HANGS',
+    `apply has been running for ${String(ms)} ms. Give the calls in it a time limit`,
+  );
 
 class Follower implements LogFollower {
   readonly #options: FollowOptions;

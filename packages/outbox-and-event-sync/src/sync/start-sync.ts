@@ -9,7 +9,14 @@ import {
   QuorateError,
   systemRuntime,
 } from '@quorate/runtime';
-import { drainOption, type Loop, OVERDUE_MS, startLoop, type Turn, worstHealth } from '@quorate/runtime/internal';
+import {
+  drainOption,
+  type Loop,
+  OVERDUE_MS,
+  startLoop,
+  type Turn,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import type { PgChangesHealth } from '@quorate/sql/pg-changes';
 import { Run, type SynchronizeOptions } from './synchronize.js';
 

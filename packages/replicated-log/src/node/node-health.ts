@@ -71,7 +71,9 @@ export class NodeHealth {
 
   #whyNoLeader({ id, membership: { voters, outgoing = [] } }: CoreStatus): Error {
     const up = this.#transport.peers().flatMap((peer) => (peer.up ? [peer.id] : []));
-    const missing = [...new Set([...voters, ...outgoing])].filter((one) => one !== id && !up.includes(one)).join(', ');
+    const missing = [...new Set([...voters, ...outgoing])]
+      .filter((one) => one !== id && !up.includes(one))
+      .join(', ');
     if (this.#noLeader?.missing === missing) return this.#noLeader.error;
     const detail =
       missing === ''

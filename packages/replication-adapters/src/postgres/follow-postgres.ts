@@ -162,7 +162,14 @@ class Follower {
     const restorable = target.checkpoint !== undefined;
     const reloadTables = restorable && target.reloads === true;
     // The target has a deadline of its own, so it is never overdue.
-    this.stream = pgChanges({ overdueMs: Infinity, ...this.#options, signal: stopping, checkpoint, restorable, reloadTables });
+    this.stream = pgChanges({
+      overdueMs: Infinity,
+      ...this.#options,
+      signal: stopping,
+      checkpoint,
+      restorable,
+      reloadTables,
+    });
     /** The tables of the last batch. The rows of one that leaves are removed. */
     let known: string | undefined;
     try {

@@ -125,7 +125,10 @@ export function pgChanges(options: PgChangesOptions): PgChangeStream {
 
   const batches = read();
   return Object.assign(batches, {
-    health: () => ({ ...worstHealth(health.health(), states.health(), consumer.health()), ...states.status() }),
+    health: () => ({
+      ...worstHealth(health.health(), states.health(), consumer.health()),
+      ...states.status(),
+    }),
     reload({ schema, name }: PgTableName, reason = 'the consumer asked for it') {
       if (options.checkpoint === undefined || options.snapshot === false)
         throw new InvalidOptionError(

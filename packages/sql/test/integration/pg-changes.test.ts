@@ -58,7 +58,9 @@ test('a consumer that holds a batch for too long makes the stream degraded, and 
   const asked = changes.next();
   await expect.poll(() => changes.health().status).toBe('working');
   await Promise.all([changes.close(), asked]);
-  await pool.query("select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'overdue' and not active");
+  await pool.query(
+    "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = 'overdue' and not active",
+  );
 });
 
 test('a copy and then every change, also when the consumer and the server are killed while others write', async () => {

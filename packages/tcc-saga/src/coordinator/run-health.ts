@@ -38,7 +38,8 @@ export class RunHealth {
 
   /** A write succeeded. It does not end the failure of another kind of write, which is the piece `store <why>`. */
   stored(definition: string, why: string): void {
-    if (this.#failures.hasProblems) for (const piece of ['store', `store ${why}`]) this.succeeded(definition, piece);
+    if (this.#failures.hasProblems)
+      for (const piece of ['store', `store ${why}`]) this.succeeded(definition, piece);
   }
 
   /** A run must write or begin a step every minute. Steps have time limits of their own, and do not count. */
