@@ -34,7 +34,7 @@ import {
 const SCHEMAS = [tccSagaSchema, outboxSchemaWith({ partitions: 2 })];
 
 /** Work that waits for its rate limit all day is no fault. The first row of a part has some. */
-const RARELY = { limit: 1, perMs: 3_600_000 };
+const RARELY = { name: 'rare', limit: 1, perMs: 3_600_000 };
 const rare = saga('rare').step('call', { run: () => 1, compensate: 'none', rateLimit: RARELY });
 
 function coordinator(
