@@ -1,0 +1,131 @@
+import { CLOSE_GRACE_MS, type Loop, type Turn } from '@quorate/runtime/internal';
+import { announcement, pullAnswer, pullRequest } from '../core/messages.js';
+import { ReplicationError } from '../errors.js';
+import { inBackground } from '../support/background.js';
+import { recallPromises } from './campaign.js';
+import { catchUp } from './catch-up.js';
+import { compactIfDue } from './compaction.js';
+import { HoldUp } from './hold-up.js';
+import { reportLostWrites } from './lost-writes.js';
+import type { KnownPrimary, NodeParts, NodeState } from './state.js';
+
+/** Copies the log of the known primary, until the node is closed. */
+export class Follower<T> {
+  readonly #holdUp: HoldUp;
+  readonly #loop: Loop;
+  /** Whether the members have told what this node may have promised before its store changed. */
+  #hasRecalled = false;
+  #primaryLast = 0;
+  #commit = 0;
+
+  /** `onAnswer` is called whenever an answer of the primary is stored. */
+  constructor(
+    private readonly parts: NodeParts<T>,
+    private readonly state: NodeState,
+    private readonly onAnswer: () => void,
+  ) {
+    this.#holdUp = new HoldUp(parts.group, parts.log);
+    this.#loop = inBackground(parts.group, {
+      what: 'following the primary',
+      turn: (turn) => this.#follow(turn),
+    });
+  }
+
+  /** The primary's last entry, as of its last answer. */
+  get primaryLast(): number {
+    return this.#primaryLast;
+  }
+
+  /** The commit of a primary, as far as this log agrees with it. The notes only get it with the next entries. */
+  get commit(): number {
+    return this.#commit;
+  }
+
+  /** Handles the heartbeat of a primary. */
+  onHeartbeat(id: string, epoch: number): void {
+    const { state } = this;
+    const { group, log } = this.parts;
+    const promised = Math.max(log.epoch, state.primary?.epoch ?? 0);
+    if (epoch < promised) {
+      group.transport.broadcast('promised', announcement.encode(promised), [id]);
+      return;
+    }
+    state.heard();
+    if (state.primary?.epoch === epoch) {
+      if (!state.stopped.aborted && this.#holdUp.isHeldUp())
+        group.transport.broadcast('held-up', announcement.encode(epoch), [id]);
+      return;
+    }
+    state.leadership?.stop(`${id} leads epoch ${String(epoch)}`);
+    state.primary = { id, epoch };
+    this.#loop.wake();
+    state.changed.notifyAll();
+  }
+
+  stop(): Promise<void> {
+    return this.#loop.stop(CLOSE_GRACE_MS);
+  }
+
+  async #follow(turn: Turn): Promise<number> {
+    const { self, heartbeatMs, runtime } = this.parts.group;
+    const { primary, stopped } = this.state;
+    if (primary === undefined || primary.id === self || stopped.aborted) return Infinity;
+    try {
+      await this.#pullFrom(primary, turn);
+      return 0;
+    } catch (error) {
+      this.state.failed(error);
+      return Math.max(1, heartbeatMs * runtime.random());
+    } finally {
+      this.#holdUp.storing(false);
+    }
+  }
+
+  /** Pulls the log of one primary for as long as it stays the primary, from a position at which both logs certainly agree. */
+  async #pullFrom(primary: KnownPrimary, turn: Turn): Promise<void> {
+    const { parts, state } = this;
+    const { log, keepEntries } = parts;
+    const { transport, heartbeatMs, suspectMs } = parts.group;
+    const { epoch } = primary;
+    const signal = state.stopped;
+    let agreed = log.notes.commit;
+    /** The primary's last entry when this began. Nothing that this node acknowledged before and still counts is later. */
+    let owed: number | undefined;
+    while (state.primary === primary && !signal.aborted && !turn.signal.aborted) {
+      if (log.lineage.behind === true && !log.wentBack && !this.#hasRecalled) {
+        await this.#recall();
+        if (log.epoch > epoch && state.primary === primary) state.primary = undefined;
+        continue;
+      }
+      const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
+      this.#holdUp.pulling();
+      const answer = pullAnswer.decode(
+        await transport.request(primary.id, 'pull', question, { timeoutMs: heartbeatMs + suspectMs, signal }),
+      );
+      if (answer === undefined) {
+        if (state.primary === primary) state.primary = undefined;
+        return;
+      }
+      state.heard();
+      this.#primaryLast = answer.last;
+      this.#holdUp.storing(true);
+      agreed = await catchUp(log, epoch, agreed, answer, (entries) => reportLostWrites(parts, entries));
+      this.#commit = Math.min(answer.commit, agreed);
+      if (agreed >= (owed ??= answer.last)) await log.caughtUp();
+      turn.progress();
+      this.onAnswer();
+      state.changed.notifyAll();
+      await compactIfDue(log, keepEntries, answer.reaped);
+    }
+  }
+
+  async #recall(): Promise<void> {
+    const { group, log, lease } = this.parts;
+    this.#hasRecalled = await recallPromises(group, log, lease !== undefined);
+    if (!this.#hasRecalled)
+      throw new ReplicationError(
+        'NO_PRIMARY',
+        `the store of ${group.self} is new or set back, and too few members answer to tell who may lead; start the others`,
+      );
+  }
+}
