@@ -22,7 +22,7 @@ import { formatToken } from './core/position.js';
 import { notesOf } from './log/notes.js';
 
 type Flags = Readonly<Record<string, string>>;
-type Progress = (progress: { readonly seq: number; readonly last: number }) => void;
+type ProgressListener = (progress: { readonly seq: number; readonly last: number }) => void;
 
 const STORE: Readonly<Record<string, CliOption>> = {
   ...STORE_FLAGS,
@@ -40,7 +40,7 @@ export function main(
 
 function commands({ error }: CliOutput): Readonly<Record<string, CliCommand>> {
   /** At most one line for each percent. */
-  const progress = (what: string, { quiet, json }: Flags): Progress => {
+  const progress = (what: string, { quiet, json }: Flags): ProgressListener => {
     let shown = -1;
     return ({ seq, last }) => {
       const percent = Math.floor((100 * seq) / Math.max(1, last));

@@ -3,7 +3,7 @@ import type { ReplicatedLog } from '@quorate/replicated-log';
 import type { KvAnswer, KvQuery, KvResult } from '@quorate/replicated-log/kv';
 import type { Transport } from '@quorate/transport';
 import type { Ack } from './core/messages.js';
-import type { Lag } from './core/progress.js';
+import type { Lag } from './core/replica-progress.js';
 import type {
   CallOptions,
   ReadLevel,

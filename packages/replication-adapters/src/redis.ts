@@ -54,7 +54,7 @@ const READ = script('store-read');
  * Keeps a node's copy in Redis, with a client of ioredis. A change and its place in the log are written in one atomic
  * step. An acknowledged write is as durable as the server makes it: only `appendfsync always` survives a power failure,
  * and a fail-over of Redis itself can lose the last writes, which the group then copies again from another node. Keep
- * `maxmemory-policy` at `noeviction`: with `allkeys-lru` and its kin the server may delete the copy, and a warning says so.
+ * `maxmemory-policy` at `noeviction`: with `allkeys-lru` and similar policies the server may delete the copy, and a warning says so.
  */
 export function redisStore(client: Redis | Cluster, options: RedisStoreOptions = {}): ReplicaStore {
   optionNames('options', options, { name: true, prefix: true, timeoutMs: true });

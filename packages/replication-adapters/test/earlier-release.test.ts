@@ -11,7 +11,7 @@ import { dataGroup } from './data-group.js';
 
 const NEW_CHANNELS = /\/(hello|transact|keys|update|write-in-context)$/;
 
-/** Makes `c` look like a release without cards while `isOld`: it neither sends nor answers the new requests. */
+/** Makes `c` look like a release without handshakes while `isOld`: it neither sends nor answers the new requests. */
 function withOldMember(isOld: () => boolean) {
   return (transport: Transport): Transport => {
     const request = transport.request.bind(transport);

@@ -182,13 +182,13 @@ it.each(['primary', 'quorum', 'causal'])(
   async (mode) => {
     const group = await filled({ mode });
     const isNew = (channel: string) => /\/(?:hello|change-members)$/.test(channel);
-    // Such a release neither sends nor takes cards, and answers whoever asks.
+    // Such a release neither sends nor takes handshakes, and answers whoever asks.
     await group.start('c', undefined, (transport) =>
       withMethods(transport, {
         respond: (channel, handle) => (isNew(channel) ? () => undefined : transport.respond(channel, handle)),
         request: (to, channel, ...rest) =>
           isNew(channel)
-            ? Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }))
+            ? Promise.reject(new TransportError('NO_HANDLER', 'no handshakes', { definite: true }))
             : transport.request(to, channel, ...rest),
       }),
     );

@@ -22,8 +22,8 @@ import type {
 import {
   type CausalChange,
   causalPull,
-  causalStretch,
-  type CausalStretch,
+  causalRange,
+  type CausalRange,
   decodeChange,
   dotOf,
   encodeChange,
@@ -38,7 +38,7 @@ import { ReplicationError } from '../errors.js';
 import type { Writer } from '../history/writer.js';
 import type { NodeOf } from '../history/replicas.js';
 import type { CausalNotes } from '../log/notes.js';
-import { stretchOf } from '../log/entry-range.js';
+import { readEntryRange } from '../log/entry-range.js';
 import { appliedByAll, tellApplied } from './all-applied.js';
 import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
@@ -319,13 +319,13 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const known = this.#notes.pulled[member] ?? { disk: '', after: 0 };
     const { roster } = this.parts.membership;
     const question = causalPull.encode({ ...known, applied: this.#applied });
-    const answer = causalStretch.decode(
+    const answer = causalRange.decode(
       await this.parts.transport.request(member, 'pull', question, {
         timeoutMs: POLL_MS + ANSWER_MS,
         signal: this.#closing.signal,
       }),
     );
-    if (answer.stretch === undefined) {
+    if (answer.range === undefined) {
       this.#alsoNew.add(member);
       this.#refill.note(member, 'new');
       this.#refill.reached(member, roster, 0, 0);
@@ -337,13 +337,13 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#alsoNew.delete(member);
     await this.#inTurn(() => this.#apply(member, answer, copying));
     const pulled = this.#notes.pulled[member];
-    if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.stretch.last);
+    if (pulled?.disk === answer.disk) this.#refill.reached(member, roster, pulled.after, answer.range.last);
     await this.#compaction.run();
     return true;
   }
 
-  async #apply(member: string, { disk, applied, stretch }: CausalStretch, copying: boolean): Promise<void> {
-    if (stretch === undefined || copying !== !this.#notes.ready) return;
+  async #apply(member: string, { disk, applied, range }: CausalRange, copying: boolean): Promise<void> {
+    if (range === undefined || copying !== !this.#notes.ready) return;
     const { log } = this.parts;
     const known = this.#notes.pulled[member];
     if (copying && this.#source === undefined) {
@@ -360,7 +360,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     }
     if (copying && this.#source !== member) return;
     // Most changes come from several members, and this node's own come back: only news is compared with the store.
-    const news = stretch.entries.flatMap(({ key, value, seq }) => {
+    const news = range.entries.flatMap(({ key, value, seq }) => {
       if (key === '' || value === undefined) return [];
       const change = decodeChange(value, { isView: true });
       this.#observe(change);
@@ -375,11 +375,11 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
       newest.set(key, change);
       return true;
     });
-    const after = stretch.entries.at(-1)?.seq ?? (known?.disk === disk ? known.after : 0);
-    const complete = after >= stretch.last;
+    const after = range.entries.at(-1)?.seq ?? (known?.disk === disk ? known.after : 0);
+    const complete = after >= range.last;
     const next = complete ? this.#applied.merge(applied) : this.#applied;
     // Only a store that was set back finds news where the member has compacted. Their causes may be further on in its log.
-    const hasGap = !copying && news.some(({ seq }) => seq <= stretch.compacted);
+    const hasGap = !copying && news.some(({ seq }) => seq <= range.compacted);
     const gap = parseApplied(this.#notes.gap ?? '').merge(hasGap ? applied : VersionVector.empty);
     await this.#extend(changes, next, {
       ready: this.#notes.ready || complete,
@@ -394,15 +394,15 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     const pull = causalPull.decode(body);
     const { disk } = this;
     if (!this.#notes.ready || !this.#others.includes(from))
-      return causalStretch.encode({ disk, applied: VersionVector.empty, stretch: undefined });
+      return causalRange.encode({ disk, applied: VersionVector.empty, range: undefined });
     const after = pull.disk === disk ? pull.after : 0;
     this.#compaction.reached(from, after, pull.applied);
     if (after >= log.last.seq) await this.#changed.wait(POLL_MS, signal);
     // Taken before the entries are read: it must not cover more than they do.
     const applied = this.#applied;
     const room = transport.capabilities.maxPayload - applied.encode().length - 2 * disk.length;
-    const stretch = await stretchOf(log, after, room);
-    return causalStretch.encode({ disk, applied, stretch: { ...stretch, commit: 0 } });
+    const range = await readEntryRange(log, after, room);
+    return causalRange.encode({ disk, applied, range: { ...range, commit: 0 } });
   }
 
   // Shared helpers.

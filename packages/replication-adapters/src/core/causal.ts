@@ -87,29 +87,29 @@ export const causalPull = {
   },
 };
 
-/** A stretch of a node's log. */
-export interface CausalStretch {
+/** A range of a node's log. */
+export interface CausalRange {
   readonly disk: string;
   /** The changes that the whole log covers, up to its last entry. */
   readonly applied: VersionVector;
   /** Undefined while the node is new and copies the data itself. */
-  readonly stretch: PullAnswer | undefined;
+  readonly range: PullAnswer | undefined;
 }
 
-export const causalStretch = {
-  encode: ({ disk, applied, stretch }: CausalStretch) =>
+export const causalRange = {
+  encode: ({ disk, applied, range }: CausalRange) =>
     new ByteWriter()
       .u8(VERSION)
       .string(disk)
       .bytes(applied.encode())
-      .bytes(pullAnswer.encode(stretch))
+      .bytes(pullAnswer.encode(range))
       .finish(),
-  decode(bytes: Uint8Array): CausalStretch {
+  decode(bytes: Uint8Array): CausalRange {
     const from = versioned(bytes);
     const answer = {
       disk: from.string(),
       applied: VersionVector.decode(from.bytes()),
-      stretch: pullAnswer.decode(from.bytes()),
+      range: pullAnswer.decode(from.bytes()),
     };
     from.end();
     return answer;

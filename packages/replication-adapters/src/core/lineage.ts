@@ -64,7 +64,7 @@ export interface Lineage {
 export const LEVEL = 2;
 
 /** A node's introduction of itself. */
-export interface Card {
+export interface Handshake {
   readonly lineage: Lineage;
   /** Only with a primary, where all logs of a group begin alike: the hash of the first entry. */
   readonly root?: string | undefined;
@@ -73,7 +73,7 @@ export interface Card {
   readonly count: number;
   /** Only without a primary: the name under which the node numbers its writes. */
   readonly writer?: string | undefined;
-  /** The node meets strangers and no member of its own group, so nobody should take its origin. */
+  /** The node meets foreign peers and no member of its own group, so nobody should take its origin. */
   readonly doubted: boolean;
   /** Its log is whole as far as it goes, but shorter than it was. */
   readonly setBack: boolean;
@@ -94,21 +94,21 @@ export interface Trace {
   readonly seq: number;
 }
 
-/** `pending`: they will be kin once both have the origin. */
-export type Relation = 'kin' | 'pending' | 'stranger';
+/** `pending`: they will have the same origin once both have one. */
+export type Relation = 'same-origin' | 'pending' | 'foreign';
 
-type Identity = Pick<Card, 'lineage' | 'root'>;
+type Identity = Pick<Handshake, 'lineage' | 'root'>;
 
 /** Decides whether two nodes may exchange data. Both come to the same result. */
 export function relationOf(a: Identity, b: Identity): Relation {
   const [one, other] = [a.lineage.origin, b.lineage.origin];
-  if (one !== undefined && other !== undefined) return one.id === other.id ? 'kin' : 'stranger';
-  if (a.root !== undefined && b.root !== undefined && a.root !== b.root) return 'stranger';
-  if (one !== undefined) return admits(one, a, b) ? 'pending' : 'stranger';
-  if (other !== undefined) return admits(other, b, a) ? 'pending' : 'stranger';
+  if (one !== undefined && other !== undefined) return one.id === other.id ? 'same-origin' : 'foreign';
+  if (a.root !== undefined && b.root !== undefined && a.root !== b.root) return 'foreign';
+  if (one !== undefined) return admits(one, a, b) ? 'pending' : 'foreign';
+  if (other !== undefined) return admits(other, b, a) ? 'pending' : 'foreign';
   const began = [a.lineage.began, b.lineage.began];
-  if (!began.includes('restored')) return 'kin';
-  return began.includes('legacy') ? 'stranger' : 'pending';
+  if (!began.includes('restored')) return 'same-origin';
+  return began.includes('legacy') ? 'foreign' : 'pending';
 }
 
 function admits({ founders, parent }: Origin, member: Identity, { lineage, root }: Identity): boolean {
@@ -141,10 +141,10 @@ export function awaitsPlacement({ origin, placed }: Lineage): boolean {
   return origin?.unplaced === true && placed !== true;
 }
 
-/** Whether the members read this release's level: all their cards say so, or a peer of the group has seen them say so. */
-export function hasLevel(peer: Card, members: readonly (Card | undefined)[]): boolean {
+/** Whether the members read this release's level: all their handshakes say so, or a peer of the group has seen them say so. */
+export function hasLevel(peer: Handshake, members: readonly (Handshake | undefined)[]): boolean {
   const isVouched = members.includes(peer) && (peer.lineage.level ?? 1) >= LEVEL;
-  return isVouched || members.every((card) => (card?.reads ?? 1) >= LEVEL);
+  return isVouched || members.every((handshake) => (handshake?.reads ?? 1) >= LEVEL);
 }
 
 /** The number of a member's last sweep. */
@@ -171,16 +171,17 @@ export function isBeyond(seen: Trace, own: Trace): boolean {
 
 const VERSION = 1;
 
-/** Cards are JSON, so that a later release can add to them. */
-export function encodeCard(card: Card): Uint8Array {
-  return new ByteWriter().u8(VERSION).string(JSON.stringify(card)).finish();
+/** Handshakes are JSON, so that a later release can add to them. */
+export function encodeHandshake(handshake: Handshake): Uint8Array {
+  return new ByteWriter().u8(VERSION).string(JSON.stringify(handshake)).finish();
 }
 
-/** Reads what {@link encodeCard} wrote. Throws for anything else. */
-export function decodeCard(bytes: Uint8Array): Card {
+/** Reads what {@link encodeHandshake} wrote. Throws for anything else. */
+export function decodeHandshake(bytes: Uint8Array): Handshake {
   const from = new ByteReader(bytes);
-  if (from.u8() !== VERSION) from.fail('a card of an unknown version', 0);
-  const card = JSON.parse(from.string(bytes.length)) as Partial<Card> | null;
-  if (typeof card?.lineage?.disk !== 'string' || !Number.isSafeInteger(card.count)) from.fail('no card');
-  return card as Card;
+  if (from.u8() !== VERSION) from.fail('a handshake of an unknown version', 0);
+  const handshake = JSON.parse(from.string(bytes.length)) as Partial<Handshake> | null;
+  if (typeof handshake?.lineage?.disk !== 'string' || !Number.isSafeInteger(handshake.count))
+    from.fail('no handshake');
+  return handshake as Handshake;
 }

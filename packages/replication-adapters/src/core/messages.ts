@@ -111,7 +111,7 @@ export const pullRequest = {
     decoded(bytes, (from) => ({ epoch: from.varint(), after: from.varint(), complete: flag(from) })),
 };
 
-/** A stretch of the log after the requested place. */
+/** A range of the log after the requested place. */
 export interface PullAnswer {
   /** The last entry of the whole log. */
   readonly last: number;

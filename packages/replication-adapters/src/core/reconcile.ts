@@ -8,9 +8,9 @@
  */
 import type { Entry } from '../store.js';
 
-/** A stretch of the primary's log. */
-export interface Stretch {
-  /** The primary's epoch at the place just before the stretch. */
+/** A range of the primary's log. */
+export interface EntryRange {
+  /** The primary's epoch at the place just before the range. */
   readonly epochBefore: number;
   readonly entries: readonly Entry[];
   /** The last entry of the whole log. */
@@ -18,7 +18,10 @@ export interface Stretch {
 }
 
 /** The place of the first entry of `local` that is not in the primary's log; undefined if all of them are. */
-export function forkIn(local: readonly Entry[], { epochBefore, entries, last }: Stretch): number | undefined {
+export function forkIn(
+  local: readonly Entry[],
+  { epochBefore, entries, last }: EntryRange,
+): number | undefined {
   let epoch = epochBefore;
   let next = 0;
   for (const mine of local) {

@@ -7,7 +7,7 @@
  *       new nodes copy      leavers take no calls  all that A acknowledged
  * ```
  *
- * A roster is stored by each node and travels in its card; the later one wins. The next step exists only once every
+ * A roster is stored by each node and travels in its handshake; the later one wins. The next step exists only once every
  * node has stored the present one and finished its work for it. So nodes are at most one step apart, and the quorums of
  * neighbouring steps overlap (N. Lynch, A. Shvartsman, "RAMBO", 2002). A leaver that cannot be reached is `absent`:
  * nobody waits for it, and nobody talks to it any more.

@@ -23,13 +23,15 @@ export async function requireLevel(
   for (;;) {
     const { others } = membership.roster;
     const levelOf = (id: string): number | undefined => {
-      const card = membership.cardOf(id);
-      return card !== undefined || membership.runsEarlierRelease(id) ? (card?.reads ?? 1) : undefined;
+      const handshake = membership.handshakeOf(id);
+      return handshake !== undefined || membership.runsEarlierRelease(id)
+        ? (handshake?.reads ?? 1)
+        : undefined;
     };
     const old = others.filter((id) => (levelOf(id) ?? LEVEL) < LEVEL);
     if (old.length > 0) throw refusal(`an earlier one runs on ${old.join(', ')}: update it first`);
     const unknown =
-      (membership.cardOf(self)?.lineage.level ?? 1) >= LEVEL
+      (membership.handshakeOf(self)?.lineage.level ?? 1) >= LEVEL
         ? []
         : others.filter((id) => levelOf(id) === undefined);
     if (unknown.length === 0) return;

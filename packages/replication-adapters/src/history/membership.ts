@@ -1,8 +1,8 @@
 /**
  * Decides whom a node may talk to, and whether its own store can be trusted.
  *
- * Before two nodes exchange anything, they exchange cards, and again whenever one has opened its store anew. A peer
- * without a handler for cards is of a release that knows no origins. core/lineage.ts has the rules.
+ * Before two nodes exchange anything, they exchange handshakes, and again whenever one has opened its store anew. A peer
+ * without a handler for handshakes is of a release that knows no origins. core/lineage.ts has the rules.
  */
 import { DeadlineError, type Runtime } from '@quorate/runtime';
 import { type Transport, TransportError } from '@quorate/transport';
@@ -10,9 +10,9 @@ import { Condition } from '../support/condition.js';
 import {
   adoption,
   awaitsPlacement,
-  type Card,
-  decodeCard,
-  encodeCard,
+  type Handshake,
+  decodeHandshake,
+  encodeHandshake,
   foundOrigin,
   hasLevel,
   isBeyond,
@@ -30,7 +30,7 @@ import { randomName } from '../support/random-name.js';
 import { ReplicationError } from '../errors.js';
 import type { FailureReporter } from '../support/failures.js';
 import type { ReplicaLog } from '../log/replica-log.js';
-import { foreignStore, outdatedStore, strangerAmongMembers, storeWentBack } from './complaints.js';
+import { foreignStore, outdatedStore, foreignMember, storeWentBack } from './store-errors.js';
 import type { Writer } from './writer.js';
 
 /** The parts of a {@link Membership}. */
@@ -44,9 +44,9 @@ export interface MembershipParts {
   readonly hasOneLog: boolean;
 }
 
-/** The knowledge of one peer. Without a card it runs an earlier release, or does not run this group at the moment. */
+/** The knowledge of one peer. Without a handshake it runs an earlier release, or does not run this group at the moment. */
 interface View {
-  readonly card?: Card;
+  readonly handshake?: Handshake;
   /** The highest count of writes of its store before its present life. */
   readonly earlierCount?: number;
 }
@@ -60,21 +60,21 @@ const OTHER_MEMBERS_MS = 200;
 export class Membership extends RosterState {
   readonly #runtime: Runtime;
   readonly #views = new Map<string, View>();
-  /** The last view with a card. It tells whether a peer that restarts comes back with an earlier copy of its store. */
+  /** The last view with a handshake. It tells whether a peer that restarts comes back with an earlier copy of its store. */
   readonly #lastViews = new Map<string, View>();
-  readonly #greetings = new Map<string, Promise<Card | undefined>>();
+  readonly #greetings = new Map<string, Promise<Handshake | undefined>>();
   /** Peers that have said how far they have seen this store. */
   readonly #answered = new Set<string>();
   /** Peers that have seen this store further than it was found. */
   readonly #witnesses = new Set<string>();
-  /** Peers that have sent messages, but take no cards. */
+  /** Peers that have sent messages, but take no handshakes. */
   readonly #earlierRelease = new Set<string>();
   readonly #news: Condition;
   #writer: Writer | undefined;
   /** The store as it was found. */
   #found: Trace & { readonly writer?: string | undefined };
   #isSettled: boolean;
-  #metKin = false;
+  #metSameOrigin = false;
   #outdated: ReplicationError | undefined;
   /** Called when the store turns out to lack writes. */
   onBehind: (() => void) | undefined;
@@ -94,12 +94,12 @@ export class Membership extends RosterState {
     await Promise.all(others.map((id) => this.#exchange(id)));
   }
 
-  /** Whether a peer runs this group with a release that takes no cards. */
+  /** Whether a peer runs this group with a release that takes no handshakes. */
   runsEarlierRelease(peer: string): boolean {
     return this.#earlierRelease.has(peer);
   }
 
-  /** Begins to answer cards. */
+  /** Begins to answer handshakes. */
   async start(writer: Writer | undefined): Promise<void> {
     const { transport, log } = this.parts;
     this.#writer = writer;
@@ -112,7 +112,7 @@ export class Membership extends RosterState {
       this.#isSettled = true;
       await this.#foundIfFirst();
     }
-    transport.respond('hello', ({ from, body }) => this.#answer(from, decodeCard(body)));
+    transport.respond('hello', ({ from, body }) => this.#answer(from, decodeHandshake(body)));
     transport.onPeer(({ type, peer }) => {
       this.#earlierRelease.delete(peer);
       // An exchange from before this session will fail.
@@ -131,13 +131,15 @@ export class Membership extends RosterState {
     let dueMs = runtime.monotonic() + FIRST_MEMBER_MS;
     const isHeard = (id: string): boolean => this.#answered.has(id) || this.#earlierRelease.has(id);
     while (!this.#others.every(isHeard) && runtime.monotonic() < dueMs) {
-      if (this.#metKin) dueMs = Math.min(dueMs, runtime.monotonic() + OTHER_MEMBERS_MS);
+      if (this.#metSameOrigin) dueMs = Math.min(dueMs, runtime.monotonic() + OTHER_MEMBERS_MS);
       await this.#news.wait(Math.max(1, dueMs - runtime.monotonic()), signal);
       signal.throwIfAborted();
     }
     // A store that is refused stays as it is.
     if (this.refusal !== undefined) return;
-    const isConfirmed = this.#others.every((id) => this.#answered.has(id) && this.#relation(id) === 'kin');
+    const isConfirmed = this.#others.every(
+      (id) => this.#answered.has(id) && this.#relation(id) === 'same-origin',
+    );
     if (!isConfirmed || this.#witnesses.size > 0 || this.parts.log.wentBack) await this.#writer?.rename();
     this.#isSettled = true;
     this.#news.notifyAll();
@@ -145,14 +147,14 @@ export class Membership extends RosterState {
 
   /** The reason why the node takes no calls. */
   get refusal(): ReplicationError | undefined {
-    if (this.#outdated !== undefined || this.#metKin) return this.#outdated;
-    const strangers = this.#strangers();
-    return strangers.length === 0 ? undefined : foreignStore(this.parts.log.lineage, strangers);
+    if (this.#outdated !== undefined || this.#metSameOrigin) return this.#outdated;
+    const foreignPeers = this.#foreignPeers();
+    return foreignPeers.length === 0 ? undefined : foreignStore(this.parts.log.lineage, foreignPeers);
   }
 
   /** Whether the store has proved to be the node's own, because a member shares its history or there is no other. */
   get isProven(): boolean {
-    return this.#metKin || this.#others.length === 0;
+    return this.#metSameOrigin || this.#others.length === 0;
   }
 
   /** Whether the store is too old to be used. */
@@ -180,14 +182,14 @@ export class Membership extends RosterState {
 
   /** Whether data may be exchanged with a peer, as far as is known now. */
   trusts(peer: string): boolean {
-    return this.isOpen && this.#isFellow(peer);
+    return this.isOpen && this.#isTrustedPeer(peer);
   }
 
   /** Like {@link Membership.trusts}, but first finds out. */
   async meet(peer: string, signal: AbortSignal): Promise<boolean> {
     // An exchange in flight may have begun before the peer was up, or before either had an origin.
-    if (!this.#isFellow(peer)) await this.#greetings.get(peer);
-    if (!this.#isFellow(peer)) await this.greet(peer);
+    if (!this.#isTrustedPeer(peer)) await this.#greetings.get(peer);
+    if (!this.#isTrustedPeer(peer)) await this.greet(peer);
     return this.admit(signal).then(
       () => this.trusts(peer),
       () => false,
@@ -202,23 +204,23 @@ export class Membership extends RosterState {
   /** Notes that a peer runs this group. */
   heardFrom(peer: string): void {
     const view = this.#views.get(peer);
-    if (view === undefined || view.card !== undefined || this.#earlierRelease.has(peer)) return;
+    if (view === undefined || view.handshake !== undefined || this.#earlierRelease.has(peer)) return;
     this.#earlierRelease.add(peer);
     this.#news.notifyAll();
   }
 
-  /** The last card of a member, this node included. */
-  cardOf(member: string): Card | undefined {
-    return member === this.parts.transport.self ? this.#card() : this.#views.get(member)?.card;
+  /** The last handshake of a member, this node included. */
+  handshakeOf(member: string): Handshake | undefined {
+    return member === this.parts.transport.self ? this.#handshake() : this.#views.get(member)?.handshake;
   }
 
-  /** Exchanges cards with all members. */
+  /** Exchanges handshakes with all members. */
   greetAll(): void {
     for (const id of this.#others) void this.greet(id);
   }
 
-  /** Exchanges cards with a peer, or joins an exchange that is in flight. Never rejects. */
-  greet(peer: string): Promise<Card | undefined> {
+  /** Exchanges handshakes with a peer, or joins an exchange that is in flight. Never rejects. */
+  greet(peer: string): Promise<Handshake | undefined> {
     let greeting = this.#greetings.get(peer);
     if (greeting === undefined) {
       greeting = this.#exchange(peer).finally(() => {
@@ -233,7 +235,7 @@ export class Membership extends RosterState {
   get awaited(): readonly string[] {
     const { began, origin } = this.parts.log.lineage;
     if (began !== 'restored' || origin !== undefined) return [];
-    return this.#others.filter((id) => this.cardOf(id) === undefined);
+    return this.#others.filter((id) => this.handshakeOf(id) === undefined);
   }
 
   /**
@@ -248,7 +250,7 @@ export class Membership extends RosterState {
     if (roster.change !== undefined) return undefined;
     if (log.lineage.origin === undefined || this.#others.some((id) => this.#earlierRelease.has(id))) return 0;
     // This store may have been set back, so the others may know higher numbers.
-    const known = [self, ...this.#others].map((id) => sweepOf(this.cardOf(id)?.lineage.announced, self));
+    const known = [self, ...this.#others].map((id) => sweepOf(this.handshakeOf(id)?.lineage.announced, self));
     const sweep = Math.max(...known) + 1;
     await log.amend({ announced: mergeSweeps(log.lineage.announced, [[self, sweep]]) });
     // Twice: a disk that was replaced during the first round may have taken over the numbers from before it.
@@ -277,15 +279,15 @@ export class Membership extends RosterState {
     return (await Promise.all(told)).every(Boolean);
   }
 
-  async #exchange(peer: string, sweep?: number): Promise<Card | undefined> {
+  async #exchange(peer: string, sweep?: number): Promise<Handshake | undefined> {
     const before = this.#views.get(peer);
     try {
-      const question = encodeCard({ ...this.#card(), sweep });
-      const card = decodeCard(
+      const question = encodeHandshake({ ...this.#handshake(), sweep });
+      const handshake = decodeHandshake(
         await this.parts.transport.request(peer, 'hello', question, { timeoutMs: ANSWER_MS }),
       );
-      await this.#learn(peer, card);
-      return card;
+      await this.#learn(peer, handshake);
+      return handshake;
     } catch (error) {
       this.parts.report(error);
       const hasNoHandler = error instanceof TransportError && error.code === 'NO_HANDLER';
@@ -295,49 +297,54 @@ export class Membership extends RosterState {
     }
   }
 
-  async #answer(peer: string, card: Card): Promise<Uint8Array> {
+  async #answer(peer: string, handshake: Handshake): Promise<Uint8Array> {
     const { log } = this.parts;
-    await this.#learn(peer, card);
-    if (card.sweep !== undefined && this.#outdated === undefined && this.#relation(peer) === 'kin')
-      await log.amend({ announced: mergeSweeps(log.lineage.announced, [[peer, card.sweep]]) });
+    await this.#learn(peer, handshake);
+    if (
+      handshake.sweep !== undefined &&
+      this.#outdated === undefined &&
+      this.#relation(peer) === 'same-origin'
+    )
+      await log.amend({ announced: mergeSweeps(log.lineage.announced, [[peer, handshake.sweep]]) });
     if (!this.#answered.has(peer)) void this.greet(peer);
-    const trace = card.writer === undefined ? undefined : this.#writer?.traceOf(peer, card.writer);
+    const trace = handshake.writer === undefined ? undefined : this.#writer?.traceOf(peer, handshake.writer);
     const seen = { writes: 0, seq: 0, ...trace, count: this.#views.get(peer)?.earlierCount ?? 0 };
-    return encodeCard({ ...this.#card(), seen });
+    return encodeHandshake({ ...this.#handshake(), seen });
   }
 
-  /** Draws all conclusions from a card at once, and then stores them. */
-  async #learn(peer: string, card: Card): Promise<void> {
+  /** Draws all conclusions from a handshake at once, and then stores them. */
+  async #learn(peer: string, handshake: Handshake): Promise<void> {
     const { log, report } = this.parts;
-    const wasStranger = this.#relation(peer) === 'stranger';
-    this.#remember(peer, card);
-    const cards = this.#others.map((id) => this.cardOf(id));
-    if (hasLevel(card, cards)) log.amendLater({ level: LEVEL });
+    const wasForeign = this.#relation(peer) === 'foreign';
+    this.#remember(peer, handshake);
+    const handshakes = this.#others.map((id) => this.handshakeOf(id));
+    if (hasLevel(handshake, handshakes)) log.amendLater({ level: LEVEL });
     const writes: Promise<void>[] = [];
     const hadOrigin = log.lineage.origin !== undefined;
-    if (!hadOrigin && this.#relation(peer) === 'pending') writes.push(this.#join(peer, card));
+    if (!hadOrigin && this.#relation(peer) === 'pending') writes.push(this.#join(peer, handshake));
     const relation = this.#relation(peer);
-    if (relation === 'stranger' && !wasStranger) report(this.refusal ?? strangerAmongMembers(peer));
-    if (relation === 'kin') {
-      this.#metKin = true;
-      if (card.lineage.placed === true && awaitsPlacement(log.lineage))
+    if (relation === 'foreign' && !wasForeign) report(this.refusal ?? foreignMember(peer));
+    if (relation === 'same-origin') {
+      this.#metSameOrigin = true;
+      if (handshake.lineage.placed === true && awaitsPlacement(log.lineage))
         writes.push(log.amend({ placed: true }));
-      if (card.lineage.origin !== undefined) writes.push(this.adopt(card.lineage.roster));
-      if (!this.isOutside) this.#checkSweeps(card);
-      if (this.#isEarlierCopy(peer, card)) writes.push(log.amend({ behind: true }, card.seen?.count));
+      if (handshake.lineage.origin !== undefined) writes.push(this.adopt(handshake.lineage.roster));
+      if (!this.isOutside) this.#checkSweeps(handshake);
+      if (this.#isEarlierCopy(peer, handshake))
+        writes.push(log.amend({ behind: true }, handshake.seen?.count));
     }
-    if (card.seen !== undefined) this.#answered.add(peer);
+    if (handshake.seen !== undefined) this.#answered.add(peer);
     writes.push(this.#foundIfFirst());
     this.#news.notifyAll();
     await Promise.all(writes);
     if (log.lineage.behind === true) this.onBehind?.();
-    // Not joined with exchanges in flight, which carry the card from before.
+    // Not joined with exchanges in flight, which carry the handshake from before.
     const { origin } = log.lineage;
     if (!hadOrigin && origin !== undefined) for (const id of this.#others) void this.#exchange(id);
   }
 
-  /** Takes the origin of a member's card, if its group counts this node in. Otherwise it only learns that it is outside. */
-  async #join(peer: string, { lineage, doubted }: Card): Promise<void> {
+  /** Takes the origin of a member's handshake, if its group counts this node in. Otherwise it only learns that it is outside. */
+  async #join(peer: string, { lineage, doubted }: Handshake): Promise<void> {
     const { log, transport } = this.parts;
     const { origin, roster } = lineage;
     const isInvited = roster !== undefined && activeOf(roster).includes(transport.self);
@@ -349,18 +356,21 @@ export class Membership extends RosterState {
     await Promise.all([takesOrigin && log.amend(adoption(log.lineage, lineage)), this.adopt(roster)]);
   }
 
-  #remember(peer: string, card: Card): void {
-    const { card: last, earlierCount = 0 } = this.#lastViews.get(peer) ?? {};
+  #remember(peer: string, handshake: Handshake): void {
+    const { handshake: last, earlierCount = 0 } = this.#lastViews.get(peer) ?? {};
     const view =
-      last?.lineage.disk === card.lineage.disk
-        ? { card, earlierCount: last.life === card.life ? earlierCount : Math.max(earlierCount, last.count) }
-        : { card };
+      last?.lineage.disk === handshake.lineage.disk
+        ? {
+            handshake,
+            earlierCount: last.life === handshake.life ? earlierCount : Math.max(earlierCount, last.count),
+          }
+        : { handshake };
     this.#views.set(peer, view);
     this.#lastViews.set(peer, view);
     this.#earlierRelease.delete(peer);
   }
 
-  #checkSweeps({ lineage: { swept } }: Card): void {
+  #checkSweeps({ lineage: { swept } }: Handshake): void {
     const { log, report } = this.parts;
     if (swept === undefined || this.#outdated !== undefined) return;
     if (isOutdated(log.lineage, swept)) report((this.#outdated = outdatedStore()));
@@ -369,7 +379,7 @@ export class Membership extends RosterState {
   }
 
   /** Only a peer's first answer counts: later ones have seen the writes since the start. */
-  #isEarlierCopy(peer: string, { seen }: Card): boolean {
+  #isEarlierCopy(peer: string, { seen }: Handshake): boolean {
     if (seen === undefined || this.#answered.has(peer) || this.#outdated !== undefined) return false;
     if (!isBeyond(seen, this.#found)) return false;
     if (this.#witnesses.size === 0 && !this.parts.log.wentBack) this.parts.report(storeWentBack(peer));
@@ -382,10 +392,11 @@ export class Membership extends RosterState {
     const { log, members, transport } = this.parts;
     if (log.lineage.roster !== undefined) return;
     if (log.lineage.origin !== undefined || [...members].sort()[0] !== transport.self) return;
-    const cards = members.flatMap((id) => this.cardOf(id) ?? []);
-    if (cards.length < members.length || cards.some(({ lineage }) => lineage.origin !== undefined)) return;
-    if (cards.some((one) => cards.some((other) => relationOf(one, other) === 'stranger'))) return;
-    const lineages = cards.map(({ lineage }) => lineage);
+    const handshakes = members.flatMap((id) => this.handshakeOf(id) ?? []);
+    if (handshakes.length < members.length || handshakes.some(({ lineage }) => lineage.origin !== undefined))
+      return;
+    if (handshakes.some((one) => handshakes.some((other) => relationOf(one, other) === 'foreign'))) return;
+    const lineages = handshakes.map(({ lineage }) => lineage);
     const origin = foundOrigin(randomName(this.#runtime), lineages);
     await log.amend(adoption(log.lineage, { ...log.lineage, origin }));
   }
@@ -394,14 +405,14 @@ export class Membership extends RosterState {
     const view = this.#views.get(peer);
     if (view === undefined) return undefined;
     const { lineage } = this.parts.log;
-    if (view.card !== undefined) return relationOf({ lineage, root: this.#root }, view.card);
-    if (lineage.began !== 'restored' || lineage.origin !== undefined) return 'kin';
-    return this.#earlierRelease.has(peer) ? 'stranger' : 'pending';
+    if (view.handshake !== undefined) return relationOf({ lineage, root: this.#root }, view.handshake);
+    if (lineage.began !== 'restored' || lineage.origin !== undefined) return 'same-origin';
+    return this.#earlierRelease.has(peer) ? 'foreign' : 'pending';
   }
 
   /** Until the members change at run time, lists may differ, because operators restart the nodes with a new one. */
-  #isFellow(peer: string): boolean {
-    if (this.isOutside || this.#relation(peer) !== 'kin') return false;
+  #isTrustedPeer(peer: string): boolean {
+    if (this.isOutside || this.#relation(peer) !== 'same-origin') return false;
     return this.parts.log.lineage.roster === undefined || this.#others.includes(peer);
   }
 
@@ -409,18 +420,18 @@ export class Membership extends RosterState {
     return this.roster.others;
   }
 
-  #strangers(): readonly string[] {
-    return this.#others.filter((id) => this.#relation(id) === 'stranger');
+  #foreignPeers(): readonly string[] {
+    return this.#others.filter((id) => this.#relation(id) === 'foreign');
   }
 
   get #root(): string | undefined {
     return this.parts.hasOneLog ? this.parts.log.root : undefined;
   }
 
-  #card(): Card {
+  #handshake(): Handshake {
     const { log, transport } = this.parts;
     const { lineage, life, count } = log;
-    const strangers = this.#metKin ? [] : this.#strangers();
+    const foreignPeers = this.#metSameOrigin ? [] : this.#foreignPeers();
     return {
       lineage,
       root: this.#root,
@@ -429,7 +440,8 @@ export class Membership extends RosterState {
       writer: this.#found.writer,
       reads: LEVEL,
       doubted:
-        this.#outdated !== undefined || transport.peers().some(({ id, up }) => up && strangers.includes(id)),
+        this.#outdated !== undefined ||
+        transport.peers().some(({ id, up }) => up && foreignPeers.includes(id)),
       setBack: lineage.behind === true && log.isWhole,
       finished: this.finished,
     };

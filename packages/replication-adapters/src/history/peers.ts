@@ -22,7 +22,7 @@ export function peersOf(transport: Transport, membership: Membership): Peers {
   /** A message cannot wait. It is dropped, and the next one finds the peer known. */
   const mayPass = (peer: string): boolean => {
     if (membership.trusts(peer)) return true;
-    if (membership.cardOf(peer) === undefined) void membership.greet(peer);
+    if (membership.handshakeOf(peer) === undefined) void membership.greet(peer);
     return false;
   };
   return {

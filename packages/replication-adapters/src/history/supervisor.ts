@@ -33,7 +33,7 @@ import type { MemberRules } from '../members/proposal.js';
 import { notAMember } from '../members/request.js';
 import { ReplicaLog } from '../log/replica-log.js';
 import type { ReplicaStore } from '../store.js';
-import { onlyStoreLost } from './complaints.js';
+import { onlyStoreLost } from './store-errors.js';
 import { Membership } from './membership.js';
 import type { Writer } from './writer.js';
 import { type Peers, peersOf } from './peers.js';

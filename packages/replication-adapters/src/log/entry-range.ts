@@ -7,7 +7,7 @@ import type { Entry } from '../store.js';
  * Entries after `after` in a log, as many as fit into one message, and never a part of a transaction. If they are among the `recent` batches, the store is
  * not asked: with two replicas, that saves two of the five calls to stores for each batch.
  */
-export async function stretchOf(
+export async function readEntryRange(
   log: ReplicaLog,
   after: number,
   maxBytes: number,

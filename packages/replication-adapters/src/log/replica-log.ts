@@ -6,7 +6,7 @@ import { type Lineage, mergeSweeps } from '../core/lineage.js';
 import { type Attributes, chain, follows, hasAttributes, START, type Position } from '../core/position.js';
 import { randomName } from '../support/random-name.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
-import { storeChanged, storeReplaced } from '../history/complaints.js';
+import { storeChanged, storeReplaced } from '../history/store-errors.js';
 import { corrupt, EXTENDED_FORMAT, FORMAT, lineageOf, type LogNotes, NEW, notesOf } from './notes.js';
 import { SharedReads } from './shared-reads.js';
 import { sharedCall } from '../support/shared-call.js';

@@ -161,7 +161,7 @@ export class MemberChanges {
     const { stored, active } = membership.roster;
     for (;;) {
       await abortable(membership.tell([...active, ...leavers]), signal);
-      const behind = active.filter((id) => isLater(stored, membership.cardOf(id)?.lineage.roster));
+      const behind = active.filter((id) => isLater(stored, membership.handshakeOf(id)?.lineage.roster));
       if (behind.length < active.length / 2) return [...active];
       await sleep(this.#runtime, POLL_MS, { signal });
     }
@@ -199,6 +199,6 @@ export class MemberChanges {
   #waitingFor(): readonly string[] {
     const { membership } = this.parts;
     const { active, step, change } = membership.roster;
-    return change === undefined ? [] : active.filter((id) => membership.cardOf(id)?.finished !== step);
+    return change === undefined ? [] : active.filter((id) => membership.handshakeOf(id)?.finished !== step);
   }
 }

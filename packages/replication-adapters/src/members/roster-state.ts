@@ -40,7 +40,7 @@ export abstract class RosterState {
     return this.#roster.others.length === this.#roster.active.length;
   }
 
-  /** Exchanges the present card with peers. Never rejects. */
+  /** Exchanges the present handshake with peers. Never rejects. */
   abstract tell(peers: readonly string[]): Promise<void>;
 
   /** Calls `listen` as soon as there is another roster. */

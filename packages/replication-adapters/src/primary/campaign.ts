@@ -22,7 +22,7 @@ export async function campaign(
   log: ReplicaLog,
   leased: boolean,
   hasPrimary: () => boolean,
-  handOver: (entries: readonly Entry[]) => Promise<void>,
+  reportLostWrites: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<number | undefined> {
   const { self, members, sets, membership } = group;
   const { roster } = membership;
@@ -43,7 +43,7 @@ export async function campaign(
   const promised = (await survey(group, log, { epoch, leased })).filter(({ granted }) => granted);
   const donor = bestLogOfAll(self, promised, sets, needed);
   if (donor === undefined) return undefined;
-  if (donor !== self && !(await copyFrom(donor, epoch, group, log, handOver))) return undefined;
+  if (donor !== self && !(await copyFrom(donor, epoch, group, log, reportLostWrites))) return undefined;
   await log.caughtUp();
   // The promises are no quorum of other members.
   return membership.roster === roster ? epoch : undefined;
@@ -87,7 +87,7 @@ async function survey(
   const all = [own, ...answers.filter((one) => one !== undefined)];
   if (all.length <= others.length || all.some((one) => one.complete)) return all;
   // Every store has lost writes, as when all are in one database that failed over. The longest log is all that is left.
-  return all.map((one) => ({ ...one, complete: membership.cardOf(one.node)?.setBack === true }));
+  return all.map((one) => ({ ...one, complete: membership.handshakeOf(one.node)?.setBack === true }));
 }
 
 /**
@@ -99,7 +99,7 @@ async function copyFrom(
   epoch: number,
   { transport, others, suspectMs }: Group,
   log: ReplicaLog,
-  handOver: (entries: readonly Entry[]) => Promise<void>,
+  reportLostWrites: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<boolean> {
   let agreed = log.notes.commit;
   for (;;) {
@@ -111,7 +111,7 @@ async function copyFrom(
     );
     // It has promised a later epoch.
     if (answer === undefined) return false;
-    agreed = await catchUp(log, epoch, agreed, answer, handOver);
+    agreed = await catchUp(log, epoch, agreed, answer, reportLostWrites);
     if (agreed >= answer.last) return true;
   }
 }

@@ -9,10 +9,10 @@ import type { ReplicaLog } from '../log/replica-log.js';
 const PAGE_BYTES = 1024 * 1024;
 
 /**
- * Brings a log in line with a stretch of the primary's. Both logs are the same up to `agreed`, where the stretch
+ * Brings a log in line with a range of the primary's. Both logs are the same up to `agreed`, where the range
  * begins. Returns the place up to which they are the same now.
  *
- * Entries that the primary lacks go to `handOver`, and are removed once that has resolved. After a crash in between
+ * Entries that the primary lacks go to `reportLostWrites`, and are removed once that has resolved. After a crash in between
  * they are handed over again, so none is dropped silently.
  *
  * @throws ReplicationError `STORE_DIVERGED` when the logs differ in a place that no fail-over can have changed.
@@ -22,7 +22,7 @@ export async function catchUp(
   epoch: number,
   agreed: number,
   answer: PullAnswer,
-  handOver: (entries: readonly Entry[]) => Promise<void>,
+  reportLostWrites: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<number> {
   const { entries, last } = answer;
   await log.ready();
@@ -46,7 +46,7 @@ export async function catchUp(
     if (fork !== undefined) {
       for (let after = fork - 1; after < end.seq;) {
         const page = await log.read(after, PAGE_BYTES);
-        await handOver(page.filter(({ key }) => key !== ''));
+        await reportLostWrites(page.filter(({ key }) => key !== ''));
         after = page.at(-1)?.seq ?? end.seq;
       }
       await log.cut(epoch, end, fork - 1);

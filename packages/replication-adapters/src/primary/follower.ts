@@ -5,13 +5,13 @@ import { inBackground } from '../support/background.js';
 import { recallPromises } from './campaign.js';
 import { catchUp } from './catch-up.js';
 import { compactIfDue } from './compaction.js';
-import { HoldUp } from './hold-up.js';
+import { StoreStall } from './store-stall.js';
 import { reportLostWrites } from './lost-writes.js';
 import type { KnownPrimary, NodeParts, NodeState } from './state.js';
 
 /** Copies the log of the known primary, until the node is closed. */
 export class Follower<T> {
-  readonly #holdUp: HoldUp;
+  readonly #storeStall: StoreStall;
   readonly #loop: Loop;
   /** Whether the members have told what this node may have promised before its store changed. */
   #hasRecalled = false;
@@ -24,7 +24,7 @@ export class Follower<T> {
     private readonly state: NodeState,
     private readonly onAnswer: () => void,
   ) {
-    this.#holdUp = new HoldUp(parts.group, parts.log);
+    this.#storeStall = new StoreStall(parts.group, parts.log);
     this.#loop = inBackground(parts.group, {
       what: 'following the primary',
       turn: (turn) => this.#follow(turn),
@@ -52,7 +52,7 @@ export class Follower<T> {
     }
     state.heard();
     if (state.primary?.epoch === epoch) {
-      if (!state.stopped.aborted && this.#holdUp.isHeldUp())
+      if (!state.stopped.aborted && this.#storeStall.isStalled())
         group.transport.broadcast('held-up', announcement.encode(epoch), [id]);
       return;
     }
@@ -77,7 +77,7 @@ export class Follower<T> {
       this.state.failed(error);
       return Math.max(1, heartbeatMs * runtime.random());
     } finally {
-      this.#holdUp.storing(false);
+      this.#storeStall.storing(false);
     }
   }
 
@@ -98,7 +98,7 @@ export class Follower<T> {
         continue;
       }
       const question = pullRequest.encode({ epoch, after: agreed, complete: log.complete });
-      this.#holdUp.pulling();
+      this.#storeStall.pulling();
       const answer = pullAnswer.decode(
         await transport.request(primary.id, 'pull', question, { timeoutMs: heartbeatMs + suspectMs, signal }),
       );
@@ -108,7 +108,7 @@ export class Follower<T> {
       }
       state.heard();
       this.#primaryLast = answer.last;
-      this.#holdUp.storing(true);
+      this.#storeStall.storing(true);
       agreed = await catchUp(log, epoch, agreed, answer, (entries) => reportLostWrites(parts, entries));
       this.#commit = Math.min(answer.commit, agreed);
       if (agreed >= (owed ??= answer.last)) await log.caughtUp();

@@ -14,7 +14,7 @@ import {
 } from '../core/messages.js';
 import { transactionRequest } from '../core/transactions.js';
 import { ReplicationError } from '../errors.js';
-import { stretchOf } from '../log/entry-range.js';
+import { readEntryRange } from '../log/entry-range.js';
 import type { Follower } from './follower.js';
 import type { Leadership } from './leadership.js';
 import type { NodeParts, NodeState } from './state.js';
@@ -70,8 +70,8 @@ export function answerCandidates<T>({ group, log }: NodeParts<T>, state: NodeSta
   transport.respond('copy', async ({ body }) => {
     const { epoch, after } = pullRequest.decode(body);
     if (epoch !== log.epoch || log.lagging) return pullAnswer.encode(undefined);
-    const stretch = await stretchOf(log, after, transport.capabilities.maxPayload);
-    return pullAnswer.encode({ ...stretch, commit: log.notes.commit });
+    const range = await readEntryRange(log, after, transport.capabilities.maxPayload);
+    return pullAnswer.encode({ ...range, commit: log.notes.commit });
   });
 }
 

@@ -9,7 +9,7 @@ import {
   type PullAnswer,
   type PullRequest,
 } from '../core/messages.js';
-import { type Lag, Progress } from '../core/progress.js';
+import { type Lag, ReplicaProgress } from '../core/replica-progress.js';
 import { sizeOf, type Step, type Transaction } from '../core/transactions.js';
 import { versionConflict } from '../data/source.js';
 import { ReplicationError, StaleWriterError } from '../errors.js';
@@ -21,7 +21,7 @@ import { PrimaryExpiry } from './expiry.js';
 import type { Group } from './group.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { sharedCall } from '../support/shared-call.js';
-import { stretchOf } from '../log/entry-range.js';
+import { readEntryRange } from '../log/entry-range.js';
 
 /** The most bytes that are stored in one step. */
 const BATCH_BYTES = 1024 * 1024;
@@ -67,15 +67,15 @@ export class Leadership {
   /** Bytes of the writes that are not settled yet. */
   #waitingBytes = 0;
   #storing = false;
-  /** How many hand-overs are in progress. No write is taken meanwhile. */
-  #handOvers = 0;
+  /** How many transfers of the leadership are in progress. No write is taken meanwhile. */
+  #transfers = 0;
   /** The batches that were stored last, which replicas ask for next. */
   readonly #recent: (readonly Entry[])[] = [];
   /** Writes that are stored but not yet on enough replicas, in the order of the log. */
   #uncopied: UncopiedWrite[] = [];
   readonly #deadlines: Deadlines;
   readonly #moved: Condition;
-  readonly #progress: Progress;
+  readonly #progress: ReplicaProgress;
   readonly #pause: Condition;
   readonly #expiry: PrimaryExpiry;
   /** The commit in the last answer to each replica. */
@@ -99,7 +99,7 @@ export class Leadership {
     this.#deadlines = new Deadlines(group.runtime);
     this.#moved = new Condition(group.runtime);
     this.#pause = new Condition(group.runtime);
-    this.#progress = new Progress(group, begin, log.notes.commit, nowMs);
+    this.#progress = new ReplicaProgress(group, begin, log.notes.commit, nowMs);
     this.#progress.advance(log.last.seq);
     this.#expiry = new PrimaryExpiry(group, log, (transaction) => this.write(transaction));
   }
@@ -196,7 +196,7 @@ export class Leadership {
     return new Promise((resolve, reject) => {
       this.stopped.throwIfAborted();
       const { maxQueueBytes, self } = this.group;
-      if (this.#handOvers > 0) throw new ReplicationError('NO_PRIMARY', `${self} is handing over its role`);
+      if (this.#transfers > 0) throw new ReplicationError('NO_PRIMARY', `${self} is handing over its role`);
       if (this.#waitingBytes > 0 && this.#waitingBytes + bytes > maxQueueBytes) {
         throw new ReplicationError(
           'OVERLOADED',
@@ -375,9 +375,9 @@ export class Leadership {
       await this.#moved.wait(Math.min(heartbeatMs, hasNews ? COMMIT_NEWS_MS : Infinity), signal);
     if (this.stopped.aborted) return undefined;
     const { maxPayload } = this.group.transport.capabilities;
-    const stretch = await stretchOf(log, after, maxPayload, this.#recent);
+    const range = await readEntryRange(log, after, maxPayload, this.#recent);
     this.#told.set(from, this.#progress.commit);
-    return { ...stretch, commit: this.#progress.commit };
+    return { ...range, commit: this.#progress.commit };
   }
 
   /**
@@ -397,12 +397,12 @@ export class Leadership {
    * again, if the signal aborts first or the replicas make no progress for `suspectMs` while this node is `leaving`.
    * A node that leaves also waits until enough replicas are complete to choose its successor.
    */
-  async handOver(signal: AbortSignal, { leaving = false } = {}): Promise<boolean> {
+  async transfer(signal: AbortSignal, { leaving = false } = {}): Promise<boolean> {
     const { runtime, heartbeatMs, suspectMs } = this.group;
     const patienceMs = leaving ? suspectMs : Infinity;
     const isNeeded = (): boolean => leaving && this.#progress.needsFilling(runtime.monotonic() - suspectMs);
     let [copied, movedMs] = [this.#progress.copied, runtime.monotonic()];
-    this.#handOvers++;
+    this.#transfers++;
     try {
       while (this.#storing || this.commit < this.log.last.seq || isNeeded()) {
         if (this.#progress.copied !== copied)
@@ -414,7 +414,7 @@ export class Leadership {
       this.stop('it stepped down');
       return true;
     } finally {
-      this.#handOvers--;
+      this.#transfers--;
     }
   }
 

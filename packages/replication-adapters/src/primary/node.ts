@@ -118,7 +118,7 @@ export class PrimaryNode<T> {
   }
 
   /** The error for a leadership that ends with writes that only this node may have. */
-  incompleteHandOver({ commit }: Leadership): ReplicationError {
+  incompleteTransfer({ commit }: Leadership): ReplicationError {
     return new ReplicationError(
       'HANDOVER_INCOMPLETE',
       `too few replicas have the entries after ${String(commit)}, up to ${String(this.#log.last.seq)}. They stay in the store ` +
@@ -132,8 +132,8 @@ export class PrimaryNode<T> {
     if (leadership === undefined) return;
     const { runtime, report } = this.#group;
     using limit = deadline(runtime, drainMs);
-    if (!(await leadership.handOver(limit.signal, { leaving: true })) && leadership.hasUncopiedWrites)
-      report(this.incompleteHandOver(leadership));
+    if (!(await leadership.transfer(limit.signal, { leaving: true })) && leadership.hasUncopiedWrites)
+      report(this.incompleteTransfer(leadership));
     this.resign(leadership);
   }
 

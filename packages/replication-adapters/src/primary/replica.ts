@@ -112,10 +112,10 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     await this.#within(options, async ({ signal }) => {
       const { leadership } = this.node;
       if (leadership === undefined) return;
-      if (await leadership.handOver(signal)) this.node.resign(leadership);
+      if (await leadership.transfer(signal)) this.node.resign(leadership);
       else {
         signal.throwIfAborted();
-        if (leadership.hasUncopiedWrites) throw this.node.incompleteHandOver(leadership);
+        if (leadership.hasUncopiedWrites) throw this.node.incompleteTransfer(leadership);
       }
     });
   }
@@ -133,7 +133,7 @@ export class PrimaryReplica<T> implements NodeOf<PrimaryReplicated<T>> {
     if (change?.stage === 'copying') return !stays || log.complete;
     using limit = deadline(this.group.runtime, 5 * this.group.suspectMs, { signal });
     if (!stays && leadership !== undefined) {
-      if (!(await leadership.handOver(limit.signal))) return false;
+      if (!(await leadership.transfer(limit.signal))) return false;
       this.node.resign(leadership);
     }
     if (change?.stage !== 'syncing') return true;

@@ -75,7 +75,9 @@ export class KeyLists<T> {
     const { others } = membership.roster;
     if (log.lineage.origin !== undefined || log.lineage.began !== 'empty' || others.length === 0)
       return false;
-    return others.every((id) => membership.cardOf(id) === undefined && !membership.runsEarlierRelease(id));
+    return others.every(
+      (id) => membership.handshakeOf(id) === undefined && !membership.runsEarlierRelease(id),
+    );
   }
 
   /** The lists of enough members of each deciding set. Undefined if there may be enough later, because one is being refilled. */

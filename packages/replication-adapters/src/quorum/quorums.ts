@@ -46,7 +46,7 @@ export function isConnectingTo<T>(
 ): boolean {
   return members.some(
     (id) =>
-      id !== transport.self && membership.cardOf(id) === undefined && !membership.runsEarlierRelease(id),
+      id !== transport.self && membership.handshakeOf(id) === undefined && !membership.runsEarlierRelease(id),
   );
 }
 

@@ -52,7 +52,7 @@ export class Refill<T> {
     if (awaitsPlacement(log.lineage)) return;
     // Where reads may be stale anyway, one member that has all keys is enough.
     const isOneEnough = layout.isStale && layout.isFull;
-    const hasOne = [...this.#compared].some((id) => membership.cardOf(id)?.lineage.behind !== true);
+    const hasOne = [...this.#compared].some((id) => membership.handshakeOf(id)?.lineage.behind !== true);
     const isFinal = this.#hasEnoughOf(layout.roster.active);
     if (!isFinal && !(isOneEnough && hasOne)) return;
     if (isFinal) this.#compared.clear();

@@ -7,8 +7,8 @@ export const faults = [
   {
     what: 'a store of another group counts as one of this group',
     file: 'core/lineage.ts',
-    find: "one.id === other.id ? 'kin' : 'stranger'",
-    replace: "'kin'",
+    find: "one.id === other.id ? 'same-origin' : 'foreign'",
+    replace: "'same-origin'",
     scenario: 'history-primary',
     found: /wrong answer|durability|convergence|stranger|health/,
   },

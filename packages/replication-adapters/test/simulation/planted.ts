@@ -41,11 +41,11 @@ export function blindCandidate(transport: Transport): Transport {
   });
 }
 
-/** A node that forgets deletions without asking whether all others have them. Without cards, it announces no sweep either. */
+/** A node that forgets deletions without asking whether all others have them. Without handshakes, it announces no sweep either. */
 export function forgetfulNode(transport: Transport): Transport {
   return withRequests(transport, (to, channel, body, options) => {
     if (channel.endsWith('/hello'))
-      return Promise.reject(new TransportError('NO_HANDLER', 'no cards', { definite: true }));
+      return Promise.reject(new TransportError('NO_HANDLER', 'no handshakes', { definite: true }));
     if (channel.endsWith('/forgettable')) return Promise.resolve(new Uint8Array(1_000).fill(1));
     return transport.request(to, channel, body, options).catch((error: unknown) => {
       if (channel.endsWith('/forget')) return new Uint8Array(0);

@@ -5,7 +5,7 @@ import type { Group } from './group.js';
  * Finds out whether a replica's own store keeps it from pulling. A primary hears its replicas by their pulls, so it would
  * take them for gone and step down, although nobody could take over without these stores.
  */
-export class HoldUp {
+export class StoreStall {
   /** When the last pull was sent. */
   #pulledMs: number;
   #isStoring = false;
@@ -35,7 +35,7 @@ export class HoldUp {
    * A pull that has no answer waits for the primary's store. That one is only excused if the store here is silent too, as when
    * they share a server: otherwise a fail-over helps.
    */
-  isHeldUp(): boolean {
+  isStalled(): boolean {
     const { runtime, heartbeatMs } = this.group;
     if (runtime.monotonic() - this.#pulledMs < 2 * heartbeatMs) return false;
     if (this.#isStoring || this.#isProbing) return true;

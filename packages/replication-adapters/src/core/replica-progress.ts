@@ -26,7 +26,7 @@ interface Members {
 }
 
 /** The view of one primary in one epoch. Times are on its monotonic clock. */
-export class Progress {
+export class ReplicaProgress {
   readonly #members = new Map<string, MemberProgress>();
   #commit: number;
 

@@ -16,7 +16,7 @@ export function foreignStore({ began, origin }: Lineage, members: readonly strin
 }
 
 /** A member's store is not of this group. */
-export function strangerAmongMembers(member: string): ReplicationError {
+export function foreignMember(member: string): ReplicationError {
   return new ReplicationError(
     'STORE_DIVERGED',
     `${member} has the store of another group, or one from a backup, and counts as absent until that is emptied`,
