@@ -44,7 +44,7 @@ import { Compaction } from './compaction.js';
 import { CausalData, expiryDelay, type OwnChange, unsupported } from './data.js';
 import { followMembers } from './followers.js';
 import type { CausalParts } from './parts.js';
-import { Refill } from './refill.js';
+import { CausalRefill } from './refill.js';
 import { formatApplied, parseApplied } from './tokens.js';
 
 interface QueuedChange {
@@ -73,7 +73,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
   /** The highest number of a change that was seen of each disk. It may be above what is applied. */
   readonly #highest = new Map<string, number>();
   readonly #compaction: Compaction;
-  readonly #refill: Refill;
+  readonly #refill: CausalRefill;
   /** While this disk is new: the member that it copies, and the members that are new as well. */
   #source: string | undefined;
   readonly #alsoNew = new Set<string>();
@@ -91,7 +91,7 @@ export class CausalNode<T> implements NodeOf<Replicated<T>>, Writer {
     this.#changed = new Condition(parts.runtime);
     this.#notes = parts.log.notes.causal ?? { ready: this.#others.length === 0, applied: '', pulled: {} };
     this.#applied = parseApplied(this.#notes.applied);
-    this.#refill = new Refill(parts);
+    this.#refill = new CausalRefill(parts);
     this.#compaction = new Compaction(parts, {
       applied: () => this.#applied,
       notes: () => this.#notes,

@@ -9,7 +9,7 @@ export type PullOutcome = 'read' | 'new' | 'failed';
  * member may lag. So the node reads the log of every member that answers, and waits for those that have seen its store
  * further, however long they are away.
  */
-export class Refill {
+export class CausalRefill {
   readonly #outcomes = new Map<string, PullOutcome>();
   /** For each member, the step at which the last pull began that came to the end of its log. */
   readonly #readAt = new Map<string, RosterView>();

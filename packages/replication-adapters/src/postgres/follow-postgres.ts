@@ -90,7 +90,7 @@ const REMOVING_FACTOR = 20;
 export function followPostgres({ target, signal, ...options }: FollowPostgresOptions): Following {
   const { slot, runtime = systemRuntime } = options;
   const ended = deferred();
-  let follower: Follower | undefined;
+  let follower: PostgresFollower | undefined;
   let reading: Promise<void> | undefined;
   let refusal: { readonly error: unknown } | undefined;
   let closed: Promise<void> | undefined;
@@ -102,7 +102,7 @@ export function followPostgres({ target, signal, ...options }: FollowPostgresOpt
     report: (error, what) => follower?.report(error, what),
     async turn(turn) {
       try {
-        follower ??= new Follower(target, options);
+        follower ??= new PostgresFollower(target, options);
         await (reading = follower.follow(turn));
       } catch (error) {
         if (turn.stopping.aborted || follower?.canRecoverFrom(error) === true) throw error;
@@ -132,7 +132,7 @@ export function followPostgres({ target, signal, ...options }: FollowPostgresOpt
 }
 
 /** Feeds a target from one stream after the other. */
-class Follower {
+class PostgresFollower {
   readonly report: ReturnType<typeof errorReporter>;
   stream: PgChangeStream | undefined;
   readonly #target: PostgresTarget;

@@ -10,7 +10,7 @@ import { reportLostWrites } from './lost-writes.js';
 import type { KnownPrimary, NodeParts, NodeState } from './state.js';
 
 /** Copies the log of the known primary, until the node is closed. */
-export class Follower<T> {
+export class PrimaryFollower<T> {
   readonly #storeStall: StoreStall;
   readonly #loop: Loop;
   /** Whether the members have told what this node may have promised before its store changed. */

@@ -15,7 +15,7 @@ import {
 import { transactionRequest } from '../core/transactions.js';
 import { ReplicationError } from '../errors.js';
 import { readEntryRange } from '../log/entry-range.js';
-import type { Follower } from './follower.js';
+import type { PrimaryFollower } from './follower.js';
 import type { Leadership } from './leadership.js';
 import type { NodeParts, NodeState } from './state.js';
 
@@ -23,7 +23,7 @@ import type { NodeParts, NodeState } from './state.js';
 export function handleAnnouncements<T>(
   { group, log }: NodeParts<T>,
   state: NodeState,
-  follower: Follower<T>,
+  follower: PrimaryFollower<T>,
 ): void {
   const on = (channel: string, handle: (from: string, epoch: number) => void): void => {
     group.transport.subscribe(channel, ({ from, body }) => {

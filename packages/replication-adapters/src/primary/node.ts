@@ -5,7 +5,7 @@ import type { Position } from '../core/position.js';
 import { ReplicationError } from '../errors.js';
 import type { ReplicaLog } from '../log/replica-log.js';
 import { Candidate } from './candidate.js';
-import { Follower } from './follower.js';
+import { PrimaryFollower } from './follower.js';
 import type { Group } from './group.js';
 import { answerCandidates, answerReplicas, handleAnnouncements } from './handlers.js';
 import type { Leadership } from './leadership.js';
@@ -28,7 +28,7 @@ export class PrimaryNode<T> {
   readonly #group: Group;
   readonly #log: ReplicaLog;
   readonly #state: NodeState;
-  readonly #follower: Follower<T>;
+  readonly #follower: PrimaryFollower<T>;
   readonly #candidate: Candidate<T>;
 
   constructor(parts: NodeParts<T>) {
@@ -37,7 +37,7 @@ export class PrimaryNode<T> {
     this.#group = parts.group;
     this.#log = parts.log;
     this.#state = state;
-    this.#follower = new Follower(parts, state, () => {
+    this.#follower = new PrimaryFollower(parts, state, () => {
       this.#candidate.keepWaiting();
     });
     this.#candidate = new Candidate(parts, state);

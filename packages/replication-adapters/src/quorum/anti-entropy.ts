@@ -14,7 +14,7 @@ import { isDeleted, merged, nameOf, NO_VERSIONS } from '../core/versions.js';
 import { ReplicationError } from '../errors.js';
 import type { Copies } from './copies.js';
 import { ANSWER_MS, type QuorumParts } from './group.js';
-import type { Refill } from './refill.js';
+import type { QuorumRefill } from './refill.js';
 
 /** How many deletions one message is about. */
 const FORGET_AT_ONCE = 100;
@@ -44,7 +44,7 @@ export class AntiEntropy<T> {
   constructor(
     private readonly parts: QuorumParts<T>,
     private readonly copies: Copies<T>,
-    private readonly refill: Refill<T>,
+    private readonly refill: QuorumRefill<T>,
     private readonly signal: AbortSignal,
   ) {
     this.#listen();

@@ -47,7 +47,7 @@ import { type ContextWrite, encodeContextWrite, QuorumData, unsupported } from '
 import { Copies } from './copies.js';
 import type { QuorumParts } from './group.js';
 import { atQuorums, isConnectingTo, pauseToConnect, type QuorumSize } from './quorums.js';
-import { Refill } from './refill.js';
+import { QuorumRefill } from './refill.js';
 
 /** The pause before owners that are being refilled are asked again, in milliseconds. */
 const REFILL_POLL_MS = 100;
@@ -62,7 +62,7 @@ const WRITE_QUORUM: QuorumSize = ({ w }) => w;
  */
 export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
   readonly #closing = new AbortController();
-  readonly #refill: Refill<T>;
+  readonly #refill: QuorumRefill<T>;
   readonly #copies: Copies<T>;
   readonly #allCopies: AllCopies<T>;
   readonly #antiEntropy: AntiEntropy<T>;
@@ -70,7 +70,7 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
 
   constructor(protected readonly parts: QuorumParts<T>) {
     setMaxListeners(0, this.#closing.signal);
-    this.#refill = new Refill(parts);
+    this.#refill = new QuorumRefill(parts);
     this.#copies = new Copies(parts, (key) => this.#refill.isFilled(key));
     this.#allCopies = new AllCopies(parts, this.#copies);
     this.#antiEntropy = new AntiEntropy(parts, this.#copies, this.#refill, this.#closing.signal);

@@ -5,7 +5,7 @@ import type { QuorumParts } from './group.js';
  * Tracks how far a store that lost writes has been refilled. An acknowledged write is on `w` owners, so `w - 1` others
  * have each lost one, and a comparison with all but `w - 2` of them finds it.
  */
-export class Refill<T> {
+export class QuorumRefill<T> {
   readonly #compared = new Set<string>();
   #progress = 0;
 
