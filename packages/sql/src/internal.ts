@@ -16,3 +16,4 @@ export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js'
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';
+export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';

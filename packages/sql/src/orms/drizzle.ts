@@ -1,11 +1,12 @@
 import { InvalidOptionError } from '@quorate/runtime';
 import {
   adoptTransaction,
+  type Dialect,
   type ServerDialect,
   type SqlTransaction,
   type StatementResult,
 } from '@quorate/sql';
-import { arraysAsText } from '@quorate/sql/internal';
+import { arraysAsText, dialectOfSyntax, ormDialect } from '@quorate/sql/internal';
 import { type SQL, sql } from 'drizzle-orm';
 
 /** A transaction of Drizzle on any of its drivers for PostgreSQL, MySQL or MariaDB. */
@@ -18,24 +19,28 @@ export interface DrizzleTransaction {
 /**
  * A Drizzle transaction, for every function of this toolkit that takes a transaction.
  *
- * `dialect` is `mysql` for MySQL and MariaDB.
- * @throws InvalidOptionError unless `tx` is what `db.transaction((tx) => ...)` hands over
+ * @param dialect `mysql` for MySQL and MariaDB; by default that of `tx`
+ * @throws InvalidOptionError unless `tx` is what `db.transaction((tx) => ...)` hands over, or if `dialect` is not its dialect
  */
-export function drizzleTransaction(
-  tx: DrizzleTransaction,
-  dialect: ServerDialect = 'postgres',
-): SqlTransaction {
+export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDialect): SqlTransaction {
   if (typeof (tx as Partial<DrizzleTransaction> | undefined)?.rollback !== 'function')
     throw new InvalidOptionError('tx', tx, 'a transaction of Drizzle, as in db.transaction((tx) => ...)');
+  const spoken = ormDialect(dialect, dialectOf(tx));
   return adoptTransaction(tx, {
-    dialect,
+    dialect: spoken,
     async run(client, text, values) {
-      const parameters = dialect === 'postgres' ? arraysAsText(values) : (values ?? []);
-      return resultOf(await client.execute(withParameters(text, dialect, parameters)));
+      const parameters = spoken === 'postgres' ? arraysAsText(values) : (values ?? []);
+      return resultOf(await client.execute(withParameters(text, spoken, parameters)));
     },
     nest: async <T>(client: DrizzleTransaction, work: (inner: DrizzleTransaction) => Promise<T>) =>
       (await client.transaction(work as never)) as T,
   });
+}
+
+/** Told by how Drizzle writes a name and a parameter, which no bundler changes. */
+function dialectOf(tx: DrizzleTransaction): Dialect | undefined {
+  const { dialect } = tx as { readonly dialect?: { escapeName?(name: string): string; escapeParam?(place: number): string } };
+  return dialectOfSyntax(dialect?.escapeName?.('a'), dialect?.escapeParam?.(0));
 }
 
 /** Drizzle numbers its parameters itself, so the text is put together again from its parts. */

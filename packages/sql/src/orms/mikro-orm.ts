@@ -14,12 +14,12 @@ export interface MikroormManager {
  * A transaction of MikroORM 6 or 7, for every function of this toolkit that takes a transaction. Entities that you changed are
  * written when MikroORM flushes, which may be after this: call `em.flush()` first where the order matters.
  *
- * `dialect` is `mysql` for MySQL and MariaDB.
+ * @param dialect `mysql` for MySQL and MariaDB; by default that of `em`
  * @throws InvalidOptionError unless `em` is what `em.transactional((em) => ...)` hands over
  */
 export function mikroormTransaction(
   em: MikroormManager,
-  dialect: ServerDialect = 'postgres',
+  dialect?: ServerDialect,
 ): SqlTransaction {
   if ((em as Partial<MikroormManager> | undefined)?.isInTransaction?.() !== true)
     throw new InvalidOptionError(

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
-import { adoptTransaction, type ServerDialect, type SqlTransaction } from '@quorate/sql';
-import { arraysAsText, LentPgClient } from '@quorate/sql/internal';
+import { adoptTransaction, type Dialect, type ServerDialect, type SqlTransaction } from '@quorate/sql';
+import { arraysAsText, LentPgClient, ormDialect } from '@quorate/sql/internal';
 
 /** The client of an interactive transaction of Prisma. */
 export interface PrismaTransaction {
@@ -9,15 +9,17 @@ export interface PrismaTransaction {
   $executeRawUnsafe(text: string, ...values: unknown[]): PromiseLike<number>;
 }
 
+const PROVIDERS = new Map<unknown, Dialect>([['postgresql', 'postgres'], ['mysql', 'mysql'], ['sqlite', 'sqlite']]);
+
 /**
  * An interactive Prisma transaction, for every function of this toolkit that takes a transaction.
  *
- * `dialect` is `mysql` for MySQL and MariaDB.
+ * @param dialect `mysql` for MySQL and MariaDB; by default the provider of `tx`
  * @throws InvalidOptionError unless `tx` is what `prisma.$transaction((tx) => ...)` hands over
  */
 export function prismaTransaction(
   tx: PrismaTransaction,
-  dialect: ServerDialect = 'postgres',
+  dialect?: ServerDialect,
 ): SqlTransaction {
   const given = tx as (Partial<PrismaTransaction> & { readonly $connect?: unknown }) | undefined;
   if (typeof given?.$queryRawUnsafe !== 'function' || given.$connect !== undefined) {
@@ -27,10 +29,11 @@ export function prismaTransaction(
       'an interactive transaction of Prisma, as in prisma.$transaction((tx) => ...)',
     );
   }
+  const spoken = ormDialect(dialect, PROVIDERS.get((tx as { readonly _activeProvider?: unknown })._activeProvider));
   return adoptTransaction(tx, {
-    dialect,
+    dialect: spoken,
     async run(_, text, values = []) {
-      const parameters = dialect === 'postgres' ? arraysAsText(values) : values;
+      const parameters = spoken === 'postgres' ? arraysAsText(values) : values;
       // One method returns rows and the other their number.
       if (!returnsRows(text)) return { rows: [], rowCount: await tx.$executeRawUnsafe(text, ...parameters) };
       const rows = (await tx.$queryRawUnsafe(text, ...parameters)) as unknown[];

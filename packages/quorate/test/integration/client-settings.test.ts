@@ -1,0 +1,137 @@
+// Each driver and ORM, with the settings by which teams rename columns and parse values. docs/sql/drivers.md has the table.
+import { PGlite } from '@electric-sql/pglite';
+import { MikroORM } from '@mikro-orm/postgresql';
+import { freshDatabase } from '@quorate/testing';
+import Database from 'better-sqlite3';
+import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import { drizzle as drizzleOnPostgres } from 'drizzle-orm/postgres-js';
+import knex from 'knex';
+import { CamelCasePlugin, Kysely, MysqlDialect, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
+import mysql from 'mysql2/promise';
+import pg from 'pg';
+import postgres from 'postgres';
+import { type Dialect, inSchema, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
+import { conformance } from 'quorate/sql/conformance';
+import { drizzleTransaction } from 'quorate/sql/drizzle';
+import { knexTransaction } from 'quorate/sql/knex';
+import { kyselyTransaction } from 'quorate/sql/kysely';
+import { mikroormTransaction } from 'quorate/sql/mikro-orm';
+import { mysqlDatabase } from 'quorate/sql/mysql2';
+import { pgDatabase } from 'quorate/sql/pg';
+import { pgliteDatabase } from 'quorate/sql/pglite';
+import { postgresDatabase, postgresTransaction } from 'quorate/sql/postgres';
+import { sqliteDatabase } from 'quorate/sql/sqlite';
+import { typeormTransaction } from 'quorate/sql/typeorm';
+import { DataSource } from 'typeorm';
+import { afterAll, describe, it } from 'vitest';
+import { IN_TRANSACTIONS, ON_DATABASES, ON_SERVER_DATABASES, ON_SERVERS, type Stack } from '../clients/main-paths.js';
+
+const servers = { postgres: await freshDatabase('postgres'), mysql: await freshDatabase('mysql') };
+const closing: (() => unknown)[] = [];
+afterAll(async () => {
+  await Promise.allSettled(closing.map(async (close) => await close()));
+  await Promise.all([servers.postgres.drop(), servers.mysql.drop()]);
+});
+function kept<Client>(client: Client, close: (client: Client) => unknown): Client {
+  closing.push(() => close(client));
+  return client;
+}
+
+type Parsers = Readonly<Record<number, (text: string) => unknown>>;
+const asText = (text: string): string => text;
+const [BOOL, BYTEA, INT8, INT4, TEXT, JSON_, FLOAT8, TIMESTAMPTZ, NUMERIC, JSONB] = [16, 17, 20, 23, 25, 114, 701, 1184, 1700, 3802];
+const NUMBERS: Parsers = { [INT8]: Number, [NUMERIC]: Number };
+const BIGINTS: Parsers = { [INT8]: BigInt, [JSON_]: asText, [JSONB]: asText, [TIMESTAMPTZ]: asText };
+const TEXTS: Parsers = { [BOOL]: asText, [INT4]: asText, 21: asText, [FLOAT8]: asText };
+
+const typesOf = (parsers: Parsers): pg.CustomTypesConfig => ({
+  getTypeParser: ((oid: number) => parsers[oid] ?? pg.types.getTypeParser(oid)) as never,
+});
+// Idle connections end soon, because all these pools share two servers with other tests.
+const pgPool = (parsers: Parsers = {}): pg.Pool =>
+  kept(new pg.Pool({ connectionString: servers.postgres.url, types: typesOf(parsers), max: 5, idleTimeoutMillis: 500 }), (pool) => pool.end());
+const postgresJs = (options: object): postgres.Sql =>
+  kept(postgres(servers.postgres.url, { max: 5, idle_timeout: 1, onnotice: () => undefined, ...options }), (sql) => sql.end());
+const mysqlPool = (options: mysql.PoolOptions = {}): mysql.Pool =>
+  kept(mysql.createPool({ uri: servers.mysql.url, connectionLimit: 5, ...options }), (pool) => pool.end());
+
+/** The cast that mysql2's users copy most: TINYINT(1) and BIT(1) as booleans. */
+const booleans: mysql.TypeCast = (field, next) =>
+  field.type === 'TINY' && field.length === 1 ? field.string() === '1' : next();
+const blobsAsText: mysql.TypeCast = (field, next) => (/BLOB|STRING/.test(field.type) ? field.string('utf8') : next());
+const MYSQL_STRINGS = { supportBigNumbers: true, bigNumberStrings: true, dateStrings: true, jsonStrings: true };
+
+const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
+  'pg, with bigint and numeric as numbers': pgDatabase(pgPool(NUMBERS)),
+  'pg, with bigint as BigInt, and JSON and times as text': pgDatabase(pgPool(BIGINTS)),
+  'pg, texts': pgDatabase(pgPool(TEXTS)),
+  'postgres, with postgres.camel and postgres.BigInt': postgresDatabase(postgresJs({ transform: postgres.camel, types: { bigint: postgres.BigInt } })),
+  'postgres, with postgres.pascal, without prepare and fetch_types': postgresDatabase(postgresJs({ transform: postgres.pascal, prepare: false, fetch_types: false })),
+  'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client),
+  'PGlite, with bigint as BigInt, and JSON and times as text': pgliteDatabase(kept(new PGlite({ parsers: BIGINTS }), (one) => one.close())),
+  'mysql2, with rowsAsArray, namedPlaceholders and values as strings': mysqlDatabase(mysqlPool({ rowsAsArray: true, namedPlaceholders: true, ...MYSQL_STRINGS })),
+  'mysql2, with nestTables, decimalNumbers and a typeCast to booleans': mysqlDatabase(mysqlPool({ nestTables: true, decimalNumbers: true, typeCast: booleans, timezone: '+05:00' })),
+  'mysql2, without FOUND_ROWS': mysqlDatabase(mysqlPool({ flags: ['-FOUND_ROWS'] })),
+  'mysql2, blobs': mysqlDatabase(mysqlPool({ typeCast: blobsAsText })),
+  'mysql2, nocast': mysqlDatabase(mysqlPool({ typeCast: false })),
+  'mysql2, latin1': mysqlDatabase(mysqlPool({ charset: 'latin1' })),
+  'mysql2, utf8mb3': mysqlDatabase(mysqlPool({ charset: 'utf8_general_ci' })),
+  'better-sqlite3, with safe integers': sqliteDatabase(kept(new Database(':memory:').defaultSafeIntegers(), (one) => one.close())),
+};
+
+let count = 0;
+for (const [name, plain] of Object.entries(DRIVERS)) {
+  conformance({ name, runner: { describe, it }, open: () => plain });
+  const db = inSchema(plain, `driver${String(++count)}`);
+  const isServer = db.dialect !== 'sqlite' && !name.startsWith('PGlite');
+  const paths = { ...IN_TRANSACTIONS, ...ON_DATABASES, ...(isServer && { ...ON_SERVERS, ...ON_SERVER_DATABASES }) };
+  describe(name, () => {
+    it.each(Object.entries(paths))('%s', (_, path) => path({ db, transaction: (work) => db.transaction(work) }));
+  });
+}
+
+type Transaction = <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T>;
+const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
+const onKysely = (db: Kysely<object>): Transaction => (work) => db.transaction().execute((trx) => work(kyselyTransaction(trx)));
+const onKnex = (config: knex.Knex.Config): Transaction => {
+  const wrapIdentifier = (name: string, quote: (name: string) => string): string => quote(name.toUpperCase());
+  const db = kept(knex({ ...config, postProcessResponse: () => [], wrapIdentifier, pool: { min: 0 } }), (one) => one.destroy());
+  return (work) => db.transaction((trx) => work(knexTransaction(trx)));
+};
+const onDrizzle = (db: { transaction(work: never): Promise<unknown> }): Transaction => (work) =>
+  db.transaction(((tx: never) => work(drizzleTransaction(tx))) as never) as never;
+const onTypeorm = async (options: object): Promise<Transaction> => {
+  const source = kept(await new DataSource(options as never).initialize(), (one) => one.destroy());
+  return (work) => source.transaction((manager) => work(typeormTransaction(manager)));
+};
+const camel = postgresJs({ transform: postgres.camel });
+const mikro = kept(
+  await MikroORM.init({ clientUrl: servers.postgres.url, entities: [], discovery: { warnWhenNoEntities: false }, forceUtcTimezone: true, ensureDatabase: false, driverOptions: { postProcessResponse: () => [] } }),
+  (one) => one.close(),
+);
+
+const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', transaction: Transaction])[] = [
+  ['Kysely on pg, with plugins and parsers', 'postgres', onKysely(new Kysely({ dialect: new PostgresDialect({ pool: pgPool(BIGINTS) }), plugins }))],
+  ['Kysely on mysql2, with plugins and values as strings', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(MYSQL_STRINGS).pool as never }), plugins }))],
+  ['Knex on pg, with hooks and parsers', 'postgres', onKnex({ client: 'pg', connection: { connectionString: servers.postgres.url, types: typesOf(BIGINTS) } })],
+  ['Knex on mysql2, with hooks, rowsAsArray and a typeCast', 'mysql', onKnex({ client: 'mysql2', connection: { uri: servers.mysql.url, rowsAsArray: true, typeCast: booleans } as never })],
+  ['Drizzle on pg, with casing and parsers', 'postgres', onDrizzle(drizzle(pgPool(NUMBERS), { casing: 'snake_case' }))],
+  ['Drizzle on postgres, with postgres.camel', 'postgres', onDrizzle(drizzleOnPostgres(postgresJs({ transform: postgres.camel })))],
+  ['Drizzle on mysql2, with values as strings', 'mysql', onDrizzle(drizzleOnMysql(mysqlPool(MYSQL_STRINGS)))],
+  ['postgres, with postgres.camel', 'postgres', (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never],
+  ['TypeORM on pg, with parseInt8', 'postgres', await onTypeorm({ type: 'postgres', url: servers.postgres.url, parseInt8: true })],
+  ['TypeORM on mysql2, with values as strings', 'mysql', await onTypeorm({ type: 'mysql', url: servers.mysql.url, charset: 'utf8mb4', ...MYSQL_STRINGS })],
+  ['TypeORM on mysql2, default', 'mysql', await onTypeorm({ type: 'mysql', url: servers.mysql.url })],
+  ['MikroORM on pg, with a hook of Knex', 'postgres', (work) => mikro.em.fork().transactional((em) => work(mikroormTransaction(em)))],
+  ['Kysely texts', 'postgres', onKysely(new Kysely({ dialect: new PostgresDialect({ pool: pgPool(TEXTS) }), plugins }))],
+  ['Kysely nest', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({nestTables:true}).pool as never }), plugins }))],
+  ['Kysely arrays', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({rowsAsArray:true}).pool as never }), plugins }))],
+  ['Kysely foundrows', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({flags: ['-FOUND_ROWS']}).pool as never }), plugins }))],
+];
+const plainDatabases = { postgres: pgDatabase(pgPool(), { schema: 'orm' }), mysql: mysqlDatabase(mysqlPool(), { schema: 'orm' }) };
+
+describe.each(ORMS)('a transaction of %s', (_, dialect, transaction) => {
+  const stack: Stack = { db: plainDatabases[dialect], transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))) };
+  it.each(Object.entries({ ...IN_TRANSACTIONS, ...ON_SERVERS }))('%s', (_, path) => path(stack));
+});
