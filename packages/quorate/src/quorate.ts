@@ -13,6 +13,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import {
   booleanOption,
+  type ErrorReporter,
   errorReporter,
   InvalidOptionError,
   numberOption,
@@ -24,7 +25,7 @@ import {
 } from '@quorate/runtime';
 import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { whereTablesAre } from '@quorate/sql/internal';
+import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
@@ -73,6 +74,7 @@ export async function quorate<Events extends object = Topics>(
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
+    await checkClient(q.db, runtime, report);
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
   };
@@ -90,6 +92,15 @@ export async function quorate<Events extends object = Topics>(
   } catch (error) {
     await q.close();
     throw error;
+  }
+}
+
+/** Refuses a client with which nothing would work, and reports one that changes only some text. */
+async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
+  const flaws = await clientFlaws(boundedDatabase(db, { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS }));
+  for (const flaw of flaws) {
+    if (flaw.kind === 'basics') throw flawError(flaw);
+    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
   }
 }
 

@@ -6,6 +6,7 @@ export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { SPARE_CONNECTIONS } from './spare-connections.js';
 export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
 export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
+export { isDefiniteCommitFailure } from './core/classify.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';

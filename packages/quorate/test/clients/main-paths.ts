@@ -3,7 +3,7 @@
  * transactions of the client under test, and states its result.
  */
 import { randomUUID } from 'node:crypto';
-import { barrier, BranchRefused, defineSaga, NonRetryableError, quorate, type QuorateOptions } from 'quorate';
+import { barrier, BranchRefused, defineSaga, quorate, type QuorateOptions } from 'quorate';
 import { createTransactionManager, decisionSchema, sqlDecisions, sqlParticipant } from 'quorate/atomic-commit';
 import { openConfig } from 'quorate/config-and-naming';
 import { configSchema, postgresBackend } from 'quorate/config-and-naming/postgres';
@@ -45,10 +45,10 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
     const handled: unknown[] = [];
     let refuses = true;
     const handle = (message: { readonly key?: string | undefined; readonly payload: unknown }): void => {
-      if (message.payload === 'last' && refuses) throw new NonRetryableError('no');
+      if (message.payload === 'last' && refuses) throw new Error('no');
       handled.push([message.key, message.payload]);
     };
-    await using q = await open(stack, { events: { [topic]: handle } });
+    await using q = await open(stack, { events: { [topic]: handle }, relay: { maxAttempts: 1 } });
     const publish = (tx: SqlTransaction<Dialect>, payload: unknown): Promise<unknown> =>
       q.outbox.publish(tx, { topic, key, payload });
     const undone = stack.transaction((tx) => publish(tx, 0).then(() => Promise.reject(new Error('undo'))));
@@ -206,7 +206,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     const table = `${db.quorateSchema ?? ''}_sold`;
     await db.query(`create table ${table} (n int)`);
     const [a, b] = [sqlParticipant('a', db), sqlParticipant('b', db)];
-    const name = randomUUID().slice(0, 8);
+    const name = `m${randomUUID().slice(0, 8)}`;
     await using manager = createTransactionManager({ name, participants: [a, b], decisions: sqlDecisions(db) });
     await manager.atomic([a, b], async (branches) => {
       for (const branch of branches) await branch.query(`insert into ${table} values (1)`);
@@ -232,7 +232,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     await using broker = postgresBroker(stack.db as SqlDatabase);
     await broker.declare(['queued'], 'group');
     await using q = await open(stack);
-    await using relay = createRelay({ db: stack.db, publishBatch: broker.publish });
+    await using relay = createRelay({ db: stack.db, publish: broker.publish });
     await stack.transaction((tx) => q.outbox.publish(tx, { topic: 'queued', payload: VALUE }));
     await relay.drain();
     const received = deferred<unknown>();

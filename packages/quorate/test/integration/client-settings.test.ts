@@ -1,4 +1,5 @@
 // Each driver and ORM, with the settings by which teams rename columns and parse values. docs/sql/drivers.md has the table.
+import { randomUUID } from 'node:crypto';
 import { PGlite } from '@electric-sql/pglite';
 import { MikroORM } from '@mikro-orm/postgresql';
 import { freshDatabase } from '@quorate/testing';
@@ -7,11 +8,14 @@ import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/postgres-js';
 import knex from 'knex';
-import { CamelCasePlugin, Kysely, MysqlDialect, ParseJSONResultsPlugin, PostgresDialect } from 'kysely';
+import { CamelCasePlugin, Kysely, MysqlDialect, ParseJSONResultsPlugin, PostgresDialect, SqliteDialect } from 'kysely';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
-import { type Dialect, inSchema, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
+import { quorate } from 'quorate';
+import { createBatchInbox } from 'quorate/outbox-and-event-sync';
+import { describeError } from 'quorate/runtime';
+import { adoptTransaction, type Dialect, inSchema, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
 import { conformance } from 'quorate/sql/conformance';
 import { drizzleTransaction } from 'quorate/sql/drizzle';
 import { knexTransaction } from 'quorate/sql/knex';
@@ -24,7 +28,7 @@ import { postgresDatabase, postgresTransaction } from 'quorate/sql/postgres';
 import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { typeormTransaction } from 'quorate/sql/typeorm';
 import { DataSource } from 'typeorm';
-import { afterAll, describe, it } from 'vitest';
+import { afterAll, describe, expect, it } from 'vitest';
 import { IN_TRANSACTIONS, ON_DATABASES, ON_SERVER_DATABASES, ON_SERVERS, type Stack } from '../clients/main-paths.js';
 
 const servers = { postgres: await freshDatabase('postgres'), mysql: await freshDatabase('mysql') };
@@ -40,10 +44,10 @@ function kept<Client>(client: Client, close: (client: Client) => unknown): Clien
 
 type Parsers = Readonly<Record<number, (text: string) => unknown>>;
 const asText = (text: string): string => text;
-const [BOOL, BYTEA, INT8, INT4, TEXT, JSON_, FLOAT8, TIMESTAMPTZ, NUMERIC, JSONB] = [16, 17, 20, 23, 25, 114, 701, 1184, 1700, 3802];
+const { BOOL, INT2, INT4, INT8, TEXT, JSON: JSON_, FLOAT8, TIMESTAMPTZ, NUMERIC, JSONB } = pg.types.builtins;
 const NUMBERS: Parsers = { [INT8]: Number, [NUMERIC]: Number };
 const BIGINTS: Parsers = { [INT8]: BigInt, [JSON_]: asText, [JSONB]: asText, [TIMESTAMPTZ]: asText };
-const TEXTS: Parsers = { [BOOL]: asText, [INT4]: asText, 21: asText, [FLOAT8]: asText };
+const TEXTS: Parsers = { [BOOL]: asText, [INT4]: asText, [INT2]: asText, [FLOAT8]: asText };
 
 const typesOf = (parsers: Parsers): pg.CustomTypesConfig => ({
   getTypeParser: ((oid: number) => parsers[oid] ?? pg.types.getTypeParser(oid)) as never,
@@ -65,7 +69,7 @@ const MYSQL_STRINGS = { supportBigNumbers: true, bigNumberStrings: true, dateStr
 const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
   'pg, with bigint and numeric as numbers': pgDatabase(pgPool(NUMBERS)),
   'pg, with bigint as BigInt, and JSON and times as text': pgDatabase(pgPool(BIGINTS)),
-  'pg, texts': pgDatabase(pgPool(TEXTS)),
+  'pg, with booleans and numbers as text': pgDatabase(pgPool(TEXTS)),
   'postgres, with postgres.camel and postgres.BigInt': postgresDatabase(postgresJs({ transform: postgres.camel, types: { bigint: postgres.BigInt } })),
   'postgres, with postgres.pascal, without prepare and fetch_types': postgresDatabase(postgresJs({ transform: postgres.pascal, prepare: false, fetch_types: false })),
   'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client),
@@ -73,10 +77,6 @@ const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
   'mysql2, with rowsAsArray, namedPlaceholders and values as strings': mysqlDatabase(mysqlPool({ rowsAsArray: true, namedPlaceholders: true, ...MYSQL_STRINGS })),
   'mysql2, with nestTables, decimalNumbers and a typeCast to booleans': mysqlDatabase(mysqlPool({ nestTables: true, decimalNumbers: true, typeCast: booleans, timezone: '+05:00' })),
   'mysql2, without FOUND_ROWS': mysqlDatabase(mysqlPool({ flags: ['-FOUND_ROWS'] })),
-  'mysql2, blobs': mysqlDatabase(mysqlPool({ typeCast: blobsAsText })),
-  'mysql2, nocast': mysqlDatabase(mysqlPool({ typeCast: false })),
-  'mysql2, latin1': mysqlDatabase(mysqlPool({ charset: 'latin1' })),
-  'mysql2, utf8mb3': mysqlDatabase(mysqlPool({ charset: 'utf8_general_ci' })),
   'better-sqlite3, with safe integers': sqliteDatabase(kept(new Database(':memory:').defaultSafeIntegers(), (one) => one.close())),
 };
 
@@ -122,16 +122,80 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
   ['postgres, with postgres.camel', 'postgres', (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never],
   ['TypeORM on pg, with parseInt8', 'postgres', await onTypeorm({ type: 'postgres', url: servers.postgres.url, parseInt8: true })],
   ['TypeORM on mysql2, with values as strings', 'mysql', await onTypeorm({ type: 'mysql', url: servers.mysql.url, charset: 'utf8mb4', ...MYSQL_STRINGS })],
-  ['TypeORM on mysql2, default', 'mysql', await onTypeorm({ type: 'mysql', url: servers.mysql.url })],
   ['MikroORM on pg, with a hook of Knex', 'postgres', (work) => mikro.em.fork().transactional((em) => work(mikroormTransaction(em)))],
-  ['Kysely texts', 'postgres', onKysely(new Kysely({ dialect: new PostgresDialect({ pool: pgPool(TEXTS) }), plugins }))],
-  ['Kysely nest', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({nestTables:true}).pool as never }), plugins }))],
-  ['Kysely arrays', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({rowsAsArray:true}).pool as never }), plugins }))],
-  ['Kysely foundrows', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool({flags: ['-FOUND_ROWS']}).pool as never }), plugins }))],
 ];
 const plainDatabases = { postgres: pgDatabase(pgPool(), { schema: 'orm' }), mysql: mysqlDatabase(mysqlPool(), { schema: 'orm' }) };
 
 describe.each(ORMS)('a transaction of %s', (_, dialect, transaction) => {
   const stack: Stack = { db: plainDatabases[dialect], transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))) };
   it.each(Object.entries({ ...IN_TRANSACTIONS, ...ON_SERVERS }))('%s', (_, path) => path(stack));
+});
+
+describe('a client that cannot be used as it is', () => {
+  const onMysql = (options: mysql.PoolOptions): Transaction =>
+    onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(options).pool as never }) }));
+  const renaming: Transaction = (work) =>
+    plainDatabases.postgres.transaction((tx) => {
+      const run = async (_: unknown, text: string, values?: readonly unknown[]) => {
+        const { rows, rowCount } = await tx.query(text, values);
+        const rename = (row: object) => Object.fromEntries(Object.entries(row).map(([name, value]) => [`c_${name}`, value]));
+        return { rows: rows.map(rename), rowCount };
+      };
+      return work(adoptTransaction(tx, { dialect: 'postgres', run }));
+    });
+
+  describe.each([
+    ['names of its own', 'postgres', renaming],
+    ['nestTables', 'mysql', onMysql({ nestTables: true })],
+    ['rowsAsArray', 'mysql', onMysql({ rowsAsArray: true })],
+  ] as const)('with %s under an ORM', (_, dialect, transaction) => {
+    const stack: Stack = { db: plainDatabases[dialect], transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))) };
+    it.each(['inbox', 'sagas', 'barrier', 'locks'])('is refused by %s', async (path) => {
+      await expect(IN_TRANSACTIONS[path]?.(stack)).rejects.toThrow(/UNEXPECTED_ROW/);
+    });
+    it('marks no message that it does not hand over', async () => {
+      const batches = createBatchInbox({ consumer: randomUUID() });
+      await using q = await quorate({ db: stack.db, start: false });
+      const handled: string[] = [];
+      const work = (tx: SqlTransaction<Dialect>) => batches.once(tx, ['a', 'b'], (fresh) => handled.push(...fresh));
+      await stack.transaction(work).catch(() => undefined);
+      await q.db.transaction(work);
+      expect(handled).toEqual(['a', 'b']);
+    });
+  });
+
+  it('is refused by logs and replicas if it reads bytes as text', async () => {
+    const db = mysqlDatabase(mysqlPool({ typeCast: blobsAsText }), { schema: 'blobs' });
+    for (const path of [ON_DATABASES['the store of a replica'], ON_SERVER_DATABASES['the log']])
+      await expect(path?.({ db, transaction: (work) => db.transaction(work) })).rejects.toThrow(/UNEXPECTED_ROW/);
+  });
+
+  it.each([
+    ['typeCast: false', () => mysqlPool({ typeCast: false }), /changes integers/],
+    ['a parser that trims text', () => pgPool({ [TEXT]: (text) => text.trim() }), /changes text/],
+  ])('is refused at the start with %s', async (_, pool, text) => {
+    await expect(quorate({ db: pool(), schema: 'orm' })).rejects.toMatchObject({
+      code: 'CLIENT_CHANGES_VALUES',
+      message: expect.stringMatching(text) as string,
+    });
+  });
+
+  it.each([['latin1', 1], ['utf8_general_ci', 1], ['utf8mb4', 0]])('is reported with the charset %s %i times', async (charset, times) => {
+    const errors: string[] = [];
+    const onError = (error: Error) => errors.push(describeError(error));
+    await (await quorate({ db: mysqlPool({ charset }), schema: 'orm', start: false, onError })).close();
+    expect(errors).toEqual(Array.from({ length: times }, () => expect.stringContaining('utf8mb4') as string));
+  });
+});
+
+describe('the dialect of an ORM', () => {
+  it('is refused if it is named wrongly', async () => {
+    const wrong = drizzleOnMysql(mysqlPool()).transaction((tx) => Promise.resolve(drizzleTransaction(tx, 'postgres')));
+    await expect(wrong).rejects.toThrow(/dialect must be "mysql"/);
+  });
+
+  it('is refused if it is SQLite', async () => {
+    const db = new Kysely({ dialect: new SqliteDialect({ database: kept(new Database(':memory:'), (one) => one.close()) }) });
+    await expect(onKysely(db as never)(() => Promise.resolve())).rejects.toThrow(/sqliteDatabase/);
+  });
 });

@@ -1,6 +1,6 @@
 import type { Entry, StoredLog } from '@quorate/replication-adapters';
 import { toSafeInteger } from '@quorate/sql';
-import { textOf } from '@quorate/sql/internal';
+import { binaryOf, textOf } from '@quorate/sql/internal';
 
 /** A row of the table `quorate_entry`. The key's column is `key` in PostgreSQL, and `entry_key` where that is reserved. */
 export interface EntryRow {
@@ -27,7 +27,8 @@ export function entryOf({ seq, epoch, at_ms, hash, key, entry_key, value }: Entr
     atMs: toSafeInteger(at_ms),
     hash: textOf(hash),
     key: textOf(key ?? entry_key ?? ''),
-    value: typeof value === 'string' ? Buffer.from(value, 'hex') : (value ?? undefined),
+    // PostgreSQL, whose column is called `key`, sends hexadecimal text.
+    value: key !== undefined && typeof value === 'string' ? Buffer.from(value, 'hex') : value === null ? undefined : binaryOf(value),
   };
 }
 

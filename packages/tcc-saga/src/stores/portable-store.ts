@@ -6,9 +6,10 @@ import {
   type SqlDatabase,
   type TransactionOptions,
 } from '@quorate/sql';
-import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
-import { storeAfterWork, storeWithHooks } from './end-hooks.js';
+import { storeWithHooks } from './end-hooks.js';
+import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
 import {
@@ -393,9 +394,9 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
+    const rows = rowsWith(await connection.query<{ now_ms: number; server: Big }>(
       `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
-    );
+    ), 'now_ms', 'server');
     this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }
