@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import { processWide, settleWithin } from '@quorate/runtime/internal';
 
 /** Options of {@link once}. */
 export interface OnceOptions extends Pick<AcquireOptions, 'leaseMs'> {
@@ -34,7 +34,7 @@ interface Jobs {
   stopped?: Promise<void>;
 }
 
-const jobsByLocks = new WeakMap<Locks, Jobs>();
+const jobsByLocks = /* @__PURE__ */ processWide('distributed-lock#jobsByLocks', () => new WeakMap<Locks, Jobs>());
 
 function jobsOf(locks: Locks): Jobs {
   const jobs = jobsByLocks.get(locks) ?? { running: new Map<Promise<unknown>, string>() };

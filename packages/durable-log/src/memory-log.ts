@@ -1,4 +1,5 @@
 import { InvalidOptionError } from '@quorate/runtime';
+import { shareIdentity } from '@quorate/runtime/internal';
 import type {
   Entry,
   Index,
@@ -75,6 +76,10 @@ export function createMemoryMedium(): MemoryMedium {
 }
 
 class Medium implements MemoryMedium {
+  static {
+    shareIdentity(this, 'durable-log#Medium');
+  }
+
   readonly durable = new Content();
   holder: MemoryLog | undefined;
 

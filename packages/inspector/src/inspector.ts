@@ -15,6 +15,7 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { Access } from './access.js';
+import { fetchHandler } from './fetch-handler.js';
 import { web } from './web.gen.js';
 import { Overview } from './overview.js';
 import type { Panel, PanelAction } from './panel.js';
@@ -64,6 +65,11 @@ export interface Inspector {
    * is in the query. It reads no body, and never throws.
    */
   readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
+  /**
+   * The same from a `Request` to a `Response`, for the App Router of Next.js, Hono, Bun and Deno. A server that closes waits for
+   * open pages, so call {@link Inspector.close} first.
+   */
+  readonly fetch: (request: Request) => Promise<Response>;
   /** The same for Fastify: `app.all('/inspector', inspector.fastify)`. */
   readonly fastify: (
     request: { readonly raw: IncomingMessage },
@@ -197,7 +203,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     response.once('close', leave);
     closing.signal.addEventListener('abort', leave);
     // A browser comes back by itself when the close has ended its stream.
-    if (closing.signal.aborted) leave();
+    if (closing.signal.aborted || response.closed) leave();
     const { signal } = left;
     void serverClosed(response, signal).then(leave, () => undefined);
     response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream' });
@@ -317,9 +323,10 @@ function checkRights(rights: unknown, panels: readonly Panel[]): void {
     if (!known.has(right)) throw new InvalidOptionError(`rights[${index}]`, right, expected);
 }
 
-function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fastify' | 'hono'> {
+function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fetch' | 'fastify' | 'hono'> {
   return {
     handler,
+    fetch: fetchHandler(handler),
     fastify(request, answer) {
       answer.hijack();
       handler(request.raw, answer.raw);

@@ -1,6 +1,7 @@
 import { open, readFile, rename } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { ByteReader, ByteWriter } from '@quorate/runtime/bytes';
+import { processWide } from '@quorate/runtime/internal';
 import { header, readHeader } from './core/node-id.js';
 import type { HlcBoundStore } from './persisted-hlc.js';
 
@@ -8,7 +9,7 @@ import type { HlcBoundStore } from './persisted-hlc.js';
  * The last save of each file in this process. They wait for each other: a caller that gave up opening the clock leaves one
  * behind, and a late one would bring an old bound back.
  */
-const saving = new Map<string, Promise<void>>();
+const saving = /* @__PURE__ */ processWide('logical-clocks#saving', () => new Map<string, Promise<void>>());
 
 /**
  * Keeps a clock's upper bound in a file of 18 bytes. A saved bound is durable: it is written to a second file, synced

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject } from '@nestjs/common';
 import type { Locks } from '@quorate/distributed-lock';
 import { InvalidOptionError } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import { LOCKS } from './tokens.js';
 
 /** Runs a call of a method under a lock. */
@@ -11,7 +12,7 @@ type Guard<Args extends unknown[]> = <Result>(
   run: (signal: AbortSignal) => Promise<Result>,
 ) => Promise<Result | undefined>;
 
-const signals = new AsyncLocalStorage<AbortSignal>();
+const signals = /* @__PURE__ */ processWide('nestjs#guardSignals', () => new AsyncLocalStorage<AbortSignal>());
 
 /**
  * The signal that aborts when the lock of the running method is lost: the innermost one with `WithLock` or `OncePerTick`.

@@ -3,6 +3,7 @@ export type { DatabaseClient } from './database.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
+export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 // What a service writes its handlers, sagas and probes with.
 export {
   NonRetryableError,

@@ -33,3 +33,4 @@ export {
 export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/value-codec.js';
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { isOutage } from './errors/outage.js';
+export { processWide, shareIdentity } from './process-wide.js';

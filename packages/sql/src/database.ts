@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
-import { Deadlines } from '@quorate/runtime/internal';
+import { Deadlines, processWide } from '@quorate/runtime/internal';
 import type {
   Dialect,
   ServerDialect,
@@ -66,7 +66,7 @@ function resultOf<Row>(given: StatementResult | readonly StatementResult[]): Sql
   return { rows: rows as Row[], rowCount: rowCount ?? rows.length, command };
 }
 
-const adopted = new WeakMap<object, TransactionBody>();
+const adopted = /* @__PURE__ */ processWide('sql#adopted', () => new WeakMap<object, TransactionBody>());
 
 /** How statements and savepoints run in a transaction that somebody else began. */
 export interface AdoptedClient<Client extends object> {

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import type { Dialect, SqlConnection, SqlResult, SqlRow, SqlTransaction } from './contract.js';
 import { TransactionMisuseError } from './errors.js';
 
@@ -19,9 +20,9 @@ interface Savepoint {
 }
 
 /** The savepoint that the running code belongs to. */
-const current = new AsyncLocalStorage<Savepoint>();
+const current = /* @__PURE__ */ processWide('sql#currentSavepoint', () => new AsyncLocalStorage<Savepoint>());
 /** The innermost savepoint that is open in each transaction. */
-const innermost = new WeakMap<TransactionBody, Savepoint>();
+const innermost = /* @__PURE__ */ processWide('sql#innermostSavepoints', () => new WeakMap<TransactionBody, Savepoint>());
 
 /**
  * A transaction with savepoints.

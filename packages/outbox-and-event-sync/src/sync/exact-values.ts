@@ -1,10 +1,11 @@
+import { processWide } from '@quorate/runtime/internal';
 /**
  * Rows hold the values that a driver's parsers make, and those lose digits: a `Date` has no microseconds, and `JSON.parse`
  * rounds. So each parsed object is kept with the server's text, which a target writes as long as nobody has changed the object.
  * A number or other primitive that would lose something stays text.
  */
 
-const originals = new WeakMap<object, { readonly text: string; readonly state: string }>();
+const originals = /* @__PURE__ */ processWide('outbox-and-event-sync#originals', () => new WeakMap<object, { readonly text: string; readonly state: string }>());
 
 const stateOf = (value: object): string =>
   JSON.stringify(value, (_, field: unknown) => (typeof field === 'bigint' ? String(field) : field));

@@ -1,3 +1,4 @@
+import { shareIdentity } from '@quorate/runtime/internal';
 import type { AppliedCommand, StateMachine } from '../contract.js';
 import { ReplicatedLogError } from '../errors.js';
 
@@ -6,6 +7,10 @@ import { ReplicatedLogError } from '../errors.js';
  * on a witness resolve with `undefined` once they are committed, and reads are refused.
  */
 class WitnessMachine implements StateMachine<undefined, unknown, never> {
+  static {
+    shareIdentity(this, 'replicated-log#WitnessMachine');
+  }
+
   apply(commands: readonly AppliedCommand[]): readonly undefined[] {
     return commands.map(() => undefined);
   }

@@ -26,6 +26,13 @@ export type HealthHandler = (
   },
 ) => void;
 
+/** A {@link HealthHandler} that also answers a `Request`. */
+export interface HealthProbes extends HealthHandler {
+  /** The same from a `Request` to a `Response`, for the App Router of Next.js, Hono, Bun and Deno. */
+  readonly fetch: (request: { readonly url: string }) => Response;
+}
+
+const HEADERS = { 'content-type': 'application/json', 'cache-control': 'no-store' };
 const OPTIONS = { restartAfterMs: true, runtime: true } as const;
 const LIVENESS = /\/(live|livez|liveness)\/?(\?|$)/;
 
@@ -39,23 +46,33 @@ const LIVENESS = /\/(live|livez|liveness)\/?(\?|$)/;
 export function healthHandler(
   parts: Readonly<Record<string, HealthSource>>,
   options: HealthHandlerOptions = {},
-): HealthHandler {
+): HealthProbes {
   const { restartAfterMs = 300_000, runtime = systemRuntime } = optionNames('options', options, OPTIONS);
   numberOption('restartAfterMs', restartAfterMs);
   checkParts(parts);
   const needsRestart = ({ sinceMs, lastError }: Health): boolean =>
     runtime.now() - sinceMs >= restartAfterMs &&
     (options.restartAfterMs !== undefined || !isOutage(lastError));
-  return (request, response) => {
+  const answer = (url: string): { readonly status: number; readonly text: string } => {
     const all = Object.entries(parts).map(([name, part]) => [name, part.health()] as const);
-    const isLiveness = LIVENESS.test(request.originalUrl ?? request.url ?? '');
+    const isLiveness = LIVENESS.test(url);
     const fails = (health: Health): boolean =>
       health.status === 'stalled' && (!isLiveness || needsRestart(health));
     const ok = !all.some(([, health]) => fails(health));
     const body = { ok, parts: Object.fromEntries(all.map(([name, health]) => [name, shown(health)])) };
-    response.writeHead(ok ? 200 : 503, { 'content-type': 'application/json', 'cache-control': 'no-store' });
-    response.end(JSON.stringify(body));
+    return { status: ok ? 200 : 503, text: JSON.stringify(body) };
   };
+  const handler: HealthHandler = (request, response) => {
+    const { status, text } = answer(request.originalUrl ?? request.url ?? '');
+    response.writeHead(status, { ...HEADERS });
+    response.end(text);
+  };
+  const fetch: HealthProbes['fetch'] = ({ url }) => {
+    // A host may be called `live` too.
+    const { status, text } = answer(new URL(url).pathname);
+    return new Response(text, { status, headers: HEADERS });
+  };
+  return Object.assign(handler, { fetch });
 }
 
 function checkParts(parts: unknown): void {

@@ -1,3 +1,4 @@
+import { processWide } from '@quorate/runtime/internal';
 import { pgEvents } from '../changes/pg-events.js';
 
 /** A `Client`, `PoolClient` or `Pool` of `pg`, as far as statements go. */
@@ -32,9 +33,9 @@ interface Lending {
   on?(event: 'acquire', listen: (client: PgPoolClient) => void): unknown;
 }
 
-const watched = new WeakSet<PgPool>();
+const watched = /* @__PURE__ */ processWide('sql#watchedPools', () => new WeakSet<PgPool>());
 /** The clients that pools have lent, each with the first error of its connection. */
-const losses = new WeakMap<object, Error | undefined>();
+const losses = /* @__PURE__ */ processWide('sql#losses', () => new WeakMap<object, Error | undefined>());
 
 /**
  * Listens for errors of idle connections. A pool reports them by an event `error`, and one that nobody listens to ends the

@@ -1,6 +1,6 @@
 /** A listener's use of the user's pool: it must leave a connection to others, and must not wait for a silent one. */
 import type { Runtime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { processWide, withDeadline } from '@quorate/runtime/internal';
 import { SqlError } from '@quorate/sql';
 import { borrowConnection } from '@quorate/sql/internal';
 import type { PgPool, PgPoolClient } from './pg-client.js';
@@ -11,7 +11,7 @@ import { CONNECTING } from '../statement-limit.js';
 type Pool = PgPool & { readonly idleCount?: number; readonly options?: { readonly max?: number } };
 
 /** The number of listeners that keep a connection of each pool. */
-const reserved = new WeakMap<PgPool, number>();
+const reserved = /* @__PURE__ */ processWide('sql#reservedListeners', () => new WeakMap<PgPool, number>());
 
 /** One listener's share of a pool. */
 export class ListenerPool {

@@ -2,6 +2,7 @@
 
 import { AsyncResource } from 'node:async_hooks';
 import { deferred, InvalidOptionError } from '@quorate/runtime';
+import { processWide } from '@quorate/runtime/internal';
 import { transactionOption } from '../drivers/connection-options.js';
 import type { ServerDialect, SqlTransaction } from '../contract.js';
 import { splitStatements } from '../core/statements.js';
@@ -30,12 +31,12 @@ interface Nested {
 const PLAIN_BEGIN = /^(begin|start)( work| transaction)?( read write)?$/;
 const OWN_SAVEPOINT = /\bquorate_(?=\d)/;
 const ROLLED_BACK = new Error('the ORM rolled its transaction back');
-let lentCount = 0;
+const lent = /* @__PURE__ */ processWide('sql#lent', () => ({ count: 0 }));
 
 /** The part of a lent connection that is the same for every driver. */
 export class LentConnection {
   readonly #tx: SqlTransaction;
-  readonly #number = ++lentCount;
+  readonly #number = ++lent.count;
   #nested: Nested | undefined;
 
   constructor(tx: SqlTransaction, dialect: ServerDialect) {

@@ -1,3 +1,4 @@
+import { processWide } from '@quorate/runtime/internal';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { functionOption, InvalidOptionError } from '@quorate/runtime';
 import { adoptTransaction, type Dialect, type ServerDialect, type SqlTransaction } from '@quorate/sql';
@@ -43,7 +44,7 @@ export function prismaTransaction(
 }
 
 /** The connection for the one transaction that {@link prismaOn} is about to begin. */
-const lending = new AsyncLocalStorage<{ connection: LentPgClient | undefined }>();
+const lending = /* @__PURE__ */ processWide('sql#lending', () => new AsyncLocalStorage<{ connection: LentPgClient | undefined }>());
 /** The transaction around it has its own time limit. */
 const NO_LIMITS = { maxWait: 86_400_000, timeout: 86_400_000 };
 

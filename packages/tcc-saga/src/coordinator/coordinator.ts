@@ -167,13 +167,11 @@ class TccCoordinator implements Coordinator {
   }
 
   async begin<Definition extends AnyDefinition>(
-    definition: Definition,
+    given: Definition,
     options: BeginOptions<InputOf<Definition>>,
   ): Promise<BeginResult> {
     this.#refuseWhenClosed('begin');
-    if (this.#definitions.get(keyOf(definition)) !== definition) {
-      throw new InvalidOptionError('definition', keyOf(definition), 'registered at this coordinator');
-    }
+    const definition = heldCopy(given, this.#definitions);
     optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
@@ -459,10 +457,6 @@ function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, 
   return bounded.dialect === 'postgres'
     ? new PostgresStore(bounded as SqlDatabase, options)
     : new PortableStore(bounded, options);
-}
-
-function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {
-  return `${definition.name} version ${String(definition.version)}`;
 }
 
 /** An instance that was inserted with its first claim made. */

@@ -8,6 +8,7 @@ import {
   numberOption,
   optionNames,
 } from '@quorate/runtime';
+import { shareIdentity } from '@quorate/runtime/internal';
 import type { SagaReason, StepPlan } from '../core/saga.js';
 import {
   type CompensationContext,
@@ -198,16 +199,23 @@ interface Parts extends Omit<AnySaga, 'shape'> {
 }
 
 class Definition implements AnySaga {
+  static {
+    shareIdentity(this, 'tcc-saga#Definition');
+  }
+
   readonly name: string;
   readonly version: number;
   readonly deadlineMs: number;
   readonly steps: readonly SagaStep[];
   readonly hooks: AnySaga['hooks'];
   readonly shape: string;
+  /** The steps that a further one would follow. Not private, because another copy of this class reads it. */
+  readonly ends: Parts['ends'];
   readonly #parts: Parts;
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.ends = parts.ends;
     this.name = parts.name;
     this.version = parts.version;
     this.deadlineMs = parts.deadlineMs;
@@ -286,7 +294,7 @@ class Definition implements AnySaga {
       for (const step of own) this.#checkFree(step.name, added);
       added.push(...own);
     }
-    const ends = branches.flatMap((branch) => (branch.steps.length === common ? [] : branch.#parts.ends));
+    const ends = branches.flatMap((branch) => (branch.steps.length === common ? [] : branch.ends));
     return this.#with({
       steps: [...this.steps, ...added],
       ends: ends.length === 0 ? this.#parts.ends : ends,
@@ -329,7 +337,7 @@ class Definition implements AnySaga {
     });
     return this.#with({
       steps: [...this.steps, ...renamed],
-      ends: renamed.length === 0 ? this.#parts.ends : inner.#parts.ends.map((one) => `${name}.${one}`),
+      ends: renamed.length === 0 ? this.#parts.ends : inner.ends.map((one) => `${name}.${one}`),
     });
   }
 

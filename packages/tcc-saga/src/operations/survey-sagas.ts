@@ -1,6 +1,7 @@
 // Chooses the survey of a coordinator: statements on its table, or else its `list`.
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
+import { processWide } from '@quorate/runtime/internal';
 import type { Coordinator, ListFilter } from '../coordinator/contract.js';
 import { MemoryStore } from '../stores/memory-store.js';
 import type { Store } from '../stores/store.js';
@@ -16,7 +17,7 @@ import {
 
 type Lister = Pick<Coordinator, 'list'>;
 
-const surveys = new WeakMap<Lister, () => SagaSurvey>();
+const surveys = /* @__PURE__ */ processWide('tcc-saga#surveys', () => new WeakMap<Lister, () => SagaSurvey>());
 
 /**
  * The read-only questions of a dashboard: counts, pages, and rates. Given a wrapper in place of a coordinator, or one on a

@@ -1,5 +1,6 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
+import { shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
@@ -66,6 +67,10 @@ export type StoreAccess = <T>(what: string, access: () => Promise<T>) => Promise
 
 /** Made by {@link memoryStore}. */
 export class MemoryStore implements Store {
+  static {
+    shareIdentity(this, 'tcc-saga#MemoryStore');
+  }
+
   readonly dialects = ['postgres', 'mysql', 'sqlite'] as const;
   readonly #runtime: Runtime;
   readonly #rows: Map<string, Row>;

@@ -3,6 +3,7 @@
  *
  * @packageDocumentation
  */
+import { processWide } from '@quorate/runtime/internal';
 import { Socket } from 'node:net';
 import { type Bus, type BusEvents, TransportError } from '@quorate/transport';
 
@@ -37,7 +38,7 @@ export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): B
 }
 
 /** The started buses of each client. They share the client's subscription to a topic, so the last one ends it. */
-const busesOf = new WeakMap<MqttClientLike, Set<MqttBus>>();
+const busesOf = /* @__PURE__ */ processWide('transport#busesOf', () => new WeakMap<MqttClientLike, Set<MqttBus>>());
 
 class MqttBus implements Bus {
   readonly echoes = true;
