@@ -34,7 +34,10 @@ interface Jobs {
   stopped?: Promise<void>;
 }
 
-const jobsByLocks = /* @__PURE__ */ processWide('distributed-lock#jobsByLocks', () => new WeakMap<Locks, Jobs>());
+const jobsByLocks = /* @__PURE__ */ processWide(
+  'distributed-lock#jobsByLocks',
+  () => new WeakMap<Locks, Jobs>(),
+);
 
 function jobsOf(locks: Locks): Jobs {
   const jobs = jobsByLocks.get(locks) ?? { running: new Map<Promise<unknown>, string>() };

@@ -12,7 +12,10 @@ type Guard<Args extends unknown[]> = <Result>(
   run: (signal: AbortSignal) => Promise<Result>,
 ) => Promise<Result | undefined>;
 
-const signals = /* @__PURE__ */ processWide('nestjs#guardSignals', () => new AsyncLocalStorage<AbortSignal>());
+const signals = /* @__PURE__ */ processWide(
+  'nestjs#guardSignals',
+  () => new AsyncLocalStorage<AbortSignal>(),
+);
 
 /**
  * The signal that aborts when the lock of the running method is lost: the innermost one with `WithLock` or `OncePerTick`.

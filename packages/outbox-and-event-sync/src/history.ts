@@ -18,7 +18,10 @@ export function urgently(db: SqlDatabase<Dialect>): SqlConnection<Dialect> {
 
 /** Asks a server for the name of its history. */
 export async function readHistory(connection: SqlConnection<Dialect>): Promise<string> {
-  const rows = rowsWith(await connection.query(`select ${HISTORY_SQL[connection.dialect]} as history`), 'history');
+  const rows = rowsWith(
+    await connection.query(`select ${HISTORY_SQL[connection.dialect]} as history`),
+    'history',
+  );
   return String(rows[0]?.['history']);
 }
 

@@ -29,7 +29,12 @@ export {
 } from './errors/errors.js';
 export { type EventChannel, eventChannel, subscribeToAllEvents } from './telemetry/events.js';
 export type { Health, HealthSource, HealthStatus } from './health/health.js';
-export { type HealthHandler, healthHandler, type HealthHandlerOptions, type HealthProbes } from './health/health-handler.js';
+export {
+  type HealthHandler,
+  healthHandler,
+  type HealthHandlerOptions,
+  type HealthProbes,
+} from './health/health-handler.js';
 export { type ClockDrift, validUntilMs } from './leases/lease.js';
 export {
   booleanOption,

@@ -28,10 +28,12 @@ const PROBE: Readonly<Record<Dialect, string>> = {
 /** Sends one statement that changes nothing, and returns what the client got wrong. */
 export async function clientFlaws(connection: SqlConnection<Dialect>): Promise<ClientFlaw[]> {
   const { dialect } = connection;
-  const [row = {}] = (await connection.query(withPlaceholders(dialect, PROBE[dialect]), [PLAIN, UNICODE])).rows;
+  const [row = {}] = (await connection.query(withPlaceholders(dialect, PROBE[dialect]), [PLAIN, UNICODE]))
+    .rows;
   const changed = changedBasics(row);
   if (changed.length > 0) {
-    const cure = 'pass a client without typeCast: false, and without parsers or transforms of your own for these';
+    const cure =
+      'pass a client without typeCast: false, and without parsers or transforms of your own for these';
     return [{ kind: 'basics', found: `it changes ${changed.join(' and ')}`, cure }];
   }
   const flaws: ClientFlaw[] = [];
@@ -52,13 +54,17 @@ export async function clientFlaws(connection: SqlConnection<Dialect>): Promise<C
 
 /** The error for a flaw, with the code `CLIENT_CHANGES_VALUES`. */
 export function flawError({ found, cure }: ClientFlaw): SqlError {
-  return new SqlError('CLIENT_CHANGES_VALUES', `a setting of the database client is in the way: ${found}; ${cure}`);
+  return new SqlError(
+    'CLIENT_CHANGES_VALUES',
+    `a setting of the database client is in the way: ${found}; ${cure}`,
+  );
 }
 
 function changedBasics(row: SqlRow): string[] {
   const names = ['plain_text', 'smallNumber', 'big_number', 'no_value'];
   if (!names.every((name) => name in row)) return ['the names of columns'];
-  const is = (value: unknown, wanted: number): boolean => typeof value !== 'object' && Number(value) === wanted;
+  const is = (value: unknown, wanted: number): boolean =>
+    typeof value !== 'object' && Number(value) === wanted;
   return [
     ...(readText(row['plain_text']) === PLAIN ? [] : ['text']),
     ...(is(row['smallNumber'], 7) && is(row['big_number'], BIG) ? [] : ['integers']),

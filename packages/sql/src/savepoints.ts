@@ -22,7 +22,10 @@ interface Savepoint {
 /** The savepoint that the running code belongs to. */
 const current = /* @__PURE__ */ processWide('sql#currentSavepoint', () => new AsyncLocalStorage<Savepoint>());
 /** The innermost savepoint that is open in each transaction. */
-const innermost = /* @__PURE__ */ processWide('sql#innermostSavepoints', () => new WeakMap<TransactionBody, Savepoint>());
+const innermost = /* @__PURE__ */ processWide(
+  'sql#innermostSavepoints',
+  () => new WeakMap<TransactionBody, Savepoint>(),
+);
 
 /**
  * A transaction with savepoints.

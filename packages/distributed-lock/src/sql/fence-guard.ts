@@ -23,12 +23,18 @@ export async function fenceGuard(tx: SqlTransaction, key: string, fence: number)
   integerOption('fence', fence, { min: 0 });
   try {
     if (dialect === 'postgres') {
-      const rows = rowsWith(await ours(tx).query<{ state: string }>(sql['guard.postgres'], [bytes, fence]), 'state');
+      const rows = rowsWith(
+        await ours(tx).query<{ state: string }>(sql['guard.postgres'], [bytes, fence]),
+        'state',
+      );
       if (rows[0]?.state !== 'held') throw new StaleFenceError(key, fence);
       return;
     }
     await ours(tx).query(sql['guard.mysql'], [bytes, fence, fence]);
-    const rows = rowsWith(await ours(tx).query<{ fence: unknown }>(sql['guard-read.mysql'], [bytes]), 'fence');
+    const rows = rowsWith(
+      await ours(tx).query<{ fence: unknown }>(sql['guard-read.mysql'], [bytes]),
+      'fence',
+    );
     if (toSafeInteger(rows[0]?.fence) > fence) throw new StaleFenceError(key, fence);
   } catch (error) {
     throw asTransactionLockError(key, 0, error);

@@ -52,10 +52,13 @@ export async function transactionLock(
     } else {
       // The savepoint undoes the setting and the error. Only a savepoint that is rolled back releases the lock.
       await tx.savepoint(async (inner) => {
-        const rows = rowsWith(await inner.query<{ before: string }>(
-          `select current_setting('lock_timeout') as before, set_config('lock_timeout', $1, true)`,
-          [String(Math.max(1, Math.ceil(waitMs)))],
-        ), 'before');
+        const rows = rowsWith(
+          await inner.query<{ before: string }>(
+            `select current_setting('lock_timeout') as before, set_config('lock_timeout', $1, true)`,
+            [String(Math.max(1, Math.ceil(waitMs)))],
+          ),
+          'before',
+        );
         await onPrimary(inner, key, `pg_advisory_xact_lock${suffix}($1)`, id);
         await inner.query(`select set_config('lock_timeout', $1, true)`, [rows[0]?.before]);
       });
@@ -67,10 +70,14 @@ export async function transactionLock(
 
 /** Calls a function that takes a lock, and resolves with its result. A standby grants advisory locks too, so it is refused. */
 async function onPrimary(tx: SqlTransaction, key: string, call: string, id: string): Promise<unknown> {
-  const rows = rowsWith(await tx.query<{ result: unknown; standby: unknown; version: string }>(
-    `select ${call}::text as result, pg_is_in_recovery()::int as standby, version() as version`,
-    [id],
-  ), 'result', 'standby');
+  const rows = rowsWith(
+    await tx.query<{ result: unknown; standby: unknown; version: string }>(
+      `select ${call}::text as result, pg_is_in_recovery()::int as standby, version() as version`,
+      [id],
+    ),
+    'result',
+    'standby',
+  );
   checkEngine('transactionLock', engineNamed('postgres', String(rows[0]?.version)));
   if (Number(rows[0]?.standby) !== 1) return rows[0]?.result;
   throw new LockBackendError(

@@ -1,6 +1,17 @@
 import { identifierOption, InvalidOptionError, optionNames } from '@quorate/runtime';
 import type { Dialect, SqlDatabase, SqlTransaction, TransactionOptions } from '@quorate/sql';
-import { databaseOption, DIALECTS, ours, rowsWith, schemaOption, transactionOption, undoable, withSchema, workLimits, type WorkLimits } from '@quorate/sql/internal';
+import {
+  databaseOption,
+  DIALECTS,
+  ours,
+  rowsWith,
+  schemaOption,
+  transactionOption,
+  undoable,
+  withSchema,
+  workLimits,
+  type WorkLimits,
+} from '@quorate/sql/internal';
 import { HISTORY_SQL, historyOf, readHistory } from '../history.js';
 import type { InboxOptions } from './inbox.js';
 import { gapCheck, identify, type InboxMessage, type KeySequence } from './key-gaps.js';
@@ -63,10 +74,14 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     const names = [...new Set(sequences.map(({ series }) => series))].sort();
     if (names.length === 0) return;
     const { dialect } = tx;
-    const rows = rowsWith(await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
-      `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
-      [consumer, ...names],
-    ), 'series', 'last_number');
+    const rows = rowsWith(
+      await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
+        `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
+        [consumer, ...names],
+      ),
+      'series',
+      'last_number',
+    );
     const last = new Map(rows.map((row) => [Buffer.from(row.series).toString(), Number(row.last_number)]));
     for (const sequence of sequences) {
       const before = last.get(sequence.series) ?? 0;
@@ -123,10 +138,14 @@ async function mark(tx: SqlTransaction<Dialect>, consumer: string, ids: readonly
   const into = `into inbox_seen (consumer, message_id) values ${tuples(dialect, ids.length, 2)}`;
   const values = ids.flatMap((id) => [consumer, id]);
   if (dialect !== 'mysql') {
-    const rows = rowsWith(await tx.query<{ message_id: string; history: unknown }>(
-      `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
-      values,
-    ), 'message_id', 'history');
+    const rows = rowsWith(
+      await tx.query<{ message_id: string; history: unknown }>(
+        `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
+        values,
+      ),
+      'message_id',
+      'history',
+    );
     return { marked: new Set(rows.map((row) => row.message_id)), server: String(rows[0]?.history) };
   }
   const insert = async (): Promise<Marks> => {

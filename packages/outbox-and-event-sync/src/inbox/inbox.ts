@@ -7,7 +7,20 @@ import type {
   SqlTransaction,
   TransactionOptions,
 } from '@quorate/sql';
-import { connectionOption, databaseOption, DIALECTS, ours, pruneInBatches, rowsWith, schemaOption, transactionOption, undoable, withSchema, type WorkLimits, workLimits } from '@quorate/sql/internal';
+import {
+  connectionOption,
+  databaseOption,
+  DIALECTS,
+  ours,
+  pruneInBatches,
+  rowsWith,
+  schemaOption,
+  transactionOption,
+  undoable,
+  withSchema,
+  type WorkLimits,
+  workLimits,
+} from '@quorate/sql/internal';
 import { type History, historyOf, readHistory } from '../history.js';
 import { insertMark } from './insert-mark.js';
 import { resultCodec } from './inbox-result.js';
@@ -153,7 +166,10 @@ export function createInbox(options: InboxOptions): Inbox {
       return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
     }
     if (sequence !== undefined) {
-      const rows = rowsWith(await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series])), 'last_number');
+      const rows = rowsWith(
+        await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series])),
+        'last_number',
+      );
       await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
       await tx.query(advance, [consumer, sequence.series, sequence.number]);
     }

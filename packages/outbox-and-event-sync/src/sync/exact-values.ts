@@ -5,7 +5,10 @@ import { processWide } from '@quorate/runtime/internal';
  * A number or other primitive that would lose something stays text.
  */
 
-const originals = /* @__PURE__ */ processWide('outbox-and-event-sync#originals', () => new WeakMap<object, { readonly text: string; readonly state: string }>());
+const originals = /* @__PURE__ */ processWide(
+  'outbox-and-event-sync#originals',
+  () => new WeakMap<object, { readonly text: string; readonly state: string }>(),
+);
 
 const stateOf = (value: object): string =>
   JSON.stringify(value, (_, field: unknown) => (typeof field === 'bigint' ? String(field) : field));

@@ -4,7 +4,12 @@
  */
 import { randomUUID } from 'node:crypto';
 import { barrier, BranchRefused, defineSaga, quorate, type QuorateOptions } from 'quorate';
-import { createTransactionManager, decisionSchema, sqlDecisions, sqlParticipant } from 'quorate/atomic-commit';
+import {
+  createTransactionManager,
+  decisionSchema,
+  sqlDecisions,
+  sqlParticipant,
+} from 'quorate/atomic-commit';
 import { openConfig } from 'quorate/config-and-naming';
 import { configSchema, postgresBackend } from 'quorate/config-and-naming/postgres';
 import { createLocks } from 'quorate/distributed-lock';
@@ -82,7 +87,10 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
   async sagas(stack) {
     const undone: unknown[] = [];
     const trip = defineSaga(`trip_${randomUUID()}`, async (s, input: unknown) => {
-      const booked = await s.step('book', { run: () => input, compensate: ({ output }) => undone.push(output) });
+      const booked = await s.step('book', {
+        run: () => input,
+        compensate: ({ output }) => undone.push(output),
+      });
       const answer = await s.waitFor('answer');
       if (answer === 'no') throw new BranchRefused('no');
       return { booked, answer };
@@ -207,7 +215,11 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     await db.query(`create table ${table} (n int)`);
     const [a, b] = [sqlParticipant('a', db), sqlParticipant('b', db)];
     const name = `m${randomUUID().slice(0, 8)}`;
-    await using manager = createTransactionManager({ name, participants: [a, b], decisions: sqlDecisions(db) });
+    await using manager = createTransactionManager({
+      name,
+      participants: [a, b],
+      decisions: sqlDecisions(db),
+    });
     await manager.atomic([a, b], async (branches) => {
       for (const branch of branches) await branch.query(`insert into ${table} values (1)`);
     });
@@ -219,7 +231,9 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     if (stack.db.dialect !== 'postgres') return;
     await migrate(stack.db, configSchema);
     const options = { backend: postgresBackend(stack.db as SqlDatabase), namespace: 'shop' };
-    const schemas = { limit: { '~standard': { version: 1, vendor: 'test', validate: (value: unknown) => ({ value }) } } } as const;
+    const schemas = {
+      limit: { '~standard': { version: 1, vendor: 'test', validate: (value: unknown) => ({ value }) } },
+    } as const;
     await using writer = await openConfig({ ...options, schemas });
     await writer.publish({ limit: VALUE });
     await using reader = await openConfig({ ...options, schemas });
@@ -236,7 +250,9 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     await stack.transaction((tx) => q.outbox.publish(tx, { topic: 'queued', payload: VALUE }));
     await relay.drain();
     const received = deferred<unknown>();
-    await broker.subscribe(['queued'], 'group', ({ payload }) => received.resolve(payload), { onError: received.reject });
+    await broker.subscribe(['queued'], 'group', ({ payload }) => received.resolve(payload), {
+      onError: received.reject,
+    });
     expect(await received.promise).toEqual(VALUE);
   },
 };

@@ -8,7 +8,14 @@ import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/postgres-js';
 import knex from 'knex';
-import { CamelCasePlugin, Kysely, MysqlDialect, ParseJSONResultsPlugin, PostgresDialect, SqliteDialect } from 'kysely';
+import {
+  CamelCasePlugin,
+  Kysely,
+  MysqlDialect,
+  ParseJSONResultsPlugin,
+  PostgresDialect,
+  SqliteDialect,
+} from 'kysely';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
@@ -29,7 +36,13 @@ import { sqliteDatabase } from 'quorate/sql/sqlite';
 import { typeormTransaction } from 'quorate/sql/typeorm';
 import { DataSource } from 'typeorm';
 import { afterAll, describe, expect, it } from 'vitest';
-import { IN_TRANSACTIONS, ON_DATABASES, ON_SERVER_DATABASES, ON_SERVERS, type Stack } from '../clients/main-paths.js';
+import {
+  IN_TRANSACTIONS,
+  ON_DATABASES,
+  ON_SERVER_DATABASES,
+  ON_SERVERS,
+  type Stack,
+} from '../clients/main-paths.js';
 
 const servers = { postgres: await freshDatabase('postgres'), mysql: await freshDatabase('mysql') };
 const closing: (() => unknown)[] = [];
@@ -54,30 +67,61 @@ const typesOf = (parsers: Parsers): pg.CustomTypesConfig => ({
 });
 // Idle connections end soon, because all these pools share two servers with other tests.
 const pgPool = (parsers: Parsers = {}): pg.Pool =>
-  kept(new pg.Pool({ connectionString: servers.postgres.url, types: typesOf(parsers), max: 5, idleTimeoutMillis: 500 }), (pool) => pool.end());
+  kept(
+    new pg.Pool({
+      connectionString: servers.postgres.url,
+      types: typesOf(parsers),
+      max: 5,
+      idleTimeoutMillis: 500,
+    }),
+    (pool) => pool.end(),
+  );
 const postgresJs = (options: object): postgres.Sql =>
-  kept(postgres(servers.postgres.url, { max: 5, idle_timeout: 1, onnotice: () => undefined, ...options }), (sql) => sql.end());
+  kept(
+    postgres(servers.postgres.url, { max: 5, idle_timeout: 1, onnotice: () => undefined, ...options }),
+    (sql) => sql.end(),
+  );
 const mysqlPool = (options: mysql.PoolOptions = {}): mysql.Pool =>
   kept(mysql.createPool({ uri: servers.mysql.url, connectionLimit: 5, ...options }), (pool) => pool.end());
 
 /** The cast that mysql2's users copy most: TINYINT(1) and BIT(1) as booleans. */
 const booleans: mysql.TypeCast = (field, next) =>
   field.type === 'TINY' && field.length === 1 ? field.string() === '1' : next();
-const blobsAsText: mysql.TypeCast = (field, next) => (/BLOB|STRING/.test(field.type) ? field.string('utf8') : next());
-const MYSQL_STRINGS = { supportBigNumbers: true, bigNumberStrings: true, dateStrings: true, jsonStrings: true };
+const blobsAsText: mysql.TypeCast = (field, next) =>
+  /BLOB|STRING/.test(field.type) ? field.string('utf8') : next();
+const MYSQL_STRINGS = {
+  supportBigNumbers: true,
+  bigNumberStrings: true,
+  dateStrings: true,
+  jsonStrings: true,
+};
 
 const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
   'pg, with bigint and numeric as numbers': pgDatabase(pgPool(NUMBERS)),
   'pg, with bigint as BigInt, and JSON and times as text': pgDatabase(pgPool(BIGINTS)),
   'pg, with booleans and numbers as text': pgDatabase(pgPool(TEXTS)),
-  'postgres, with postgres.camel and postgres.BigInt': postgresDatabase(postgresJs({ transform: postgres.camel, types: { bigint: postgres.BigInt } })),
-  'postgres, with postgres.pascal, without prepare and fetch_types': postgresDatabase(postgresJs({ transform: postgres.pascal, prepare: false, fetch_types: false })),
-  'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client),
-  'PGlite, with bigint as BigInt, and JSON and times as text': pgliteDatabase(kept(new PGlite({ parsers: BIGINTS }), (one) => one.close())),
-  'mysql2, with rowsAsArray, namedPlaceholders and values as strings': mysqlDatabase(mysqlPool({ rowsAsArray: true, namedPlaceholders: true, ...MYSQL_STRINGS })),
-  'mysql2, with nestTables, decimalNumbers and a typeCast to booleans': mysqlDatabase(mysqlPool({ nestTables: true, decimalNumbers: true, typeCast: booleans, timezone: '+05:00' })),
+  'postgres, with postgres.camel and postgres.BigInt': postgresDatabase(
+    postgresJs({ transform: postgres.camel, types: { bigint: postgres.BigInt } }),
+  ),
+  'postgres, with postgres.pascal, without prepare and fetch_types': postgresDatabase(
+    postgresJs({ transform: postgres.pascal, prepare: false, fetch_types: false }),
+  ),
+  'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(
+    drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client,
+  ),
+  'PGlite, with bigint as BigInt, and JSON and times as text': pgliteDatabase(
+    kept(await PGlite.create({ parsers: BIGINTS }), (one) => one.close()),
+  ),
+  'mysql2, with rowsAsArray, namedPlaceholders and values as strings': mysqlDatabase(
+    mysqlPool({ rowsAsArray: true, namedPlaceholders: true, ...MYSQL_STRINGS }),
+  ),
+  'mysql2, with nestTables, decimalNumbers and a typeCast to booleans': mysqlDatabase(
+    mysqlPool({ nestTables: true, decimalNumbers: true, typeCast: booleans, timezone: '+05:00' }),
+  ),
   'mysql2, without FOUND_ROWS': mysqlDatabase(mysqlPool({ flags: ['-FOUND_ROWS'] })),
-  'better-sqlite3, with safe integers': sqliteDatabase(kept(new Database(':memory:').defaultSafeIntegers(), (one) => one.close())),
+  'better-sqlite3, with safe integers': sqliteDatabase(
+    kept(new Database(':memory:').defaultSafeIntegers(), (one) => one.close()),
+  ),
 };
 
 let count = 0;
@@ -85,49 +129,121 @@ for (const [name, plain] of Object.entries(DRIVERS)) {
   conformance({ name, runner: { describe, it }, open: () => plain });
   const db = inSchema(plain, `driver${String(++count)}`);
   const isServer = db.dialect !== 'sqlite' && !name.startsWith('PGlite');
-  const paths = { ...IN_TRANSACTIONS, ...ON_DATABASES, ...(isServer && { ...ON_SERVERS, ...ON_SERVER_DATABASES }) };
+  const paths = {
+    ...IN_TRANSACTIONS,
+    ...ON_DATABASES,
+    ...(isServer && { ...ON_SERVERS, ...ON_SERVER_DATABASES }),
+  };
   describe(name, () => {
-    it.each(Object.entries(paths))('%s', (_, path) => path({ db, transaction: (work) => db.transaction(work) }));
+    it.each(Object.entries(paths))('%s', (_, path) =>
+      path({ db, transaction: (work) => db.transaction(work) }),
+    );
   });
 }
 
 type Transaction = <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T>;
 const plugins = [new CamelCasePlugin(), new ParseJSONResultsPlugin()];
-const onKysely = (db: Kysely<object>): Transaction => (work) => db.transaction().execute((trx) => work(kyselyTransaction(trx)));
+const onKysely =
+  (db: Kysely<object>): Transaction =>
+  (work) =>
+    db.transaction().execute((trx) => work(kyselyTransaction(trx)));
 const onKnex = (config: knex.Knex.Config): Transaction => {
   const wrapIdentifier = (name: string, quote: (name: string) => string): string => quote(name.toUpperCase());
-  const db = kept(knex({ ...config, postProcessResponse: () => [], wrapIdentifier, pool: { min: 0 } }), (one) => one.destroy());
+  const db = kept(
+    knex({ ...config, postProcessResponse: () => [], wrapIdentifier, pool: { min: 0 } }),
+    (one) => one.destroy(),
+  );
   return (work) => db.transaction((trx) => work(knexTransaction(trx)));
 };
-const onDrizzle = (db: { transaction(work: never): Promise<unknown> }): Transaction => (work) =>
-  db.transaction(((tx: never) => work(drizzleTransaction(tx))) as never) as never;
+const onDrizzle =
+  (db: { transaction(work: never): Promise<unknown> }): Transaction =>
+  (work) =>
+    db.transaction(((tx: never) => work(drizzleTransaction(tx))) as never) as never;
 const onTypeorm = async (options: object): Promise<Transaction> => {
   const source = kept(await new DataSource(options as never).initialize(), (one) => one.destroy());
   return (work) => source.transaction((manager) => work(typeormTransaction(manager)));
 };
 const camel = postgresJs({ transform: postgres.camel });
 const mikro = kept(
-  await MikroORM.init({ clientUrl: servers.postgres.url, entities: [], discovery: { warnWhenNoEntities: false }, forceUtcTimezone: true, ensureDatabase: false, driverOptions: { postProcessResponse: () => [] } }),
+  await MikroORM.init({
+    clientUrl: servers.postgres.url,
+    entities: [],
+    discovery: { warnWhenNoEntities: false },
+    forceUtcTimezone: true,
+    ensureDatabase: false,
+    driverOptions: { postProcessResponse: () => [] },
+  }),
   (one) => one.close(),
 );
 
 const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', transaction: Transaction])[] = [
-  ['Kysely on pg, with plugins and parsers', 'postgres', onKysely(new Kysely({ dialect: new PostgresDialect({ pool: pgPool(BIGINTS) }), plugins }))],
-  ['Kysely on mysql2, with plugins and values as strings', 'mysql', onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(MYSQL_STRINGS).pool as never }), plugins }))],
-  ['Knex on pg, with hooks and parsers', 'postgres', onKnex({ client: 'pg', connection: { connectionString: servers.postgres.url, types: typesOf(BIGINTS) } })],
-  ['Knex on mysql2, with hooks, rowsAsArray and a typeCast', 'mysql', onKnex({ client: 'mysql2', connection: { uri: servers.mysql.url, rowsAsArray: true, typeCast: booleans } as never })],
-  ['Drizzle on pg, with casing and parsers', 'postgres', onDrizzle(drizzle(pgPool(NUMBERS), { casing: 'snake_case' }))],
-  ['Drizzle on postgres, with postgres.camel', 'postgres', onDrizzle(drizzleOnPostgres(postgresJs({ transform: postgres.camel })))],
+  [
+    'Kysely on pg, with plugins and parsers',
+    'postgres',
+    onKysely(new Kysely({ dialect: new PostgresDialect({ pool: pgPool(BIGINTS) }), plugins })),
+  ],
+  [
+    'Kysely on mysql2, with plugins and values as strings',
+    'mysql',
+    onKysely(
+      new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(MYSQL_STRINGS).pool as never }), plugins }),
+    ),
+  ],
+  [
+    'Knex on pg, with hooks and parsers',
+    'postgres',
+    onKnex({ client: 'pg', connection: { connectionString: servers.postgres.url, types: typesOf(BIGINTS) } }),
+  ],
+  [
+    'Knex on mysql2, with hooks, rowsAsArray and a typeCast',
+    'mysql',
+    onKnex({
+      client: 'mysql2',
+      connection: { uri: servers.mysql.url, rowsAsArray: true, typeCast: booleans } as never,
+    }),
+  ],
+  [
+    'Drizzle on pg, with casing and parsers',
+    'postgres',
+    onDrizzle(drizzle(pgPool(NUMBERS), { casing: 'snake_case' })),
+  ],
+  [
+    'Drizzle on postgres, with postgres.camel',
+    'postgres',
+    onDrizzle(drizzleOnPostgres(postgresJs({ transform: postgres.camel }))),
+  ],
   ['Drizzle on mysql2, with values as strings', 'mysql', onDrizzle(drizzleOnMysql(mysqlPool(MYSQL_STRINGS)))],
-  ['postgres, with postgres.camel', 'postgres', (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never],
-  ['TypeORM on pg, with parseInt8', 'postgres', await onTypeorm({ type: 'postgres', url: servers.postgres.url, parseInt8: true })],
-  ['TypeORM on mysql2, with values as strings', 'mysql', await onTypeorm({ type: 'mysql', url: servers.mysql.url, charset: 'utf8mb4', ...MYSQL_STRINGS })],
-  ['MikroORM on pg, with a hook of Knex', 'postgres', (work) => mikro.em.fork().transactional((em) => work(mikroormTransaction(em)))],
+  [
+    'postgres, with postgres.camel',
+    'postgres',
+    (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never,
+  ],
+  [
+    'TypeORM on pg, with parseInt8',
+    'postgres',
+    await onTypeorm({ type: 'postgres', url: servers.postgres.url, parseInt8: true }),
+  ],
+  [
+    'TypeORM on mysql2, with values as strings',
+    'mysql',
+    await onTypeorm({ type: 'mysql', url: servers.mysql.url, charset: 'utf8mb4', ...MYSQL_STRINGS }),
+  ],
+  [
+    'MikroORM on pg, with a hook of Knex',
+    'postgres',
+    (work) => mikro.em.fork().transactional((em) => work(mikroormTransaction(em))),
+  ],
 ];
-const plainDatabases = { postgres: pgDatabase(pgPool(), { schema: 'orm' }), mysql: mysqlDatabase(mysqlPool(), { schema: 'orm' }) };
+const plainDatabases = {
+  postgres: pgDatabase(pgPool(), { schema: 'orm' }),
+  mysql: mysqlDatabase(mysqlPool(), { schema: 'orm' }),
+};
 
 describe.each(ORMS)('a transaction of %s', (_, dialect, transaction) => {
-  const stack: Stack = { db: plainDatabases[dialect], transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))) };
+  const stack: Stack = {
+    db: plainDatabases[dialect],
+    transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))),
+  };
   it.each(Object.entries({ ...IN_TRANSACTIONS, ...ON_SERVERS }))('%s', (_, path) => path(stack));
 });
 
@@ -138,7 +254,8 @@ describe('a client that cannot be used as it is', () => {
     plainDatabases.postgres.transaction((tx) => {
       const run = async (_: unknown, text: string, values?: readonly unknown[]) => {
         const { rows, rowCount } = await tx.query(text, values);
-        const rename = (row: object) => Object.fromEntries(Object.entries(row).map(([name, value]) => [`c_${name}`, value]));
+        const rename = (row: object) =>
+          Object.fromEntries(Object.entries(row).map(([name, value]) => [`c_${name}`, value]));
         return { rows: rows.map(rename), rowCount };
       };
       return work(adoptTransaction(tx, { dialect: 'postgres', run }));
@@ -149,7 +266,10 @@ describe('a client that cannot be used as it is', () => {
     ['nestTables', 'mysql', onMysql({ nestTables: true })],
     ['rowsAsArray', 'mysql', onMysql({ rowsAsArray: true })],
   ] as const)('with %s under an ORM', (_, dialect, transaction) => {
-    const stack: Stack = { db: plainDatabases[dialect], transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))) };
+    const stack: Stack = {
+      db: plainDatabases[dialect],
+      transaction: (work) => transaction((tx) => work(inSchema(tx, 'orm'))),
+    };
     it.each(['inbox', 'sagas', 'barrier', 'locks'])('is refused by %s', async (path) => {
       await expect(IN_TRANSACTIONS[path]?.(stack)).rejects.toThrow(/UNEXPECTED_ROW/);
     });
@@ -157,7 +277,8 @@ describe('a client that cannot be used as it is', () => {
       const batches = createBatchInbox({ consumer: randomUUID() });
       await using q = await quorate({ db: stack.db, start: false });
       const handled: string[] = [];
-      const work = (tx: SqlTransaction<Dialect>) => batches.once(tx, ['a', 'b'], (fresh) => handled.push(...fresh));
+      const work = (tx: SqlTransaction<Dialect>) =>
+        batches.once(tx, ['a', 'b'], (fresh) => handled.push(...fresh));
       await stack.transaction(work).catch(() => undefined);
       await q.db.transaction(work);
       expect(handled).toEqual(['a', 'b']);
@@ -167,7 +288,9 @@ describe('a client that cannot be used as it is', () => {
   it('is refused by logs and replicas if it reads bytes as text', async () => {
     const db = mysqlDatabase(mysqlPool({ typeCast: blobsAsText }), { schema: 'blobs' });
     for (const path of [ON_DATABASES['the store of a replica'], ON_SERVER_DATABASES['the log']])
-      await expect(path?.({ db, transaction: (work) => db.transaction(work) })).rejects.toThrow(/UNEXPECTED_ROW/);
+      await expect(path?.({ db, transaction: (work) => db.transaction(work) })).rejects.toThrow(
+        /UNEXPECTED_ROW/,
+      );
   });
 
   it.each([
@@ -180,7 +303,11 @@ describe('a client that cannot be used as it is', () => {
     });
   });
 
-  it.each([['latin1', 1], ['utf8_general_ci', 1], ['utf8mb4', 0]])('is reported with the charset %s %i times', async (charset, times) => {
+  it.each([
+    ['latin1', 1],
+    ['utf8_general_ci', 1],
+    ['utf8mb4', 0],
+  ])('is reported with the charset %s %i times', async (charset, times) => {
     const errors: string[] = [];
     const onError = (error: Error) => errors.push(describeError(error));
     await (await quorate({ db: mysqlPool({ charset }), schema: 'orm', start: false, onError })).close();
@@ -190,12 +317,16 @@ describe('a client that cannot be used as it is', () => {
 
 describe('the dialect of an ORM', () => {
   it('is refused if it is named wrongly', async () => {
-    const wrong = drizzleOnMysql(mysqlPool()).transaction((tx) => Promise.resolve(drizzleTransaction(tx, 'postgres')));
+    const wrong = drizzleOnMysql(mysqlPool()).transaction((tx) =>
+      Promise.resolve(drizzleTransaction(tx, 'postgres')),
+    );
     await expect(wrong).rejects.toThrow(/dialect must be "mysql"/);
   });
 
   it('is refused if it is SQLite', async () => {
-    const db = new Kysely({ dialect: new SqliteDialect({ database: kept(new Database(':memory:'), (one) => one.close()) }) });
+    const db = new Kysely({
+      dialect: new SqliteDialect({ database: kept(new Database(':memory:'), (one) => one.close()) }),
+    });
     await expect(onKysely(db as never)(() => Promise.resolve())).rejects.toThrow(/sqliteDatabase/);
   });
 });

@@ -28,7 +28,12 @@ export function entryOf({ seq, epoch, at_ms, hash, key, entry_key, value }: Entr
     hash: textOf(hash),
     key: textOf(key ?? entry_key ?? ''),
     // PostgreSQL, whose column is called `key`, sends hexadecimal text.
-    value: key !== undefined && typeof value === 'string' ? Buffer.from(value, 'hex') : value === null ? undefined : binaryOf(value),
+    value:
+      key !== undefined && typeof value === 'string'
+        ? Buffer.from(value, 'hex')
+        : value === null
+          ? undefined
+          : binaryOf(value),
   };
 }
 

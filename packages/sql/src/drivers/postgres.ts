@@ -89,7 +89,9 @@ function checkTransform(sql: PostgresClient): void {
   const { column, value } =
     (sql as { readonly options?: { readonly transform?: Transform } }).options?.transform ?? {};
   const name = 'lease_owner';
-  const keepsName = [name, 'keyHash'].every((own) => [column?.from?.(own) ?? own].some((seen) => seen === own || ownNames(seen).includes(own)));
+  const keepsName = [name, 'keyHash'].every((own) =>
+    [column?.from?.(own) ?? own].some((seen) => seen === own || ownNames(seen).includes(own)),
+  );
   const keeps = (plain: unknown): boolean =>
     value?.from === undefined || value.from(plain, { name, type: 25 }) === plain;
   if (!keepsName || ![null, '', 'a_b', '1'].every(keeps))

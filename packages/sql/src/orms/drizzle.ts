@@ -39,7 +39,9 @@ export function drizzleTransaction(tx: DrizzleTransaction, dialect?: ServerDiale
 
 /** Told by how Drizzle writes a name and a parameter, which no bundler changes. */
 function dialectOf(tx: DrizzleTransaction): Dialect | undefined {
-  const { dialect } = tx as { readonly dialect?: { escapeName?(name: string): string; escapeParam?(place: number): string } };
+  const { dialect } = tx as {
+    readonly dialect?: { escapeName?(name: string): string; escapeParam?(place: number): string };
+  };
   return dialectOfSyntax(dialect?.escapeName?.('a'), dialect?.escapeParam?.(0));
 }
 

@@ -9,10 +9,7 @@ import type { CompiledQuery, Transaction } from 'kysely';
  * @param dialect `mysql` for MySQL and MariaDB; by default that of `trx`
  * @throws InvalidOptionError unless `trx` is what `db.transaction().execute((trx) => ...)` hands over
  */
-export function kyselyTransaction<Tables>(
-  trx: Transaction<Tables>,
-  dialect?: ServerDialect,
-): SqlTransaction {
+export function kyselyTransaction<Tables>(trx: Transaction<Tables>, dialect?: ServerDialect): SqlTransaction {
   if ((trx as Partial<Transaction<Tables>> | undefined)?.isTransaction !== true) {
     throw new InvalidOptionError(
       'trx',
@@ -36,7 +33,10 @@ export function kyselyTransaction<Tables>(
 
 /** Told by how Kysely writes a name and a parameter. Nothing is sent. */
 function dialectOf<Tables>(trx: Transaction<Tables>): Dialect | undefined {
-  const { sql } = (trx as unknown as Transaction<{ a: { b: number } }>).deleteFrom('a').where('b', '=', 0).compile();
+  const { sql } = (trx as unknown as Transaction<{ a: { b: number } }>)
+    .deleteFrom('a')
+    .where('b', '=', 0)
+    .compile();
   return dialectOfSyntax(/from (\S+)/.exec(sql)?.[1], sql.split(' ').at(-1));
 }
 

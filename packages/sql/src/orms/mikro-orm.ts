@@ -17,10 +17,7 @@ export interface MikroormManager {
  * @param dialect `mysql` for MySQL and MariaDB; by default that of `em`
  * @throws InvalidOptionError unless `em` is what `em.transactional((em) => ...)` hands over
  */
-export function mikroormTransaction(
-  em: MikroormManager,
-  dialect?: ServerDialect,
-): SqlTransaction {
+export function mikroormTransaction(em: MikroormManager, dialect?: ServerDialect): SqlTransaction {
   if ((em as Partial<MikroormManager> | undefined)?.isInTransaction?.() !== true)
     throw new InvalidOptionError(
       'em',

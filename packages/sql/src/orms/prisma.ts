@@ -10,7 +10,11 @@ export interface PrismaTransaction {
   $executeRawUnsafe(text: string, ...values: unknown[]): PromiseLike<number>;
 }
 
-const PROVIDERS = new Map<unknown, Dialect>([['postgresql', 'postgres'], ['mysql', 'mysql'], ['sqlite', 'sqlite']]);
+const PROVIDERS = new Map<unknown, Dialect>([
+  ['postgresql', 'postgres'],
+  ['mysql', 'mysql'],
+  ['sqlite', 'sqlite'],
+]);
 
 /**
  * An interactive Prisma transaction, for every function of this toolkit that takes a transaction.
@@ -18,10 +22,7 @@ const PROVIDERS = new Map<unknown, Dialect>([['postgresql', 'postgres'], ['mysql
  * @param dialect `mysql` for MySQL and MariaDB; by default the provider of `tx`
  * @throws InvalidOptionError unless `tx` is what `prisma.$transaction((tx) => ...)` hands over
  */
-export function prismaTransaction(
-  tx: PrismaTransaction,
-  dialect?: ServerDialect,
-): SqlTransaction {
+export function prismaTransaction(tx: PrismaTransaction, dialect?: ServerDialect): SqlTransaction {
   const given = tx as (Partial<PrismaTransaction> & { readonly $connect?: unknown }) | undefined;
   if (typeof given?.$queryRawUnsafe !== 'function' || given.$connect !== undefined) {
     throw new InvalidOptionError(
@@ -30,7 +31,10 @@ export function prismaTransaction(
       'an interactive transaction of Prisma, as in prisma.$transaction((tx) => ...)',
     );
   }
-  const spoken = ormDialect(dialect, PROVIDERS.get((tx as { readonly _activeProvider?: unknown })._activeProvider));
+  const spoken = ormDialect(
+    dialect,
+    PROVIDERS.get((tx as { readonly _activeProvider?: unknown })._activeProvider),
+  );
   return adoptTransaction(tx, {
     dialect: spoken,
     async run(_, text, values = []) {
@@ -44,7 +48,10 @@ export function prismaTransaction(
 }
 
 /** The connection for the one transaction that {@link prismaOn} is about to begin. */
-const lending = /* @__PURE__ */ processWide('sql#lending', () => new AsyncLocalStorage<{ connection: LentPgClient | undefined }>());
+const lending = /* @__PURE__ */ processWide(
+  'sql#lending',
+  () => new AsyncLocalStorage<{ connection: LentPgClient | undefined }>(),
+);
 /** The transaction around it has its own time limit. */
 const NO_LIMITS = { maxWait: 86_400_000, timeout: 86_400_000 };
 

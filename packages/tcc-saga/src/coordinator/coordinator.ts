@@ -36,6 +36,7 @@ import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaEr
 import { tccSagaEvents } from '../events.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
+import { heldCopy, keyOf } from './held-definitions.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { offerSurvey } from '../operations/survey-sagas.js';

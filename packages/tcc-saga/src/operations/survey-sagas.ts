@@ -17,7 +17,10 @@ import {
 
 type Lister = Pick<Coordinator, 'list'>;
 
-const surveys = /* @__PURE__ */ processWide('tcc-saga#surveys', () => new WeakMap<Lister, () => SagaSurvey>());
+const surveys = /* @__PURE__ */ processWide(
+  'tcc-saga#surveys',
+  () => new WeakMap<Lister, () => SagaSurvey>(),
+);
 
 /**
  * The read-only questions of a dashboard: counts, pages, and rates. Given a wrapper in place of a coordinator, or one on a

@@ -1,5 +1,13 @@
 import type { Dialect, PruneOptions, SqlConnection, SqlTransaction } from '@quorate/sql';
-import { connectionOption, DIALECTS, ours, pruneInBatches, rowsWith, transactionOption, withSchema } from '@quorate/sql/internal';
+import {
+  connectionOption,
+  DIALECTS,
+  ours,
+  pruneInBatches,
+  rowsWith,
+  transactionOption,
+  withSchema,
+} from '@quorate/sql/internal';
 import { type BarrierCall, callOption } from './barrier-call.js';
 import { barrierRows, barrierVerdict, isSuspended } from '../core/barrier.js';
 import { SuspendedError } from '../errors.js';
@@ -109,10 +117,16 @@ async function readFirst(
   tx: SqlConnection<Dialect>,
   { gid, branch, op, seq }: Key,
 ): Promise<{ readonly reason: string; readonly result: unknown }> {
-  const rows = rowsWith(await ours(tx).query<{ reason: string; result: string | null }>(
-    sql[`barrier-read.${tx.dialect}`],
-    [gid, branch, op, seq],
-  ), 'reason', 'result');
+  const rows = rowsWith(
+    await ours(tx).query<{ reason: string; result: string | null }>(sql[`barrier-read.${tx.dialect}`], [
+      gid,
+      branch,
+      op,
+      seq,
+    ]),
+    'reason',
+    'result',
+  );
   const first = rows[0];
   // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
   if (first === undefined) return { reason: op, result: undefined };

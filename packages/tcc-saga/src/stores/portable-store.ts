@@ -394,9 +394,13 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const rows = rowsWith(await connection.query<{ now_ms: number; server: Big }>(
-      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
-    ), 'now_ms', 'server');
+    const rows = rowsWith(
+      await connection.query<{ now_ms: number; server: Big }>(
+        `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+      ),
+      'now_ms',
+      'server',
+    );
     this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
   }

@@ -92,10 +92,14 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> | undefined,
     row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
-    const rows = rowsWith(await ours(connection ?? this.#db, this.#db).query<{ id: string; definition: string }>(
-      sql['find-begun'],
-      [row.id, row.definition, row.dedupeKey ?? null],
-    ), 'id', 'definition');
+    const rows = rowsWith(
+      await ours(connection ?? this.#db, this.#db).query<{ id: string; definition: string }>(
+        sql['find-begun'],
+        [row.id, row.definition, row.dedupeKey ?? null],
+      ),
+      'id',
+      'definition',
+    );
     return rows[0];
   }
 

@@ -38,7 +38,10 @@ export function mqttBus(client: MqttClientLike, options: MqttBusOptions = {}): B
 }
 
 /** The started buses of each client. They share the client's subscription to a topic, so the last one ends it. */
-const busesOf = /* @__PURE__ */ processWide('transport#busesOf', () => new WeakMap<MqttClientLike, Set<MqttBus>>());
+const busesOf = /* @__PURE__ */ processWide(
+  'transport#busesOf',
+  () => new WeakMap<MqttClientLike, Set<MqttBus>>(),
+);
 
 class MqttBus implements Bus {
   readonly echoes = true;
