@@ -2,6 +2,7 @@
 import { type Dialect, isUndefinedTable, type SqlDatabase, type SqlTransaction } from '@quorate/sql';
 import { HISTORY_SQL } from '@quorate/sql/internal';
 import { OutboxNotMigratedError } from '../errors.js';
+import { urgently } from '../history.js';
 import { runPlain, textOf } from '../plain-sql.js';
 import { upsert, type UpsertTarget } from '../upsert.js';
 import type { JobRow, JobRun, JobState } from './job-state.js';
@@ -48,10 +49,10 @@ export class JobStore {
     this.#db = db;
   }
 
-  /** One statement, whatever the number of jobs. */
+  /** One statement, whatever the number of jobs. Ticks depend on it, so it passes a full pool. */
   async survey(): Promise<JobSurvey> {
     const { rows } = await runPlain<{ now_ms: unknown; name: Text | null; state: string }>(
-      this.#db,
+      urgently(this.#db),
       'select {now} as now_ms, j.name, j.state from (select 1 as n) as one left join outbox_job as j on 1 = 1',
     ).catch(explain);
     return {

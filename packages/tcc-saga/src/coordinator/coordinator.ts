@@ -34,6 +34,7 @@ import { isSagaOver, type SagaOrder, type SagaRecord } from '../core/saga.js';
 import type { AnyDefinition, InputOf, Outcome, OutcomeOf } from '../definition/definition.js';
 import { CoordinatorClosedError, SagaConflictError, SagaNotFoundError, TccSagaError } from '../errors.js';
 import { tccSagaEvents } from '../events.js';
+import { poolQueueOf } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
 import { heldCopy, keyOf } from './held-definitions.js';
@@ -122,8 +123,10 @@ class TccCoordinator implements Coordinator {
       ...background,
       runsHere: (found) => this.#worker.isWorking() && this.#definitionOf(found) !== undefined,
     });
+    const wake = this.wake.bind(this);
     this.#worker = new Worker({
       ...background,
+      poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
       concurrency: integerOption('concurrency', options.concurrency ?? 64, { min: 1, max: 10_000 }),
@@ -133,9 +136,7 @@ class TccCoordinator implements Coordinator {
       begun: (row) => {
         this.#begun(row);
       },
-      wake: () => {
-        this.wake();
-      },
+      wake,
       onEnded: (id, outcome) => {
         this.#waiters.notify(id, outcome);
       },

@@ -72,6 +72,7 @@ export interface StepOptions<Input, Outputs, Output> {
   readonly when?: (context: { readonly input: Input; readonly outputs: Outputs }) => boolean;
   /**
    * How long one attempt may take, in milliseconds, before it counts as failed. Each call of {@link StepContext.progress} restarts it.
+   * It stands still while the coordinator's pool has a long queue.
    * @defaultValue 10_000
    */
   readonly timeoutMs?: number;
