@@ -97,7 +97,7 @@ export async function quorate<Events extends object = Topics>(
 
 /** Refuses a client with which nothing would work, and reports one that changes only some text. */
 async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
-  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: undefined };
+  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
   const flaws = await clientFlaws(boundedDatabase(db, limits));
   for (const flaw of flaws) {
     if (flaw.kind === 'basics') throw flawError(flaw);

@@ -25,6 +25,7 @@ type Ask = (text: string, values?: readonly unknown[]) => Promise<readonly Recor
 
 /** The first versions with `SKIP LOCKED`, and for SQLite with `unixepoch('subsec')`. */
 const OLDEST: Readonly<Record<string, string>> = { MySQL: '8.0', MariaDB: '10.6', SQLite: '3.42' };
+const ER_BAD_FIELD = 1054;
 const ER_TABLEACCESS_DENIED = 1142;
 const INSUFFICIENT_PRIVILEGE = '42501';
 
@@ -136,6 +137,11 @@ async function mayUse(dialect: Dialect, ask: Ask, table: string): Promise<boolea
     if (dialect === 'postgres') return (await ask(lacking, [table])).length === 0;
     // MySQL has no such function, but explains a statement only to a role that may run it.
     for (const verb of ['select *', 'delete']) await ask(`explain ${verb} from ${table}`);
+    // It checks the privilege before it looks for the column.
+    for (const write of [`insert into ${table}`, `update ${table}`])
+      await ask(`explain ${write} set no_such_column = 0`).catch((error: unknown) => {
+        if (mysqlErrorNumber(error) !== ER_BAD_FIELD) throw error;
+      });
     return true;
   } catch (error) {
     // PostgreSQL refuses the question itself to a role that cannot use the schema.

@@ -1,10 +1,13 @@
-import { describeError, errorCode, QuorateError, systemRuntime } from '@quorate/runtime';
-import { withDeadline } from '@quorate/runtime/internal';
+import { describeError, systemRuntime } from '@quorate/runtime';
+import { settleWithin, withDeadline } from '@quorate/runtime/internal';
 import { type CliCommand, type CliOutput, DATABASE_OPTIONS, runCli } from '@quorate/runtime/internal/cli';
 import { openDatabase } from '@quorate/sql/internal/open-database';
-import { type Check, databaseChecks, type Finding, finding } from './checks.js';
+import { type Check, databaseChecks, type Finding } from './checks.js';
+import { clientSettings } from './client-settings.js';
 import { clientTimeouts, UNCHECKED_CLIENTS } from './client-timeouts.js';
+import { closeClients, type ExportedClient, exportedClients } from './exported-clients.js';
 import { partOption, partsOf } from './parts.js';
+import { redisChecks } from './redis-checks.js';
 
 const CHECK_TIMEOUT_MS = 10_000;
 
@@ -21,7 +24,7 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       redis: { value: 'URL', help: 'also checks this Redis; needs the package ioredis' },
       clients: {
         value: 'FILE',
-        help: 'checks the time-outs of the pools and ioredis clients that this module exports',
+        help: 'checks the time-outs and settings of the clients that this module exports; those of databases connect',
       },
     },
     async run({ database = '', schema, part, redis, clients, json }) {
@@ -32,10 +35,15 @@ export async function doctor(args: readonly string[], output: CliOutput): Promis
       await withDeadline(systemRuntime, { timeoutMs: CHECK_TIMEOUT_MS, what: 'the database' }, (signal) =>
         db.query('select 1', undefined, { signal }),
       );
-      if (redis !== undefined) checks['eviction'] = () => eviction(redis);
+      if (redis !== undefined) Object.assign(checks, redisChecks(redis, CHECK_TIMEOUT_MS));
+      let exported: readonly ExportedClient[] = [];
       checks['client time-outs'] = async () =>
-        clients === undefined ? UNCHECKED_CLIENTS : clientTimeouts(clients);
+        clients === undefined
+          ? UNCHECKED_CLIENTS
+          : clientTimeouts((exported = await exportedClients(clients)));
+      if (clients !== undefined) checks['client settings'] = () => clientSettings(exported);
       for (const [name, check] of Object.entries(checks)) findings[name] = await attempt(name, check);
+      await settleWithin(systemRuntime, CHECK_TIMEOUT_MS, closeClients(exported));
       return json === undefined ? Object.entries(findings).map(lineOf).join('\n') : findings;
     },
   };
@@ -57,26 +65,4 @@ async function attempt(name: string, check: Check): Promise<Finding> {
 
 function lineOf([name, { status, found, mend }]: [string, Finding]): string {
   return `${status.padEnd(5)} ${name.padEnd(22)} ${found}${mend === undefined ? '' : `\n${' '.repeat(29)}→ ${mend}`}`;
-}
-
-async function eviction(url: string): Promise<Finding> {
-  const { Redis } = await import('ioredis').catch((cause: unknown) => {
-    if (errorCode(cause)?.endsWith('MODULE_NOT_FOUND') !== true) throw cause;
-    throw new QuorateError('DRIVER_MISSING', 'this check needs a driver: npm install ioredis', { cause });
-  });
-  const redis = new Redis(url, { retryStrategy: () => null, commandTimeout: CHECK_TIMEOUT_MS });
-  // The command below fails too.
-  redis.on('error', () => undefined);
-  try {
-    const memory = await redis.info('memory');
-    const policy = /^maxmemory_policy:(\S+)/m.exec(memory)?.[1] ?? 'unknown';
-    const isLimited = !/^maxmemory:0\s/m.test(memory);
-    return finding(
-      `maxmemory-policy is ${policy}, ${isLimited ? 'with' : 'without'} a limit`,
-      policy === 'noeviction' ? 'ok' : isLimited ? 'fail' : 'note',
-      'a full Redis drops held locks and messages: set maxmemory-policy to noeviction',
-    );
-  } finally {
-    redis.disconnect();
-  }
 }

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freshDatabase, isolated, service } from '@quorate/testing';
+import { Redis } from 'ioredis';
 import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { quorate, saga } from 'quorate';
@@ -142,15 +143,64 @@ it('finds the grants that a role lacks, and names the command that prints them',
   });
 });
 
-it('checks the time-outs of the clients that a module exports', async () => {
+it('finds each privilege that a role of MySQL lacks', async () => {
+  const { url, run, name } = (await database('mysql')) as Awaited<ReturnType<typeof database>> & {
+    name: string;
+  };
+  await cli('migrate', '--part', 'inbox');
+  const user = name.slice(-16);
+  const accounts = ['127.0.0.1', 'localhost', '%'].map((host) => `'${user}'@'${host}'`).join();
+  await run(`create user ${accounts}`);
+  onTestFinished(async () => void (await run(`drop user ${accounts}`)));
+  const asUser = Object.assign(new URL(url), { username: user, password: '' }).href;
+  const grants = async () =>
+    /^(\w+) +grants/m.exec((await cli('doctor', '--database', asUser, '--part', 'inbox')).text)?.[1];
+  for (const privilege of ['insert', 'update', 'delete']) {
+    await run(`grant select, insert, update, delete on ${name}.* to ${accounts}`);
+    expect(await grants()).toBe('ok');
+    await run(`revoke ${privilege} on ${name}.* from ${accounts}`);
+    expect(await grants()).toBe('fail');
+  }
+});
+
+it('fails a replica of Redis, and names a wrong password', async () => {
   await database('postgres');
-  const check = async (...args: string[]) =>
-    ((await json('doctor', ...args)) as Record<string, unknown>)['client time-outs'];
-  expect(await check()).toMatchObject({
+  const server = await isolated('redis');
+  const admin = new Redis(server.url);
+  onTestFinished(async () => {
+    admin.disconnect();
+    await server.stop();
+  });
+  const check = async (url: string) =>
+    ((await json('doctor', '--redis', url)) as Record<string, unknown>)['redis writable'];
+  expect(await check(server.url)).toMatchObject({ status: 'ok' });
+  // As a replica of itself it never gets a primary, and disturbs no other server.
+  await admin.replicaof('127.0.0.1', server.port);
+  expect(await check(server.url)).toMatchObject({ status: 'fail', found: 'this Redis is a replica' });
+  await admin.config('SET', 'requirepass', 'right');
+  expect(await check(Object.assign(new URL(server.url), { password: 'wrong' }).href)).toMatchObject({
+    status: 'fail',
+    found: expect.stringContaining('WRONGPASS') as string,
+  });
+});
+
+it('checks the time-outs and settings of the clients that a module exports', async () => {
+  vi.stubEnv('MYSQL_URL', (await database('mysql')).url);
+  await database('postgres');
+  const check = async (...args: string[]) => (await json('doctor', ...args)) as Record<string, unknown>;
+  expect((await check())['client time-outs']).toMatchObject({
     status: 'note',
     mend: expect.stringContaining('--clients') as string,
   });
-  expect(await check('--clients', join(import.meta.dirname, 'clients.fixture.ts'))).toEqual({
+  const findings = await check('--clients', join(import.meta.dirname, 'clients.fixture.ts'));
+  expect(findings['client settings']).toEqual({
+    status: 'fail',
+    found: expect.stringMatching(
+      /^bare keeps.*; camel keeps.*; mysql: it turns .*nestTables; pool keeps.*; renaming: .*transform/,
+    ) as string,
+    mend: expect.stringContaining('utf8mb4') as string,
+  });
+  expect(findings['client time-outs']).toEqual({
     status: 'fail',
     found: 'bare has none, cache has none, locks has 5000 ms, mysql has 10000 ms, pool has 20000 ms',
     mend: expect.stringMatching(/connectionTimeoutMillis.*socketTimeout/) as string,
