@@ -19,6 +19,7 @@ import {
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import postgres from 'postgres';
+import postgres3 from 'postgres-3';
 import { quorate } from 'quorate';
 import { createBatchInbox } from 'quorate/outbox-and-event-sync';
 import { describeError } from 'quorate/runtime';
@@ -76,9 +77,9 @@ const pgPool = (parsers: Parsers = {}): pg.Pool =>
     }),
     (pool) => pool.end(),
   );
-const postgresJs = (options: object): postgres.Sql =>
+const postgresJs = (options: object, connect = postgres): postgres.Sql =>
   kept(
-    postgres(servers.postgres.url, { max: 5, idle_timeout: 1, onnotice: () => undefined, ...options }),
+    connect(servers.postgres.url, { max: 5, idle_timeout: 1, onnotice: () => undefined, ...options }),
     (sql) => sql.end(),
   );
 const mysqlPool = (options: mysql.PoolOptions = {}): mysql.Pool =>
@@ -109,6 +110,7 @@ const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
   'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(
     drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client,
   ),
+  'postgres 3, with postgres.camel': postgresDatabase(postgresJs({ transform: postgres3.camel }, postgres3 as never)),
   'PGlite, with bigint as BigInt, and JSON and times as text': pgliteDatabase(
     kept(await PGlite.create({ parsers: BIGINTS }), (one) => one.close()),
   ),
@@ -163,7 +165,7 @@ const onTypeorm = async (options: object): Promise<Transaction> => {
   const source = kept(await new DataSource(options as never).initialize(), (one) => one.destroy());
   return (work) => source.transaction((manager) => work(typeormTransaction(manager)));
 };
-const camel = postgresJs({ transform: postgres.camel });
+const camel = postgresJs({ transform: postgres3.camel }, postgres3 as never);
 const mikro = kept(
   await MikroORM.init({
     clientUrl: servers.postgres.url,
@@ -214,7 +216,7 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
   ],
   ['Drizzle on mysql2, with values as strings', 'mysql', onDrizzle(drizzleOnMysql(mysqlPool(MYSQL_STRINGS)))],
   [
-    'postgres, with postgres.camel',
+    'postgres 3, with postgres.camel',
     'postgres',
     (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never,
   ],
