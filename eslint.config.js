@@ -71,6 +71,8 @@ export default defineConfig(
     '**/.turbo/',
     'docs/.vitepress/{cache,.temp}/',
     '**/generated/',
+    // Projects of their own, whose types are installed only when their checks run.
+    'examples/stacks/',
     // Builds make these of their configurations, for a moment.
     '**/*.{bundled_,timestamp-}*.mjs',
   ]),

@@ -1,5 +1,5 @@
 // `/internal` subpaths promise nothing, so only code that is released together with them may use them.
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 
@@ -16,7 +16,7 @@ interface Manifest {
 /** The workspaces of a group, each with the packages whose `/internal` its sources import. */
 function workspaces(group: string) {
   return readdirSync(join(root, group), { withFileTypes: true })
-    .filter((one) => one.isDirectory())
+    .filter((one) => existsSync(join(root, group, one.name, 'package.json')))
     .map(({ name }) => {
       const folder = join(root, group, name);
       const imported = readdirSync(join(folder, 'src'), { recursive: true, encoding: 'utf8' })

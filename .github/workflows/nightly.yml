@@ -52,3 +52,18 @@ jobs:
       - uses: actions/checkout@v4
       - run: apt-get update && apt-get install -y --no-install-recommends chromium
       - run: npm run test:examples
+
+  stacks:
+    name: The tarball in the stacks that people have
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: node:20-bookworm
+      options: --shm-size=1g --init
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ['test:nextjs', 'test:bundled-function', 'check:peers', 'check:manual-commands']
+    steps:
+      - uses: actions/checkout@v4
+      - run: npm run ${{ matrix.script }}

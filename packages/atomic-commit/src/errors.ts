@@ -131,7 +131,7 @@ export class ForeignBranchError extends AtomicCommitError {
       'FOREIGN_BRANCH',
       `${id} is prepared at ${participant}, and this decision log has no record of its epoch: it belongs to another deployment ` +
         `on the same server, or the log was emptied, restored or swapped. Run a manager with the right log; if that is lost, ` +
-        `see what the other participants did and end the branch with "quorate-atomic resolve --id"`,
+        `see what the other participants did and end the branch with "quorate atomic resolve --id"`,
     );
     this.id = id;
     this.participant = participant;

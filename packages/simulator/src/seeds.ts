@@ -237,11 +237,19 @@ export function replayCommand(
 /** The project's command for simulations: its own script, if it has one. */
 function simulateCommand(): string {
   try {
-    const { scripts = {} } = JSON.parse(readFileSync('package.json', 'utf8')) as {
+    const {
+      scripts = {},
+      dependencies,
+      devDependencies,
+    } = JSON.parse(readFileSync('package.json', 'utf8')) as {
       scripts?: Record<string, string>;
+      dependencies?: object;
+      devDependencies?: object;
     };
-    const script = Object.keys(scripts).find((name) => scripts[name]?.includes('quorate-simulate') === true);
+    const script = Object.keys(scripts).find((name) => /quorate[- ]simulate/.test(scripts[name] ?? ''));
     if (script !== undefined) return `npm run ${script} --`;
+    // That package has no program `quorate-simulate`, and npx would ask the registry for one.
+    if ('quorate' in { ...dependencies, ...devDependencies }) return 'npx quorate simulate';
   } catch {
     // There is no project, so there is no script.
   }

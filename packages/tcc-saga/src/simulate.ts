@@ -117,7 +117,7 @@ export async function simulateSaga(
 }
 
 /**
- * The same as a scenario for `npx quorate-simulate`, which runs it on all cores, draws a page of a failing run, and replays it.
+ * The same as a scenario for `quorate simulate`, which runs it on all cores, draws a page of a failing run, and replays it.
  * Export it from a file `*.scenario.ts`, in an array named `scenarios`.
  */
 export function sagaScenario(name: string, setup: WorldSetup): Scenario {

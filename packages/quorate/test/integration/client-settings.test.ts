@@ -110,7 +110,9 @@ const DRIVERS: Readonly<Record<string, SqlDatabase<Dialect>>> = {
   'postgres, with postgres.kebab and the parsers that Drizzle sets': postgresDatabase(
     drizzleOnPostgres(postgresJs({ transform: postgres.kebab })).$client,
   ),
-  'postgres 3, with postgres.camel': postgresDatabase(postgresJs({ transform: postgres3.camel }, postgres3 as never)),
+  'postgres 3, with postgres.camel': postgresDatabase(
+    postgresJs({ transform: postgres3.camel }, postgres3 as never),
+  ),
   'PGlite, with bigint as BigInt, and JSON and times as text': pgliteDatabase(
     kept(await PGlite.create({ parsers: BIGINTS }), (one) => one.close()),
   ),
@@ -314,6 +316,36 @@ describe('a client that cannot be used as it is', () => {
     const onError = (error: Error) => errors.push(describeError(error));
     await (await quorate({ db: mysqlPool({ charset }), schema: 'orm', start: false, onError })).close();
     expect(errors).toEqual(Array.from({ length: times }, () => expect.stringContaining('utf8mb4') as string));
+  });
+});
+
+describe('a pool of postgres 3 with one connection', () => {
+  const db = postgresDatabase(postgresJs({ max: 1 }, postgres3 as never));
+  const pidOf = async (tx: SqlTransaction) =>
+    (await tx.query('select pg_backend_pid() as pid')).rows[0]?.['pid'];
+  const kill = (pid: unknown) => plainDatabases.postgres.query('select pg_terminate_backend($1::int)', [pid]);
+
+  it('sends no statement of a lost transaction to the caller who waited for its connection', async () => {
+    await db.query('create table lost (n int)');
+    let next: Promise<unknown> | undefined;
+    const lost = db.transaction(async (tx) => {
+      const pid = await pidOf(tx);
+      next = db.transaction(pidOf);
+      await kill(pid);
+      await next;
+      await tx.query('insert into lost values (1)');
+    });
+    await expect(lost).rejects.toThrow(/CONNECTION_CLOSED/);
+    expect(await next).toBeTypeOf('number');
+    expect((await db.query('select n from lost')).rows).toEqual([]);
+  });
+
+  it('goes on after a statement that was killed, and after one that was given up', async () => {
+    const killed = db.transaction((tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'));
+    await expect(killed).rejects.toThrow();
+    expect(await db.transaction(pidOf)).toBeTypeOf('number');
+    await expect(db.query('select pg_sleep(600)', [], { timeoutMs: 100 })).rejects.toThrow(/DEADLINE/);
+    expect(await db.transaction(pidOf)).toBeTypeOf('number');
   });
 });
 

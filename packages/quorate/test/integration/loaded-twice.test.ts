@@ -48,7 +48,7 @@ describe('a second copy of a module', () => {
     const branch = { try: () => 1, confirm: () => 1, cancel: () => 1 };
     for (const copy of [
       other.saga('steps').step('b', step),
-      defineTcc({ name: 'steps', branches: { a: branch } }),
+      defineTcc({ name: 'steps', deadlineMs: 60_000, branches: { a: branch } }),
     ])
       await expect(q.coordinator.begin(copy, { input: undefined })).rejects.toThrow(/other steps/);
   });

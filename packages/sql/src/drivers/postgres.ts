@@ -19,6 +19,7 @@ import {
   withOwnNames,
 } from '@quorate/sql/internal';
 import { cancelStatement } from './pg-cancel.js';
+import { isVersion3, reserve as reserveInVersion3, type Reserved } from './postgres-3.js';
 
 /** The `sql` of `postgres` (Porsager's), as far as statements go. */
 export interface PostgresQueryable {
@@ -52,6 +53,7 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
   if (typeof (sql as Partial<PostgresClient> | undefined)?.reserve !== 'function')
     throw new InvalidOptionError('sql', sql, 'the client that postgres(url) returns');
   checkTransform(sql);
+  const reserve = isVersion3(sql) ? () => reserveInVersion3(sql) : () => sql.reserve();
   return createDatabase(
     {
       dialect: 'postgres',
@@ -59,7 +61,7 @@ export function postgresDatabase(sql: PostgresClient, options: DatabaseOptions =
       run: runOn(sql),
       acquire: async (signal) =>
         session(
-          await borrowConnection(sql.reserve(), signal),
+          await borrowConnection<PostgresReserved>(reserve(), signal),
           addressOf(sql),
           options.runtime ?? systemRuntime,
         ),
@@ -153,7 +155,11 @@ function runOn(sql: PostgresQueryable, onSent?: (query: SentQuery) => void): Run
   };
 }
 
-function session(reserved: PostgresReserved, address: Address | undefined, runtime: Runtime): Session {
+function session(
+  reserved: PostgresReserved & Partial<Pick<Reserved<unknown>, 'destroy'>>,
+  address: Address | undefined,
+  runtime: Runtime,
+): Session {
   let sent: SentQuery | undefined;
   let hasBegun = false;
   let cancelling: Promise<void> | undefined;
@@ -179,6 +185,10 @@ function session(reserved: PostgresReserved, address: Address | undefined, runti
     release(broken) {
       if (broken === undefined) {
         reserved.release();
+        return;
+      }
+      if (reserved.destroy !== undefined) {
+        void Promise.resolve(cancelling).then(() => reserved.destroy?.(broken));
         return;
       }
       // The driver cannot drop a single connection, so the server does, and with it all that was left on it.

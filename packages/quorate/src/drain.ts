@@ -1,0 +1,47 @@
+/** The drain of all parts together. */
+import type { Scheduler, TableRelay } from '@quorate/outbox-and-event-sync';
+import type { DrainOptions, DrainResult, Runtime } from '@quorate/runtime';
+import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
+import type { Coordinator } from '@quorate/tcc-saga';
+
+/** The parts that have work. */
+export interface DrainedParts {
+  readonly jobs: Scheduler;
+  readonly coordinator: Coordinator;
+  readonly relay: TableRelay | undefined;
+  /** The number of events that were handled so far. */
+  readonly handled: () => number;
+}
+
+/** See `Quorate.drain`. */
+export function drainAll(
+  runtime: Runtime,
+  { jobs, coordinator, relay, handled }: DrainedParts,
+  options: DrainOptions | undefined,
+): Promise<DrainResult | undefined> {
+  let results: readonly (DrainResult | undefined)[] = [];
+
+  async function work(limit: DrainLimit | undefined): Promise<void> {
+    const drain = async (
+      part: Scheduler | Coordinator | TableRelay | undefined,
+    ): Promise<DrainResult | undefined> =>
+      limit === undefined
+        ? part?.drain().then(() => undefined)
+        : part?.drain({ signal: limit.stop, drainMs: limit.drainMs });
+    // With a limit the parts begin side by side, or the backlog of one would use up the time of the others in every call.
+    const first = await Promise.allSettled(
+      (limit === undefined ? [jobs] : [jobs, coordinator, relay]).map(drain),
+    );
+    for (const one of first) if (one.status === 'rejected') throw one.reason;
+    // A saga may publish an event, whose handler may begin or signal a saga.
+    for (let before = -1; before !== handled();) {
+      before = handled();
+      results = [await drain(coordinator), await drain(relay)];
+    }
+  }
+
+  const msUntil = (result: DrainResult | undefined): number =>
+    result?.workLeft === true ? 0 : (result?.nextDueAt?.getTime() ?? Infinity) - runtime.now();
+  const nextDueMs = (): number => Math.min(jobs.nextDueMs(), ...results.map(msUntil));
+  return limitedDrain(runtime, options, { work, nextDueMs });
+}

@@ -1,0 +1,45 @@
+import type { DrainOptions } from '@quorate/runtime';
+import { type DrainLimit, limitedDrain } from '@quorate/runtime/internal';
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import { expect, it } from 'vitest';
+
+it.each([
+  [{ timeoutMs: 50_000 }, [39_250, 49_250, 50_000]],
+  [{ timeoutMs: 1_000 }, [600, 800, 1_000]],
+  [{ timeoutMs: 60_000, drainMs: 45_000 }, [14_250, 59_250, 60_000]],
+])(
+  'a drain with %o stops, cuts off and returns in time, although its work never ends',
+  async (options, times) => {
+    const runtime = createVirtualRuntime();
+    const [begunAt, seen] = [runtime.monotonic(), [] as number[]];
+    const note = () => seen.push(runtime.monotonic() - begunAt);
+    const work = (limit: DrainLimit | undefined) => {
+      for (const signal of [limit?.stop, limit?.cutOff]) signal?.addEventListener('abort', note);
+      return new Promise<void>(() => undefined);
+    };
+    const drained = limitedDrain(runtime, options, { work, nextDueMs: () => Infinity }).finally(note);
+    await runtime.advance(100_000);
+    expect([seen, (await drained)?.workLeft]).toEqual([times, true]);
+  },
+);
+
+const drain = (options: unknown) =>
+  limitedDrain(createVirtualRuntime(), options as DrainOptions, {
+    work: () => Promise.resolve(),
+    nextDueMs: () => Infinity,
+  });
+
+it.each([
+  [{ deadline: 5 }, /deadline/],
+  [{ timeoutMs: -1 }, /timeoutMs/],
+  [{ timeoutMs: 1_000, drainMs: 900 }, /drainMs/],
+  [{ signal: true }, /signal/],
+  [AbortSignal.abort(), /\{ signal \}/],
+])('refuses %o', async (options, message) => {
+  await expect(drain(options)).rejects.toThrow(message);
+});
+
+it('ignores the argument of a scheduler that calls it', async () => {
+  for (const given of [undefined, 'manual', new Date(0), { source: 'aws.events' }])
+    expect(await drain(given)).toBeUndefined();
+});

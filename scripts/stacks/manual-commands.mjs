@@ -1,0 +1,90 @@
+// Runs each `npx quorate …` of the manual against the tarball: `npm run check:manual-commands`.
+//
+// Addresses are replaced by servers of this script. A command may fail for want of the manual's files, tables or keys. It must not
+// be refused: as an unknown program or command, for its flags, or because a module is missing from the tarball.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import { freshDatabase, isolated } from '@quorate/testing';
+import { pages, root } from '../../docs/.vitepress/pages.mjs';
+import { freshFolder, inProject, install, tarball, userEnv } from './project.mjs';
+
+/** A command that still runs after this time, such as `inspect`, has taken its arguments. */
+const ENDLESS_MS = 30_000;
+const REFUSED = /there is no command|INVALID_OPTION|DRIVER_MISSING|Cannot find package/;
+
+/** The commands in blocks as they are. Those within a sentence may have placeholders, so only their help is asked for. */
+function commandsOf(markdown) {
+  const whole = [...markdown.matchAll(/^npx (quorate.*?) *(?:[#>].*)?$/gm)].map(([, line]) => line);
+  const named = [...markdown.matchAll(/`npx (quorate[a-z-]*(?: [a-z][a-z-]*)*)/g)].map(
+    ([, words]) => `${words} --help`,
+  );
+  return [...whole, ...named];
+}
+
+const project = freshFolder();
+writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }');
+await install(project, await tarball(), 'pg@8', 'mysql2@3', 'ioredis@6');
+// This driver needs its install script, so the workspace's copy is linked.
+await install(project, join(root, 'node_modules/better-sqlite3'));
+
+const [postgres, redis, mysql] = await Promise.all([
+  isolated('postgres'),
+  isolated('redis'),
+  freshDatabase('mysql'),
+]);
+const config = createServer((_, response) => response.writeHead(503).end()).listen(0, '127.0.0.1');
+await once(config, 'listening');
+const env = {
+  DATABASE_URL: postgres.url,
+  QUORATE_CONFIG_URL: `http://127.0.0.1:${config.address().port}`,
+  QUORATE_CONFIG_TOKEN: 'ada.token',
+};
+const PLACES = { postgres: postgres.url, mysql: mysql.url, redis: redis.url, s3: join(project, 'backups') };
+
+function argumentsOf(command) {
+  return command
+    .replaceAll(/(\w+):\/\/[^\s,]*/g, (address, scheme) => {
+      if (PLACES[scheme] === undefined) throw new Error(`this check has no server for ${address}`);
+      return PLACES[scheme];
+    })
+    .replaceAll(/"?\$DATABASE_URL"?/g, postgres.url)
+    .split(/ +/);
+}
+
+async function tryCommand(command) {
+  const [program, ...args] = argumentsOf(command);
+  const child = spawn(join(project, 'node_modules/.bin', program), args, {
+    cwd: project,
+    env: { ...userEnv, ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
+    timeout: ENDLESS_MS,
+    killSignal: 'SIGKILL',
+  });
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += text));
+  const [code] = await once(child, 'close');
+  return {
+    code,
+    output,
+    isRefused: code === 2 || REFUSED.test(output) || (code !== 0 && args.includes('--help')),
+  };
+}
+
+try {
+  await inProject(project, ['npx', '--offline', '--no', 'quorate', 'migrate'], env);
+  for (const command of new Set(pages.flatMap((page) => commandsOf(readFileSync(root + page, 'utf8'))))) {
+    const { code, output, isRefused } = await tryCommand(command).catch((error) => ({
+      output: error.message,
+      isRefused: true,
+    }));
+    console.log(`${isRefused ? 'FAIL' : 'ok  '}  ${command} (${code ?? 'ended by this check'})`);
+    if (isRefused || code === 1) console.log(`      ${output.trim().split('\n')[0]}`);
+    if (isRefused) process.exitCode = 1;
+  }
+} finally {
+  config.close();
+  await Promise.all([postgres.stop(), redis.stop(), mysql.drop()]);
+}

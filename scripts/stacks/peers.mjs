@@ -1,0 +1,74 @@
+// Installs the tarballs beside the oldest supported and the newest published version of every peer: `npm run check:peers`.
+// It fails when a peer has a new major version that our ranges leave out, because npm then refuses to install us.
+//
+// The suite runs one major version of some peers. A small program runs the oldest and the newest of these, on Node 22.
+import { copyFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { service } from '@quorate/testing';
+import semver from 'semver';
+import { manifestOf, published, root, run, versionOf } from '../packed.mjs';
+import { freshFolder, inProject, install, tarball } from './project.mjs';
+
+const RUN = ['better-sqlite3', 'ioredis', 'undici'];
+
+const ranges = new Map();
+for (const [name, range] of published().flatMap((one) =>
+  Object.entries(manifestOf(one).peerDependencies ?? {}),
+))
+  if (!name.startsWith('@quorate/')) ranges.set(name, new Set(ranges.get(name)).add(range));
+
+const bundle = await tarball();
+const singles = (
+  await run(process.execPath, [join(root, 'scripts/pack.mjs'), '--single', '--to', freshFolder()])
+).stdout
+  .trim()
+  .split('\n');
+const tools = newProject();
+const nodePackage = `node-${process.platform}-${process.arch}`;
+await install(tools, `${nodePackage}@22`);
+const node = join(tools, 'node_modules', nodePackage, 'bin/node');
+const nodeVersion = (await run(node, ['--version'])).stdout.trim();
+
+function newProject() {
+  const folder = freshFolder();
+  writeFileSync(join(folder, 'package.json'), '{ "private": true, "type": "module" }');
+  return folder;
+}
+
+async function versionAt(age, name) {
+  const wanted = [...ranges.get(name)];
+  const version =
+    age === 'oldest'
+      ? (await versionOf(name, wanted, age, nodeVersion)).slice(name.length + 1)
+      : (await run('npm', ['view', name, 'version'])).stdout.trim();
+  const narrow = wanted.find(
+    (range) =>
+      !semver.satisfies(version, range) ||
+      (age === 'oldest' && semver.minVersion(range).major !== semver.major(version)),
+  );
+  if (narrow !== undefined)
+    throw new Error(`the ${age} ${name} is ${version}, but a package asks for ${narrow}`);
+  return `${name}@${version}`;
+}
+
+for (const age of ['oldest', 'newest']) {
+  const peers = new Map();
+  for (const name of ranges.keys()) peers.set(name, await versionAt(age, name));
+  console.log(`${age}: ${[...peers.values()].join(', ')}`);
+  for (const [what, tarballs] of [
+    ['quorate', [bundle]],
+    ['the single packages', singles],
+  ]) {
+    await install(newProject(), '--package-lock-only', ...peers.values(), ...tarballs);
+    console.log(`ok    npm installs ${what} beside them`);
+  }
+
+  const project = newProject();
+  await install(project, bundle, ...RUN.map((name) => peers.get(name)));
+  copyFileSync(join(import.meta.dirname, 'peers-program.mjs'), join(project, 'program.mjs'));
+  // Before version 13 the driver of SQLite has to be compiled, and the suite runs that version.
+  const withSqlite = age === 'newest' ? ['--sqlite'] : [];
+  process.stdout.write(
+    await inProject(project, [node, 'program.mjs', ...withSqlite], { REDIS_URL: await service('redis') }),
+  );
+}
