@@ -11,7 +11,7 @@ import type {
   RelayOptions,
   Topics,
 } from '@quorate/outbox-and-event-sync';
-import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
@@ -92,6 +92,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * @param events the handlers, if they did not exist yet when the options were given
    */
   start(events?: Handlers<Events>): Promise<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. It says whether work is left, and when the next is due. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */

@@ -13,5 +13,5 @@ export {
   type Tick,
   type TopicMessage,
 } from '@quorate/outbox-and-event-sync';
-export { healthHandler, QuorateError } from '@quorate/runtime';
+export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

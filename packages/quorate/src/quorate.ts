@@ -13,6 +13,7 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import {
   booleanOption,
+  type DrainOptions,
   type ErrorReporter,
   errorReporter,
   InvalidOptionError,
@@ -29,6 +30,7 @@ import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorat
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
+import { drainAll } from './drain.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
@@ -231,17 +233,11 @@ function join<Events extends object>(
         report(error, 'starting the coordinator failed');
       });
     },
-    async drain() {
+    drain: (async (limits?: DrainOptions) => {
       refuseWhenClosed();
       reminder?.cancel();
-      await jobs.drain();
-      // A saga may publish an event, whose handler may begin or signal a saga.
-      for (let before = -1; before !== handled;) {
-        before = handled;
-        await coordinator.drain();
-        await relay?.drain();
-      }
-    },
+      return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
+    }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     health: () => worstHealth(coordinator.health(), locks.health(), relay?.health(), jobs.health()),
     close,

@@ -60,3 +60,4 @@ export {
   withSpan,
 } from './telemetry/tracing.js';
 export * from './deprecated.js';
+export type { DrainOptions, DrainResult } from './scheduling/drain.js';

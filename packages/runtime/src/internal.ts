@@ -34,3 +34,4 @@ export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/va
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { isOutage } from './errors/outage.js';
 export { processWide, shareIdentity } from './process-wide.js';
+export { type DrainLimit, limitedDrain } from './scheduling/drain.js';

@@ -6,12 +6,16 @@
  * claims a run. `job-state.ts` makes those decisions; what is kept here only says when to look.
  */
 import {
+  type DrainOptions,
+  type DrainResult,
   errorReporter,
   type ErrorReportOptions,
   type Health,
   type HealthSource,
   integerOption,
   InvalidOptionError,
+  linkSignals,
+  onAbort,
   optionNames,
   randomId,
   type Runtime,
@@ -20,10 +24,12 @@ import {
 } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  type DrainLimit,
   drainOption,
   HealthTracker,
-  OVERDUE_MS,
+  limitedDrain,
   type Loop,
+  OVERDUE_MS,
   renewalSchedule,
   settleWithin,
   startLoop,
@@ -91,6 +97,8 @@ export interface Scheduler extends JobAdmin, AsyncDisposable, HealthSource {
   start(): Promise<void>;
   /** Writes the jobs' rows without running any. `start` does this too; after `prepare`, it no longer waits for the database. */
   prepare(): Promise<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. A run that is still at work after `drainMs` is cut off, and repeated later. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /**
    * Runs the ticks and retries that are due, and resolves when those have ended. It needs no {@link Scheduler.start}, so a
    * platform's cron can call it. It rejects with errors of the database, and not with those of jobs.
@@ -114,7 +122,7 @@ export function createScheduler(options: SchedulerOptions): Scheduler {
     ...scheduler.admin,
     prepare: () => scheduler.prepare(),
     start: () => scheduler.start(),
-    drain: () => scheduler.drain(),
+    drain: ((limits?: DrainOptions) => scheduler.drain(limits)) as Scheduler['drain'],
     nextDueMs: () => scheduler.nextDueMs(),
     health: () => scheduler.health(),
     close: ({ drainMs } = {}) => scheduler.close(drainOption(drainMs)),
@@ -232,20 +240,37 @@ class JobScheduler {
     });
   }
 
-  async drain(): Promise<void> {
+  drain(options: DrainOptions | undefined): Promise<unknown> {
+    return limitedDrain(this.#context.runtime, options, {
+      work: (limit) => this.#drain(limit),
+      nextDueMs: () => this.nextDueMs(),
+    });
+  }
+
+  async #drain(limit: DrainLimit | undefined): Promise<void> {
     this.#refuseWhenClosed();
     if (this.#jobs.length === 0) return;
     // Later ticks are left to the next call, or a job that is slower than its schedule would keep this one going.
     const until = await this.#survey();
     const own = new Set<Promise<void>>();
+    using cutOff = linkSignals(this.#cutOff.signal);
+    // A scheduler that was started keeps its runs.
+    onAbort(this.#loop === undefined ? limit?.cutOff : undefined, () => {
+      cutOff.abort(
+        new OutboxError(
+          'JOB_CUT_OFF',
+          'the drain has run out of time; give it a longer timeoutMs or drainMs',
+        ),
+      );
+    });
     try {
       for (;;) {
         this.#refuseWhenClosed();
-        const due = this.#dueBy(until);
+        const due = this.#dueBy(until).filter(({ owed }) => limit?.stop.aborted !== true || owed.size > 0);
         if (due.length === 0 && own.size === 0) return;
         if (due.length === 0) await Promise.race(own);
         for (const known of due) {
-          const { ended } = await this.#visit(known);
+          const { ended } = await this.#visit(known, limit?.stop, cutOff.signal);
           if (ended !== undefined) own.add(ended);
           void ended?.then(() => own.delete(ended));
         }
@@ -360,7 +385,11 @@ class JobScheduler {
   }
 
   /** Brings a job's row up to date. If that claims a run, `ended` resolves when its attempt has ended. */
-  async #visit(known: Known): Promise<{ readonly ended?: Promise<void> }> {
+  async #visit(
+    known: Known,
+    stop?: AbortSignal,
+    cutOff = this.#cutOff.signal,
+  ): Promise<{ readonly ended?: Promise<void> }> {
     const { runtime, store, report, leaseMs } = this.#context;
     const { job } = known;
     const [token, sentAtMs, owed] = [randomId(runtime), runtime.monotonic(), new Map(known.owed)];
@@ -369,8 +398,9 @@ class JobScheduler {
       .change(job.name, (row) => {
         const interruptions = endAttempts(row, job, owed);
         adoptCalendar(row, job.calendar, this.#surveys?.first ?? row.now);
-        if (this.#closed === undefined) takeTicks(row, job.name, job);
-        const run = this.#closed === undefined ? claimRun(row, job, token, leaseMs) : undefined;
+        const takesWork = this.#closed === undefined && stop?.aborted !== true;
+        if (takesWork) takeTicks(row, job.name, job);
+        const run = takesWork ? claimRun(row, job, token, leaseMs) : undefined;
         mayHaveClaimed ||= run !== undefined;
         planWake(row.state, job);
         return { ...row, interruptions, run };
@@ -391,14 +421,17 @@ class JobScheduler {
     if (!visited?.run?.claim) return {};
     const { id, tickAt, starts, manual, claim } = visited.run;
     const tick = { job: job.name, at: tickAt, id, attempt: starts, manual };
-    const ended = this.#attempt(known, { tick, claim, sentAtMs });
+    const ended = this.#attempt(known, { tick, claim, sentAtMs }, cutOff);
     this.#attempts.add(ended);
     void ended.then(() => this.#attempts.delete(ended));
     return { ended };
   }
 
-  async #attempt(known: Known, claimed: Claimed): Promise<void> {
-    const outcome = this.#closed === undefined ? await attempt(this.#context, known.job, claimed) : UNSTARTED;
+  async #attempt(known: Known, claimed: Claimed, cutOff: AbortSignal): Promise<void> {
+    const outcome =
+      this.#closed === undefined
+        ? await attempt({ ...this.#context, cutOff }, known.job, claimed)
+        : UNSTARTED;
     known.owed.set(claimed.claim.token, outcome);
     if (this.#closed === undefined) this.#visitSoon(known);
     else await this.#writeOwed(known);

@@ -8,7 +8,14 @@ import {
   onAbort,
   sleep,
 } from '@quorate/runtime';
-import { FairShare, HealthTracker, OVERDUE_MS, type Slot, worstHealth } from '@quorate/runtime/internal';
+import {
+  type DrainLimit,
+  FairShare,
+  HealthTracker,
+  OVERDUE_MS,
+  type Slot,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { attemptsAfter, CallJudge, type InFlight, type PublishOutcome } from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
 import { Quarantine } from '../crashes/quarantine.js';
@@ -72,6 +79,8 @@ export class Courier<T extends object> {
   #hasBacklog = false;
   readonly #idle = deferred();
   #closing: AbortSignal | undefined;
+  /** Whether a drain has stopped taking work. */
+  #isWindingDown = false;
 
   constructor(
     settings: RelaySettings<T>,
@@ -153,6 +162,22 @@ export class Courier<T extends object> {
     this.#checkIdle();
   }
 
+  /** Begins no call after the stop of a drain, and aborts those under way at its cut-off. The result undoes this. */
+  windDownAt({ stop, cutOff, drainMs }: DrainLimit): () => void {
+    const detachStop = onAbort(stop, () => {
+      this.#isWindingDown = true;
+      this.#pump();
+    });
+    const detachCutOff = onAbort(cutOff, () => {
+      for (const call of this.#active) call.deadline.abort(new RelayClosedError(drainMs));
+    });
+    return () => {
+      detachStop();
+      detachCutOff();
+      this.#isWindingDown = false;
+    };
+  }
+
   /** Lets the calls under way end, aborts them after `drainMs`, and writes down their verdicts. */
   async close(drainMs: number): Promise<void> {
     this.#removeWaiting(() => true);
@@ -214,6 +239,7 @@ export class Courier<T extends object> {
   }
 
   #pump(): void {
+    if (this.#isWindingDown) this.#removeWaiting(() => true);
     while (this.#slots.free > 0 && this.#quarantine.isOpen) {
       const ready = this.#waiting
         .names()

@@ -1,8 +1,18 @@
-import { DeadlineError, deferred, type Health, type HealthSource, linkSignals } from '@quorate/runtime';
+import {
+  DeadlineError,
+  deferred,
+  type DrainOptions,
+  type DrainResult,
+  type Health,
+  type HealthSource,
+  linkSignals,
+} from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  type DrainLimit,
   drainOption,
   HealthTracker,
+  limitedDrain,
   type Loop,
   renewalSchedule,
   settleWithin,
@@ -21,6 +31,7 @@ import { RelayStateError } from '../errors.js';
 import { HANDOVER_MS, type Hold, LeaseKeeper, leasesOf } from './leases.js';
 import type { Topics } from '../message.js';
 import { type RelayOptions, type RelaySettings, relaySettings } from './relay-options.js';
+import { nextDueMs } from './next-due.js';
 import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
 import { prunePublished, startPruning } from '../admin/published-messages.js';
@@ -75,6 +86,8 @@ export interface Relay extends AsyncDisposable, HealthSource {
 
 /** A relay that reads the outbox's table, and so can tell when nothing is left. */
 export interface TableRelay extends Relay {
+  /** The drain within limits, for a function that its platform ends at a deadline. A call that still runs after `drainMs` is aborted, at no cost of an attempt. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /**
    * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
    * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
@@ -201,10 +214,20 @@ class OutboxRelay<T extends object> implements TableRelay {
     if (keepPublishedMs > 0) this.#pruning = startPruning(this.#settings);
   }
 
-  drain(): Promise<void> {
+  drain(): Promise<void>;
+  drain(options: DrainOptions): Promise<DrainResult>;
+  drain(options?: DrainOptions): Promise<unknown> {
+    const { runtime, db, topics } = this.#settings;
+    return limitedDrain(runtime, options, {
+      work: (limit) => this.#drain(limit),
+      nextDueMs: () => nextDueMs(db, topics()),
+    });
+  }
+
+  #drain(limit: DrainLimit | undefined): Promise<void> {
     return this.#inTurn(async () => {
       this.#refuseWhenClosed();
-      await (this.#hasJoined ? this.#publishDue() : this.#visit()).catch((error: unknown) => {
+      await (this.#hasJoined ? this.#publishDue(limit?.stop) : this.#visit(limit)).catch((error: unknown) => {
         // A close cuts off the statement under way.
         this.#refuseWhenClosed();
         throw error;
@@ -296,14 +319,21 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   /** The drain of a relay that was not started. */
-  async #visit(): Promise<void> {
+  async #visit(limit: DrainLimit | undefined): Promise<void> {
+    const resume = limit && this.#courier.windDownAt(limit);
     try {
       await this.#join(this.#abandon.signal, true);
-      await this.#publishDue();
+      await this.#publishDue(limit?.stop);
+      // After the stop, the calls under way still end, and their verdicts are written down.
+      while (this.#inFlight.messages > 0 && this.#closed === undefined) {
+        this.#courier.throwIfUnwritable();
+        await settleWithin(this.#settings.runtime, HANDOVER_MS, (this.#change = deferred()).promise);
+      }
       let mayPrune = this.#settings.keepPublishedMs > 0;
-      while (mayPrune) mayPrune = await prunePublished(this.#settings);
+      while (mayPrune && limit?.stop.aborted !== true) mayPrune = await prunePublished(this.#settings);
     } finally {
       if (this.#closed === undefined) await this.#leave();
+      resume?.();
     }
   }
 
@@ -318,8 +348,8 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   /** Reads pages until one is empty that was read with nothing in flight and nothing missing. */
-  async #publishDue(): Promise<void> {
-    for (;;) {
+  async #publishDue(stop: AbortSignal | undefined): Promise<void> {
+    while (stop?.aborted !== true) {
       this.#refuseWhenClosed();
       this.#leases.throwIfLost();
       this.#change = deferred();

@@ -1,5 +1,5 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
-import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
@@ -184,6 +184,8 @@ export interface Coordinator extends AsyncDisposable {
    * missing. The coordinator goes on trying in any case, and another start then waits for the next poll.
    */
   start(): PromiseLike<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. A saga that still runs after `drainMs` is given back. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /**
    * Works on the instances that are due, and resolves when none is due and none runs here: for tests, scheduled jobs and
    * functions. It needs no {@link Coordinator.start}. Sagas that sleep, wait for a signal or pause before another attempt stay.

@@ -1,6 +1,8 @@
 /** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
 import {
   choiceOption,
+  type DrainOptions,
+  type DrainResult,
   errorReporter,
   type Health,
   identifierOption,
@@ -12,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption } from '@quorate/runtime/internal';
+import { describeValue, drainOption, limitedDrain } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
 import type {
@@ -148,9 +150,14 @@ class TccCoordinator implements Coordinator {
     return this.#worker.start();
   }
 
-  async drain(): Promise<void> {
+  drain(): Promise<void>;
+  drain(options: DrainOptions): Promise<DrainResult>;
+  async drain(options?: DrainOptions): Promise<unknown> {
     this.#refuseWhenClosed('drain');
-    await this.#worker.drain();
+    return limitedDrain(this.#runtime, options, {
+      work: (limit) => this.#worker.drain(limit),
+      nextDueMs: () => this.#store.nextDueMs([...this.#definitions.values()]),
+    });
   }
 
   health(): Health {

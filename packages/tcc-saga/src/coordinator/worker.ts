@@ -1,6 +1,7 @@
 import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  type DrainLimit,
   FairShare,
   HealthTracker,
   type Loop,
@@ -107,28 +108,46 @@ export class Worker {
   }
 
   /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
-  drain(): Promise<void> {
-    const drained = this.#lastDrain.then(() => this.#drain());
+  drain(limit?: DrainLimit): Promise<void> {
+    const drained = this.#lastDrain.then(() => this.#drain(limit));
     this.#lastDrain = drained.catch(() => undefined);
     return drained;
   }
 
-  async #drain(): Promise<void> {
+  async #drain(limit: DrainLimit | undefined): Promise<void> {
     if (this.#closing) throw new CoordinatorClosedError('drain');
     this.#renewals ??= this.#startRenewals();
     this.#draining = true;
     try {
-      for (;;) {
+      while (limit?.stop.aborted !== true) {
         const wasIdle = this.#isIdle();
         const claimed = await this.#claimDue();
         if (!this.isWorking()) throw new CoordinatorClosedError('drain');
         if (wasIdle && claimed === 0 && this.#isIdle()) return;
-        if (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+        if (!this.#isIdle())
+          await abortable((this.#freed ??= deferred()).promise, limit?.stop).catch(() => undefined);
       }
+      // A worker that was started keeps its runs.
+      if (this.#polls === undefined) await this.#windDown(limit.cutOff);
     } finally {
       this.#draining = false;
       this.#stopUnusedRenewals();
     }
+  }
+
+  /** Lets runs go on until `cutOff`, and hands the rest over. */
+  async #windDown(cutOff: AbortSignal): Promise<void> {
+    await abortable(this.#idle(), cutOff).catch(() => undefined);
+    if (this.#polls !== undefined) return;
+    await this.#handOverAll();
+    await this.#idle();
+  }
+
+  #handOverAll(): Promise<unknown> {
+    const runs = [...this.#runs.values()];
+    return Promise.all(
+      runs.map((run) => run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`))),
+    );
   }
 
   health(): Health {
@@ -192,11 +211,9 @@ export class Worker {
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
-    const handOvers = [...this.#runs.values()].map((run) =>
-      run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`)),
-    );
+    const handOvers = this.#handOverAll();
     const rest = [polled, this.#renewals?.stop(CLOSE_GRACE_MS), this.#idle(), alsoAwaited()];
-    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([...handOvers, ...rest]));
+    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
   }
 
   #room(name: string): number {

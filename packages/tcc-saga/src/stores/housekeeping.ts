@@ -1,7 +1,15 @@
 /** Rare statements on rows that no run holds. They are the same in all databases, up to the names of the columns for times. */
 import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sql';
 import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
-import { type ForcedEnd, type InstanceRecord, type OldInstance, recordOf, stateOf } from './store.js';
+import {
+  type ForcedEnd,
+  type InstanceRecord,
+  msUntilDue,
+  type OldInstance,
+  recordOf,
+  stateOf,
+  type Versioned,
+} from './store.js';
 
 const DIALECTS = {
   postgres: {
@@ -26,6 +34,23 @@ const DIALECTS = {
     append: 'mail || ?',
   },
 };
+
+/** `Store.nextDueMs` in a database. */
+export async function nextDueMs(
+  db: SqlDatabase<Dialect>,
+  definitions: readonly Versioned[],
+): Promise<number> {
+  if (definitions.length === 0) return Infinity;
+  const dueAt =
+    db.dialect === 'postgres' ? `date_part('epoch', min(next_run_at)) * 1000` : 'min(next_run_ms)';
+  const { rows } = await ask<{ due_at: unknown; now_ms: unknown }>(
+    db,
+    `select ${dueAt} as due_at, ${NOW_MS[db.dialect]} as now_ms from saga_instance
+     where ${DIALECTS[db.dialect].ended} is null and (${definitions.map(() => '(definition = ? and version = ?)').join(' or ')})`,
+    ...definitions.flatMap(({ name, version }) => [name, version]),
+  );
+  return msUntilDue(Number(rows[0]?.due_at ?? Infinity), Number(rows[0]?.now_ms));
+}
 
 /** `Store.oldest` in a database. It reads the state only of sagas that may be tied to others. */
 export async function oldest(

@@ -13,6 +13,7 @@ import {
   type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  msUntilDue,
   type OldInstance,
   queueKeyOf,
   recordOf,
@@ -23,6 +24,7 @@ import {
   type Stored,
   type StoredInstance,
   type StoreRow,
+  type Versioned,
 } from './store.js';
 
 interface Row {
@@ -323,6 +325,17 @@ export class MemoryStore implements Store {
         .slice(skip, skip + limit)
         .map(read),
     );
+  }
+
+  nextDueMs(definitions: readonly Versioned[]): Promise<number> {
+    let dueAt = Infinity;
+    for (const { definition, version, endedMs, nextRunMs } of this.#rows.values())
+      if (
+        endedMs === undefined &&
+        definitions.some((one) => one.name === definition && one.version === version)
+      )
+        dueAt = Math.min(dueAt, nextRunMs);
+    return Promise.resolve(msUntilDue(dueAt, this.#runtime.now()));
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {

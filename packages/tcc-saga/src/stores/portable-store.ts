@@ -10,7 +10,7 @@ import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema } from '@quorat
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
 import {
   COLUMNS,
@@ -281,6 +281,8 @@ export class PortableStore implements Store {
   oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
     return oldest(this.#db, olderThanMs, skip, limit);
   }
+
+  readonly nextDueMs: Store['nextDueMs'] = (definitions) => nextDueMs(this.#db, definitions);
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);

@@ -5,7 +5,7 @@ import { HISTORY_SQL, ours, rowsWith, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
@@ -191,6 +191,8 @@ export class PostgresStore implements Store {
   oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
     return oldest(this.#db, olderThanMs, skip, limit);
   }
+
+  readonly nextDueMs: Store['nextDueMs'] = (definitions) => nextDueMs(this.#db, definitions);
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);

@@ -277,6 +277,8 @@ export interface Store {
   prune(olderThanMs: number, limit: number, ids?: readonly string[]): Promise<number>;
   /** The instances that ended longer ago, in the order of their ends, after the first `skip` of them. */
   oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]>;
+  /** The milliseconds until an instance of these definitions can be claimed, or `Infinity`. */
+  nextDueMs(definitions: readonly Versioned[]): Promise<number>;
   /** Replaces the state of an instance that has ended. */
   amendEnded(id: string, record: InstanceRecord): Promise<void>;
   /** Ends an instance as it stands; false if it has ended already. */
@@ -357,4 +359,15 @@ export function stateOf(record: InstanceRecord): string {
 export function recordOf(status: string, reason: string | null, state: string): InstanceRecord {
   const rest = JSON.parse(state) as object;
   return reason === null ? { status, ...rest } : { status, reason, ...rest };
+}
+
+/** A definition, as rows name it. */
+export interface Versioned {
+  readonly name: string;
+  readonly version: number;
+}
+
+/** An instance that waits for a signal or a person is due in a thousand years or more, which means never. */
+export function msUntilDue(dueAt: number, nowMs: number): number {
+  return dueAt - nowMs > 1_000 * 365 * 86_400_000 ? Infinity : dueAt - nowMs;
 }
