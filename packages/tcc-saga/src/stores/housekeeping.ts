@@ -6,6 +6,7 @@ import {
   type InstanceRecord,
   msUntilDue,
   type OldInstance,
+  pagedVersion,
   recordOf,
   stateOf,
   type Versioned,
@@ -46,8 +47,8 @@ export async function nextDueMs(
   const { rows } = await ask<{ due_at: unknown; now_ms: unknown }>(
     db,
     `select ${dueAt} as due_at, ${NOW_MS[db.dialect]} as now_ms from saga_instance
-     where ${DIALECTS[db.dialect].ended} is null and (${definitions.map(() => '(definition = ? and version = ?)').join(' or ')})`,
-    ...definitions.flatMap(({ name, version }) => [name, version]),
+     where ${DIALECTS[db.dialect].ended} is null and (${definitions.map(() => '(definition = ? and version in (?, ?))').join(' or ')})`,
+    ...definitions.flatMap(({ name, version }) => [name, version, pagedVersion(version)]),
   );
   return msUntilDue(Number(rows[0]?.due_at ?? Infinity), Number(rows[0]?.now_ms));
 }
