@@ -3,10 +3,10 @@ import type { Dialect, SqlConnection, SqlDatabase, SqlResult } from '@quorate/sq
 import { NOW_MS, textOf, withSchema } from '@quorate/sql/internal';
 import {
   type ForcedEnd,
+  inBothFormats,
   type InstanceRecord,
   msUntilDue,
   type OldInstance,
-  pagedVersion,
   recordOf,
   stateOf,
   type Versioned,
@@ -41,14 +41,15 @@ export async function nextDueMs(
   db: SqlDatabase<Dialect>,
   definitions: readonly Versioned[],
 ): Promise<number> {
-  if (definitions.length === 0) return Infinity;
+  const versions = inBothFormats(definitions);
+  if (versions.length === 0) return Infinity;
   const dueAt =
     db.dialect === 'postgres' ? `date_part('epoch', min(next_run_at)) * 1000` : 'min(next_run_ms)';
   const { rows } = await ask<{ due_at: unknown; now_ms: unknown }>(
     db,
     `select ${dueAt} as due_at, ${NOW_MS[db.dialect]} as now_ms from saga_instance
-     where ${DIALECTS[db.dialect].ended} is null and (${definitions.map(() => '(definition = ? and version in (?, ?))').join(' or ')})`,
-    ...definitions.flatMap(({ name, version }) => [name, version, pagedVersion(version)]),
+     where ${DIALECTS[db.dialect].ended} is null and (${versions.map(() => '(definition = ? and version = ?)').join(' or ')})`,
+    ...versions.flatMap(({ name, version }) => [name, version]),
   );
   return msUntilDue(Number(rows[0]?.due_at ?? Infinity), Number(rows[0]?.now_ms));
 }
