@@ -19,3 +19,5 @@ export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';
 export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';
+export { copyIn } from './drivers/pg-copy.js';
+export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';

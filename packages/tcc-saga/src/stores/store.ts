@@ -367,7 +367,7 @@ export interface Versioned {
   readonly version: number;
 }
 
-/** An instance that waits for a signal or a person is due in a thousand years or more, which means never. */
+/** An instance that waits for a signal or a person is put off by `MAX_MS`, which means never. */
 export function msUntilDue(dueAt: number, nowMs: number): number {
-  return dueAt - nowMs > 1_000 * 365 * 86_400_000 ? Infinity : dueAt - nowMs;
+  return dueAt - nowMs > MAX_MS / 2 ? Infinity : dueAt - nowMs;
 }
