@@ -52,14 +52,14 @@ describe.each([...Object.entries(pools), ['sqlite', new Database(':memory:')] as
         const { workLeft, nextDueAt } = await q.drain({});
         return [workLeft, hoursUntil(nextDueAt)];
       };
-      const publish = (message: { topic: string; delayMs?: number }) =>
+      const publish = (message: { topic: string; deliverAt?: number }) =>
         q.db.transaction((tx) => q.outbox.publish(tx, { payload: 1, ...message }));
       await q.coordinator.begin(ask, { input: undefined });
       await publish({ topic: 'of another service' });
       expect(await next()).toEqual([false, undefined]);
       await q.coordinator.begin(nap, { input: 5 });
       expect(await next()).toEqual([false, 5]);
-      await publish({ topic: 'later', delayMs: 3 * HOUR });
+      await publish({ topic: 'later', deliverAt: Date.now() + 3 * HOUR });
       expect(await next()).toEqual([false, 3]);
       await publish({ topic: 'failing' });
       expect(await next()).toEqual([false, 1]);
