@@ -6,12 +6,14 @@ export type { Pruned, Retention } from './retention.js';
 export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 // What a service writes its handlers, sagas and probes with.
 export {
+  type AsJson,
   NonRetryableError,
   type Outbox,
   RetryAfterError,
   SkipTickError,
   type Tick,
   type TopicMessage,
+  withPayloadSchema,
 } from '@quorate/outbox-and-event-sync';
 export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

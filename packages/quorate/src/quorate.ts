@@ -7,8 +7,9 @@ import {
   createOutbox,
   createRelay,
   createScheduler,
-  type Handlers,
   type TableRelay,
+  topicAdmin,
+  type TopicHandlers,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import {
@@ -16,6 +17,7 @@ import {
   type DrainOptions,
   type ErrorReporter,
   errorReporter,
+  type Health,
   InvalidOptionError,
   numberOption,
   optionNames,
@@ -31,6 +33,7 @@ import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
 import { drainAll } from './drain.js';
+import { namingEvents, observed } from './events.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
@@ -140,7 +143,12 @@ function join<Events extends object>(
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...own, ...shared, db, definitions: sagas }),
   );
-  const inboxes = new RetainedInboxes(db, runtime, report, retention === false ? Infinity : ages.inboxMs);
+  const inboxes = new RetainedInboxes(
+    db,
+    runtime,
+    { onError, logger },
+    retention === false ? Infinity : ages.inboxMs,
+  );
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
@@ -154,13 +162,19 @@ function join<Events extends object>(
   );
 
   let handled = 0;
-  const relayOf = (events: Handlers<Events> = {}): TableRelay | undefined => {
+  const relayOf = (events: TopicHandlers<Events> = {}): TableRelay | undefined => {
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
-    return part('relay', options.relay, (own) => createRelay<Events>({ ...own, ...shared, db, publish }));
+    return part('relay', options.relay, (own) =>
+      namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })),
+    );
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;
+  let hasStarted = false;
+  /** A replica that only serves requests never starts its workers, and is ready without them. */
+  const workerHealth = (worker: { health(): Health } | undefined): Health | undefined =>
+    hasStarted || closed !== undefined ? worker?.health() : undefined;
   const refuseWhenClosed = (): void => {
     if (closed)
       throw new QuorateError('QUORATE_CLOSED', 'this was closed; call quorate() again for a new one');
@@ -188,6 +202,9 @@ function join<Events extends object>(
     outbox,
     coordinator,
     jobs,
+    get topics() {
+      return relay?.topics ?? topicAdmin(db);
+    },
     get relay() {
       return relay;
     },
@@ -205,9 +222,9 @@ function join<Events extends object>(
         // A panel of the user's takes the place of ours with its name.
         panels: [...own.filter(({ name }) => !panels.some((one) => one.name === name)), ...panels],
         parts: {
-          Coordinator: coordinator,
-          Relay: { health: () => relay?.health() },
-          Scheduler: jobs,
+          Coordinator: { health: () => workerHealth(coordinator) },
+          Relay: { health: () => workerHealth(relay) },
+          Scheduler: { health: () => workerHealth(jobs) },
           'Lock backend': locks,
           ...parts,
         },
@@ -220,6 +237,7 @@ function join<Events extends object>(
       if (events !== undefined && relay !== undefined)
         throw new InvalidOptionError('events', Object.keys(events), 'given once: as an option, or to start');
       relay ??= relayOf(events);
+      hasStarted = true;
       reminder?.cancel();
       // Nothing waits for the database after the relay has started, so no handler runs before the caller has the result.
       await jobs.prepare();
@@ -239,7 +257,7 @@ function join<Events extends object>(
       return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
     }) as Quorate['drain'],
     prune: () => prune(tables, ages),
-    health: () => worstHealth(coordinator.health(), locks.health(), relay?.health(), jobs.health()),
+    health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,
     [Symbol.asyncDispose]: () => close(),
   };
@@ -253,20 +271,4 @@ function leaseRows(db: SqlDatabase<Dialect>, runtime: Runtime): LockBackend {
       'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
     );
   return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db as SqlDatabase, { runtime });
-}
-
-/** The handlers, each of which also calls `onHandled` when it has succeeded. */
-function observed<Events extends object>(events: unknown, onHandled: () => unknown): Handlers<Events> {
-  if (typeof events !== 'object' || events === null || Array.isArray(events))
-    throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
-  const entries = Object.entries(events).map(([topic, handle]: [string, unknown]) => {
-    if (typeof handle !== 'function') throw new InvalidOptionError(`events.${topic}`, handle, 'a function');
-    const handler = async (...args: unknown[]): Promise<unknown> => {
-      const result: unknown = await Reflect.apply(handle, events, args);
-      onHandled();
-      return result;
-    };
-    return [topic, handler] as const;
-  });
-  return Object.fromEntries(entries) as Handlers<Events>;
 }

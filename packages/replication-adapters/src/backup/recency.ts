@@ -3,7 +3,7 @@ import type { ReplicaStore, StoredLog } from '@quorate/replication-adapters';
 import { decodeChange, replaces } from '../core/causal.js';
 import { isOutdated } from '../core/lineage.js';
 import { comparePositions, formatToken, START } from '../core/position.js';
-import { decodeVersions, isDeleted } from '../core/versions.js';
+import { decodeVersions, isDeleted, type Versions } from '../core/versions.js';
 import { notesOf } from '../log/notes.js';
 import { BackupError, chunksTo, lastBackups, type Saved, type Series, unlessCorrupt } from './series.js';
 import { type BackupStorage, PAGE_BYTES } from './storage.js';
@@ -44,6 +44,9 @@ export async function checkNotBehind({
     if (comparePositions(last, latest.point) >= 0) return;
     throw behind(`it ends at ${formatToken(last)}, and that backup at ${formatToken(latest.point)}`);
   }
+  // The backup has no trace of the deletions that were forgotten before it, so the keys would not tell.
+  if (isOutdated(lineage ?? {}, latest.point.swept))
+    throw behind('it is older than deletions that the group has forgotten since');
   // A key may be missing because its deletion was forgotten. That takes a sweep after the backup.
   const mayHaveForgotten = isOutdated({ announced: latest.point.announced }, lineage?.swept);
   const rules = causal === undefined ? QUORUM : CAUSAL;
@@ -62,12 +65,23 @@ export function behind(why: string): BackupError {
 
 /** How the stored values of a mode without a primary compare. */
 interface Rules {
-  isNewer(saved: Uint8Array, stored: Uint8Array): boolean;
+  isNewer(saved: Uint8Array, stored: Uint8Array, mayHaveForgotten: boolean): boolean;
   isDeletion(saved: Uint8Array): boolean;
 }
 
+const countValues = ({ values }: Versions): number =>
+  values.filter(({ value }) => value !== undefined).length;
+
 const QUORUM: Rules = {
-  isNewer: (saved, stored) => !decodeVersions(stored).context.descends(decodeVersions(saved).context),
+  isNewer(saved, stored, mayHaveForgotten) {
+    const [theirs, own] = [decodeVersions(saved), decodeVersions(stored)];
+    // A sweep from before the backup may have forgotten this deletion since. It counts only if it deletes a stored value.
+    if (isDeleted(theirs)) return countValues(own.sync(theirs)) < countValues(own);
+    // A key that was written again after its deletion was forgotten knows nothing of its earlier versions.
+    return (
+      !own.context.descends(theirs.context) && (!mayHaveForgotten || theirs.context.descends(own.context))
+    );
+  },
   isDeletion: (saved) => isDeleted(decodeVersions(saved)),
 };
 
@@ -92,18 +106,20 @@ async function firstOlderKey(
       else saved.set(key, value);
     }
   }
-  const older = new Set<string>();
+  // A store keeps replaced entries until it is compacted, so only the last entry of each key counts.
+  const states = new Map<string, 'older' | 'current'>();
   for (let page = await store.read(0, PAGE_BYTES); page.length > 0;) {
     for (const { key, value } of page) {
       const theirs = saved.get(key);
-      if (theirs === undefined) continue;
-      if (value !== undefined && rules.isNewer(theirs, value)) older.add(key);
-      else saved.delete(key);
+      if (theirs === undefined || value === undefined) states.delete(key);
+      else states.set(key, rules.isNewer(theirs, value, mayHaveForgotten) ? 'older' : 'current');
     }
-    if (saved.size === 0) break;
     page = await store.read(page.at(-1)?.seq ?? 0, PAGE_BYTES);
   }
-  for (const [key, value] of saved)
-    if (older.has(key) || !(mayHaveForgotten || rules.isDeletion(value))) return key;
+  for (const [key, value] of saved) {
+    const state = states.get(key);
+    if (state === 'older' || (state === undefined && !mayHaveForgotten && !rules.isDeletion(value)))
+      return key;
+  }
   return undefined;
 }

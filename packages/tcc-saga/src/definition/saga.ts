@@ -13,6 +13,7 @@ import type { SagaReason, StepPlan } from '../core/saga.js';
 import {
   type CompensationContext,
   type StepContext,
+  type StepLimits,
   stepLimits,
   type StepOptions,
   type WaitForOptions,
@@ -63,6 +64,7 @@ export interface SagaStep extends StepPlan {
   readonly scopeOf: (saga: Scope) => Scope;
   readonly timeoutMs: number;
   readonly retry: BackoffOptions;
+  readonly rateLimits: StepLimits['rateLimits'];
   /** Set for a step that waits instead of running. */
   readonly wait: SagaWait | undefined;
 }
@@ -232,6 +234,7 @@ class Definition implements AnySaga {
       when: true,
       timeoutMs: true,
       retry: true,
+      rateLimit: true,
     });
     const { run, compensate, pivot = false, when } = options;
     const limits = stepLimits(name, options);
@@ -383,6 +386,7 @@ const WAITING = {
   pivot: false,
   attempts: 5,
   compensationAttempts: 1,
+  rateLimits: [],
   run: () => undefined,
   compensate: 'none',
   when: undefined,

@@ -7,6 +7,7 @@ import {
   type InstanceRecord,
   msUntilDue,
   type OldInstance,
+  type OldPosition,
   recordOf,
   stateOf,
   type Versioned,
@@ -15,6 +16,8 @@ import {
 const DIALECTS = {
   postgres: {
     ended: 'ended_at',
+    endedMs: 'floor(extract(epoch from ended_at) * 1000)::float8',
+    time: 'to_timestamp(?::float8 / 1000)',
     now: 'clock_timestamp()',
     before: "statement_timestamp() - ?::float8 * interval '1 millisecond'",
     state: 'state::text',
@@ -22,6 +25,8 @@ const DIALECTS = {
   },
   mysql: {
     ended: 'ended_ms',
+    endedMs: 'ended_ms',
+    time: '?',
     now: NOW_MS.mysql,
     before: `${NOW_MS.mysql} - ?`,
     state: 'state',
@@ -29,6 +34,8 @@ const DIALECTS = {
   },
   sqlite: {
     ended: 'ended_ms',
+    endedMs: 'ended_ms',
+    time: '?',
     now: NOW_MS.sqlite,
     before: `${NOW_MS.sqlite} - ?`,
     state: 'state',
@@ -58,20 +65,25 @@ export async function nextDueMs(
 export async function oldest(
   db: SqlDatabase<Dialect>,
   olderThanMs: number,
-  skip: number,
+  from: OldPosition,
   limit: number,
 ): Promise<OldInstance[]> {
-  const { ended, before, state } = DIALECTS[db.dialect];
+  const { ended, endedMs, time, before, state } = DIALECTS[db.dialect];
   const isTied = `version < 0 and (${state} like '%"continuedAs":%' or ${state} like '%"parent":%')`;
   const { rows } = await withSchema('tccSagaSchema', () =>
-    ask<{ id: string | Uint8Array; status: string; state: string | null }>(
+    ask<{ id: string | Uint8Array; status: string; state: string | null; at: number | string }>(
       db,
-      `select id, status, case when ${isTied} then ${state} end as state from saga_instance
-       where ${ended} < ${before} order by ${ended} limit ${String(limit)} offset ${String(skip)}`,
+      `select id, status, ${endedMs} as at, case when ${isTied} then ${state} end as state from saga_instance
+       where ${ended} < ${before} and ${ended} >= ${time} order by ${ended} limit ${String(limit)} offset ${String(from.skip)}`,
       olderThanMs,
+      from.endedMs,
     ),
   );
-  return rows.map((row) => ({ id: textOf(row.id), record: recordOf(row.status, null, row.state ?? '{}') }));
+  return rows.map((row) => ({
+    id: textOf(row.id),
+    endedMs: Number(row.at),
+    record: recordOf(row.status, null, row.state ?? '{}'),
+  }));
 }
 
 /** `Store.amendEnded` in a database. */

@@ -15,6 +15,7 @@ import {
   MAX_MESSAGES,
   msUntilDue,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -131,8 +132,9 @@ export class MemoryStore implements Store {
     return nowMs;
   }
 
-  beginIn(_connection: unknown, row: BeginRow): Promise<number | undefined> {
-    return this.begin(row);
+  beginIn(connection: unknown, row: BeginRow): Promise<number | undefined> {
+    // A child or a next run is part of the write that records it. An access of its own could fail alone.
+    return connection === NO_TRANSACTION ? Promise.resolve(this.#insert(row)) : this.begin(row);
   }
 
   storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
@@ -319,11 +321,14 @@ export class MemoryStore implements Store {
     return Promise.resolve(old.length);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+  oldest(olderThanMs: number, { endedMs, skip }: OldPosition, limit: number): Promise<OldInstance[]> {
     return Promise.resolve(
       this.#endedBefore(olderThanMs)
+        .map((row) => ({ row, endedMs: row.endedMs ?? 0 }))
+        .filter((one) => one.endedMs >= endedMs)
+        .sort((a, b) => a.endedMs - b.endedMs)
         .slice(skip, skip + limit)
-        .map(read),
+        .map((one) => ({ ...read(one.row), endedMs: one.endedMs })),
     );
   }
 

@@ -19,6 +19,7 @@ import {
   type Limits,
   MAX_MESSAGES,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -188,8 +189,8 @@ export class PostgresStore implements Store {
     return admit(this.#db, definition, limits);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
-    return oldest(this.#db, olderThanMs, skip, limit);
+  oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]> {
+    return oldest(this.#db, olderThanMs, from, limit);
   }
 
   readonly nextDueMs: Store['nextDueMs'] = (definitions) => nextDueMs(this.#db, definitions);
