@@ -251,13 +251,16 @@ export function createInspector(options: InspectorOptions): Inspector {
     else if (!mayRun(action)) reply(response, 403, `this takes the right ${action.right}`);
     else {
       const failures: { id: string; error: string }[] = [];
+      // The page sends its answers in a header, which keeps them out of access logs and away from body parsers.
+      const header = request.headers['x-quorate-fields']?.toString();
+      const answers = header === undefined ? query : new URLSearchParams(header);
       const { ids, more } = await selection(panel, query);
       for (const id of ids) {
         // Actions on memory or SQLite never leave the thread by themselves.
         await setImmediate();
         try {
           closing.signal.throwIfAborted();
-          await (action.fields === undefined ? action.run(id) : action.run(id, answersOf(action, query)));
+          await (action.fields === undefined ? action.run(id) : action.run(id, answersOf(action, answers)));
         } catch (error) {
           failures.push({ id, error: describeError(error) });
         }

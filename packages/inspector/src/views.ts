@@ -118,9 +118,9 @@ export async function selection(
 /** The answers to the fields of an action. Throws if one is missing, or is not among its choices. */
 export function answersOf({ fields = [] }: PanelAction, query: URLSearchParams): Record<string, string> {
   return Object.fromEntries(
-    fields.map(({ name, choices }) => {
+    fields.map(({ name, choices, freeText = false }) => {
       const [key, given] = [`field.${name}`, query.get(`field.${name}`)?.trim() ?? ''];
-      if (given === '') throw new InvalidOptionError(key, given, 'a text that is not empty');
+      if (given === '' && !freeText) throw new InvalidOptionError(key, given, 'a text that is not empty');
       return [name, choices === undefined ? given : choiceOption(key, given, choices)];
     }),
   );

@@ -82,6 +82,7 @@ export class HealthTracker implements HealthSource {
   readonly #problems = new Map<string | symbol, Problem>();
   #deadlines: Deadlines | undefined;
   #isStopped = false;
+  #hasGivenUp = false;
   /** When the part stopped, or lost its last problem. */
   #sinceMs: number;
   #lastError: Error | undefined;
@@ -101,7 +102,7 @@ export class HealthTracker implements HealthSource {
   /** An attempt succeeded. A part that was stopped runs again. */
   succeeded(): void {
     if (this.#isStopped) this.#sinceMs = this.#runtime.now();
-    this.#isStopped = false;
+    this.#isStopped = this.#hasGivenUp = false;
     this.#solve(ATTEMPTS);
   }
 
@@ -152,11 +153,27 @@ export class HealthTracker implements HealthSource {
     };
   }
 
+  /**
+   * The form of {@link HealthTracker.owes} for a part that polls. Call the result with how far the work has come, or with
+   * `undefined` while nothing is owed.
+   */
+  follows(work: string, withinMs: number, overdue: () => Error): (position: number | undefined) => void {
+    let debt: Debt | undefined;
+    let last: number | undefined;
+    return (position) => {
+      if (position === last) return;
+      last = position;
+      debt?.settled();
+      debt = position === undefined ? undefined : this.owes(work, withinMs, overdue);
+    };
+  }
+
   /** The part does not run: it was not started, was closed, or gave up because of `error`. It owes nothing any more. */
   stopped(error?: unknown): void {
     if (error !== undefined) this.#lastError = asError(error);
     if (!this.#isStopped) this.#sinceMs = this.#runtime.now();
     this.#isStopped = true;
+    this.#hasGivenUp ||= error !== undefined;
     this.#problems.clear();
     this.#deadlines?.clear();
   }
@@ -165,11 +182,16 @@ export class HealthTracker implements HealthSource {
     const [oldest] = this.#problems.values();
     if (oldest === undefined) {
       const status = this.#isStopped ? 'stalled' : 'working';
-      return { status, sinceMs: this.#sinceMs, lastError: this.#lastError };
+      return {
+        status,
+        sinceMs: this.#sinceMs,
+        lastError: this.#lastError,
+        ...(this.#hasGivenUp && { retrying: false }),
+      };
     }
     const { sinceMs, beganAt, error: lastError } = oldest;
     return this.#runtime.monotonic() - beganAt >= this.#stalledAfterMs
-      ? { status: 'stalled', sinceMs: sinceMs + this.#stalledAfterMs, lastError }
+      ? { status: 'stalled', sinceMs: sinceMs + this.#stalledAfterMs, lastError, retrying: true }
       : { status: 'degraded', sinceMs, lastError };
   }
 
