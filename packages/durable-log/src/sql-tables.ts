@@ -1,5 +1,5 @@
 import { type ServerDialect, type SqlConnection, toSafeInteger } from '@quorate/sql';
-import { withPlaceholders } from '@quorate/sql/internal';
+import { binaryOf, withPlaceholders } from '@quorate/sql/internal';
 import type { Entry, Index, SnapshotMeta } from './contract.js';
 import { LogShape, type Position } from './core/log-shape.js';
 import { CorruptLogError } from './errors.js';
@@ -82,7 +82,7 @@ export class LogTables {
       }
     }
     const snapshot = await this.#snapshot(on, head?.['snapshot_id']);
-    return { shape, state: bytesOf(head?.['state']), snapshot };
+    return { shape, state: this.#bytesOf(head?.['state']), snapshot };
   }
 
   async #snapshot(on: SqlConnection, id: unknown): Promise<StoredRow | undefined> {
@@ -102,7 +102,7 @@ export class LogTables {
       meta: {
         index: toSafeInteger(row['entry_index']),
         term: toSafeInteger(row['term']),
-        membership: bytesOf(row['membership']),
+        membership: this.#bytesOf(row['membership']),
       },
       sizeBytes: toSafeInteger(row['size_bytes']),
     };
@@ -170,7 +170,7 @@ export class LogTables {
         throw new CorruptLogError('table quorate_log_entry', index, `an unknown kind ${kind}`, {
           unit: 'index',
         });
-      const entry = { index, term: toSafeInteger(row['term']), kind, data: bytesOf(row['data']) };
+      const entry = { index, term: toSafeInteger(row['term']), kind, data: this.#bytesOf(row['data']) };
       return row['proposal'] === null ? entry : { ...entry, id: textOf(row['proposal']) };
     });
   }
@@ -197,7 +197,7 @@ export class LogTables {
       snapshot,
       chunk,
     ]);
-    return row && bytesOf(row['data']);
+    return row && this.#bytesOf(row['data']);
   }
 
   /** Removes one snapshot, or with `except` all others. */
@@ -212,6 +212,13 @@ export class LogTables {
     return this.dialect === 'postgres' ? `encode(${column}, 'hex') as ${column}` : column;
   }
 
+  /** Reads a column that `#bytes` has selected. */
+  #bytesOf(value: unknown): Uint8Array {
+    if (value === undefined || value === null) return new Uint8Array(0);
+    const isHex = this.dialect === 'postgres' && typeof value === 'string';
+    return new Uint8Array(isHex ? Buffer.from(value, 'hex') : binaryOf(value));
+  }
+
   /** Names are bytes in MySQL, so that no collation takes one for another. */
   #text(value: string): string | Buffer {
     return this.dialect === 'mysql' ? Buffer.from(value) : value;
@@ -220,11 +227,6 @@ export class LogTables {
 
 function isKind(kind: string): kind is Entry['kind'] {
   return KINDS.includes(kind);
-}
-
-function bytesOf(value: unknown): Uint8Array {
-  if (typeof value === 'string') return new Uint8Array(Buffer.from(value, 'hex'));
-  return value instanceof Uint8Array ? new Uint8Array(value) : new Uint8Array(0);
 }
 
 function textOf(value: unknown): string {

@@ -27,6 +27,8 @@ export interface Acting {
 
 /** Ids travel in the address, which servers limit. */
 const MAX_QUERY = 4_000;
+/** The answers to an action's fields travel in a header, which they limit too. */
+const MAX_ANSWERS = 6_000;
 
 /** Runs the actions of a panel. `onDone` gets the ids of the rows that failed. */
 export function useActions(panel: string, onDone: (failed: readonly string[]) => void): Acting {
@@ -37,6 +39,7 @@ export function useActions(panel: string, onDone: (failed: readonly string[]) =>
     const common = { panel, action: label };
     const failures: ActionOutcome['failures'][number][] = [];
     let [done, more] = [0, false];
+    const headers: Record<string, string> = { 'x-quorate-inspector': '1' };
     try {
       if ((warning ?? fields) !== undefined || 'query' in target) {
         const extent = await extentOf(common, target);
@@ -45,13 +48,15 @@ export function useActions(panel: string, onDone: (failed: readonly string[]) =>
         );
         setQuestion(undefined);
         if (values === undefined) return;
-        Object.assign(common, values);
+        const answers = new URLSearchParams(values).toString();
+        if (answers.length > MAX_ANSWERS) throw new Error('the text is too long to be sent');
+        if (answers !== '') headers['x-quorate-fields'] = answers;
       }
       setResult({ text: `${title} …`, failures: [] });
       for (const query of queriesOf(common, target)) {
         const outcome = await call<ActionOutcome>(query, {
           method: 'POST',
-          headers: { 'x-quorate-inspector': '1' },
+          headers,
         });
         done += outcome.done;
         more = outcome.more === true;
