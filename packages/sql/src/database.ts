@@ -17,6 +17,7 @@ import { driverCallOf } from './drivers/driver-call.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
+import { listenerSourceOf, OPEN_LISTENER, type OpenListener } from './own-listener.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -211,6 +212,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
 
   get dialect(): Dialect {
     return this.driver.dialect;
+  }
+
+  get [OPEN_LISTENER](): OpenListener | undefined {
+    return listenerSourceOf(this.driver);
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {

@@ -6,6 +6,7 @@ import { connectionOption, USED_AS_TRANSACTION } from './drivers/connection-opti
 import type { Dialect, SqlConnection, SqlDatabase, SqlTransaction } from './contract.js';
 import { DIALECTS } from './core/dialects.js';
 import { qualify, schemaOption } from './core/own-names.js';
+import { type ListenerSource, OPEN_LISTENER } from './own-listener.js';
 
 type Handle = SqlConnection<Dialect>;
 type Owner = Pick<Handle, 'quorateSchema'>;
@@ -13,7 +14,7 @@ type Owner = Pick<Handle, 'quorateSchema'>;
 /** Leads from the view that rewrites to the handle under it. */
 const THEIRS = Symbol.for('@quorate/sql#theirs');
 
-type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> & {
+type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> & ListenerSource & {
   ping?: () => Promise<void>;
   undoable?: SqlTransaction<Dialect>['savepoint'];
   [USED_AS_TRANSACTION]?: () => void;
@@ -108,6 +109,7 @@ function viewOf(
   if (has('undoable')) view.undoable = (work) => given.undoable(inside(work));
   if (has('ping')) view.ping = given.ping.bind(given);
   if (has(USED_AS_TRANSACTION)) view[USED_AS_TRANSACTION] = given[USED_AS_TRANSACTION].bind(given);
+  if (has(OPEN_LISTENER)) view[OPEN_LISTENER] = given[OPEN_LISTENER];
   return view;
 }
 

@@ -14,6 +14,7 @@ export { checkEngine, type Engine, engineNamed, engineOf } from './engines.js';
 export { channelOf, lockKeyOf, ours, theirs } from './in-schema.js';
 export { qualify, schemaOption } from './core/own-names.js';
 export { LentMysqlClient, LentPgClient, LentPool } from './orms/lent-clients.js';
+export { listenerSourceOf, OPEN_LISTENER, type OpenListener, type OwnListener } from './own-listener.js';
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';

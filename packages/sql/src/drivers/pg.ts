@@ -1,4 +1,3 @@
-import type { EventEmitter } from 'node:events';
 import { InvalidOptionError, systemRuntime } from '@quorate/runtime';
 import {
   adoptTransaction,
@@ -18,6 +17,7 @@ import {
   driverCallOf,
   LentPgClient,
   LentPool,
+  OPEN_LISTENER,
   SPARE_CONNECTIONS,
   sqlConnection,
 } from '@quorate/sql/internal';
@@ -30,6 +30,7 @@ import {
   type PgQueryable,
   watchPool,
 } from './pg-client.js';
+import { copyPool, isCopyable, listenerBeside } from './pg-second-pool.js';
 
 /**
  * A database over a `Pool` of `pg`, or over one connected `Client`.
@@ -50,6 +51,7 @@ export function pgDatabase(client: PgPool | PgClient, options: DatabaseOptions =
       acquire: single ? () => Promise.resolve(endingSession(client)) : (signal) => borrow(client, signal),
       idleCount: () => (client as { readonly idleCount?: number }).idleCount ?? 0,
       ...(!single && { openSpare: () => openSpare(client) }),
+      ...(!single && isCopyable(client) && { [OPEN_LISTENER]: listenerBeside(client) }),
     },
     options,
   );
@@ -121,36 +123,11 @@ async function borrow(pool: PgPool, signal: AbortSignal | undefined): Promise<Se
   });
 }
 
-/** The members of a `Pool` that are needed to make another one like it. A pool of another library may lack them. */
-interface CopyablePool extends PgPool, Pick<EventEmitter, 'listeners' | 'addListener'> {
-  readonly options?: { readonly max?: number };
-  readonly ending?: boolean;
-  end(): Promise<void>;
-}
-
-function openSpare(given: PgPool): SparePool | undefined {
-  const pool = given as CopyablePool;
-  const { options } = pool;
-  if (options?.max === undefined || pool.totalCount < options.max || pool.ending !== false) return undefined;
-  // The password is not enumerable.
-  const settings = Object.getOwnPropertyNames(options).map((name) => [
-    name,
-    Reflect.get(options, name) as unknown,
-  ]);
-  const spare = new (pool.constructor as new (settings: object) => CopyablePool)({
-    ...(Object.fromEntries(settings) as object),
-    max: SPARE_CONNECTIONS,
-    min: 0,
-    connectionTimeoutMillis: SPARE_CONNECT_MS,
-  });
-  // Users set the search path or the role there.
-  for (const listener of pool.listeners('connect')) spare.addListener('connect', listener as () => void);
-  watchPool(spare);
+function openSpare(pool: PgPool): SparePool | undefined {
+  if (!isCopyable(pool) || pool.totalCount < pool.options.max) return undefined;
+  const spare = copyPool(pool, { max: SPARE_CONNECTIONS });
   return { acquire: (signal) => borrow(spare, signal), close: () => spare.end() };
 }
-
-/** Without a limit, connections to a silent server would fill the spare pool. */
-const SPARE_CONNECT_MS = 10_000;
 
 function endingSession(client: PgClient): Session {
   return session(client, (broken) => {
