@@ -5,12 +5,14 @@ export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
 // What a service writes its handlers, sagas and probes with.
 export {
+  type AsJson,
   NonRetryableError,
   type Outbox,
   RetryAfterError,
   SkipTickError,
   type Tick,
   type TopicMessage,
+  withPayloadSchema,
 } from '@quorate/outbox-and-event-sync';
 export { healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';
