@@ -14,6 +14,8 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import {
   booleanOption,
+  type DrainOptions,
+  type ErrorReporter,
   errorReporter,
   type Health,
   InvalidOptionError,
@@ -26,10 +28,11 @@ import {
 } from '@quorate/runtime';
 import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { whereTablesAre } from '@quorate/sql/internal';
+import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
+import { drainAll } from './drain.js';
 import { namingEvents, observed } from './events.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
@@ -76,6 +79,7 @@ export async function quorate<Events extends object = Topics>(
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
+    await checkClient(q.db, runtime, report);
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
   };
@@ -93,6 +97,16 @@ export async function quorate<Events extends object = Topics>(
   } catch (error) {
     await q.close();
     throw error;
+  }
+}
+
+/** Refuses a client with which nothing would work, and reports one that changes only some text. */
+async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
+  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
+  const flaws = await clientFlaws(boundedDatabase(db, limits));
+  for (const flaw of flaws) {
+    if (flaw.kind === 'basics') throw flawError(flaw);
+    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
   }
 }
 
@@ -237,17 +251,11 @@ function join<Events extends object>(
         report(error, 'starting the coordinator failed');
       });
     },
-    async drain() {
+    drain: (async (limits?: DrainOptions) => {
       refuseWhenClosed();
       reminder?.cancel();
-      await jobs.drain();
-      // A saga may publish an event, whose handler may begin or signal a saga.
-      for (let before = -1; before !== handled;) {
-        before = handled;
-        await coordinator.drain();
-        await relay?.drain();
-      }
-    },
+      return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
+    }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,

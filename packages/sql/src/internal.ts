@@ -4,8 +4,9 @@ export { boundedDatabase, type DatabaseLimits } from './bounded-database.js';
 export { DIALECTS, HISTORY_SQL, NOW_MS, textOf, withPlaceholders } from './core/dialects.js';
 export { destroySocketSoon, PING_TIMEOUT_MS } from './silent-connections.js';
 export { SPARE_CONNECTIONS } from './spare-connections.js';
+export { type ClientFlaw, clientFlaws, flawError } from './client-flaws.js';
+export { binaryOf, ownNames, rowsWith, withOwnNames } from './core/column-names.js';
 export { isDefiniteCommitFailure } from './core/classify.js';
-export { snakeCase, withOwnNames } from './core/column-names.js';
 export { parentsFirst } from './core/parents-first.js';
 export { prepareSet } from './migrations/migration-set.js';
 export { type TransactionControl, transactionControl } from './core/transaction-control.js';
@@ -18,6 +19,7 @@ export { listenerSourceOf, OPEN_LISTENER, type OpenListener, type OwnListener } 
 export { undoable } from './savepoints.js';
 export { type WorkLimits, workLimits, workTransaction } from './work-transaction.js';
 export { whereTablesAre } from './migrations/find-tables.js';
+export { dialectOfSyntax, ormDialect } from './orms/orm-dialect.js';
 export { copyIn } from './drivers/pg-copy.js';
 export { amended, type CopyText, unreadText, withText } from './core/copy-text.js';
 export { inPowersOfTwo, upsert, type UpsertTarget } from './upsert.js';

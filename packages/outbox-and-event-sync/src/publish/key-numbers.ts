@@ -1,7 +1,7 @@
 /** Consecutive numbers for the messages of each key, by which consumers notice gaps; see `key-gaps.ts`. */
 import { randomId, type Runtime } from '@quorate/runtime';
 import { type Dialect, type SqlTransaction, toSafeInteger } from '@quorate/sql';
-import { withSchema } from '@quorate/sql/internal';
+import { rowsWith, withSchema } from '@quorate/sql/internal';
 import { SEQUENCE_HEADER } from '../inbox/key-gaps.js';
 import type { MessageRow } from '../message.js';
 import { textOf } from '../plain-sql.js';
@@ -46,7 +46,7 @@ export async function numberMessages(
     );
     if (tx.dialect === 'mysql')
       counted = await tx.query<Counter>('select series, last_number from outbox_key where name = ?', [name]);
-    const { series = '', last_number } = counted.rows[0] ?? {};
+    const { series = '', last_number } = rowsWith(counted, 'series', 'last_number')[0] ?? {};
     let number = toSafeInteger(last_number) - own.length;
     for (const row of own) {
       const headers = {

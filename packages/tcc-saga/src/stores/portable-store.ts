@@ -6,11 +6,11 @@ import {
   type SqlDatabase,
   type TransactionOptions,
 } from '@quorate/sql';
-import { HISTORY_SQL, NOW_MS, ours, textOf, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, NOW_MS, ours, rowsWith, textOf, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
 import { basisCondition } from './portable-basis.js';
 import {
   COLUMNS,
@@ -283,6 +283,8 @@ export class PortableStore implements Store {
     return oldest(this.#db, olderThanMs, from, limit);
   }
 
+  readonly nextDueMs: Store['nextDueMs'] = (definitions) => nextDueMs(this.#db, definitions);
+
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);
   }
@@ -395,8 +397,12 @@ export class PortableStore implements Store {
       ),
     );
     if (rowCount === 0) return undefined;
-    const { rows } = await connection.query<{ now_ms: number; server: Big }>(
-      `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+    const rows = rowsWith(
+      await connection.query<{ now_ms: number; server: Big }>(
+        `select ${now} as now_ms, ${HISTORY_SQL[connection.dialect]} as server`,
+      ),
+      'now_ms',
+      'server',
     );
     this.server = String(rows[0]?.server);
     return Number(rows[0]?.now_ms);
