@@ -51,7 +51,6 @@ function relayStore(db: SqlDatabase<Dialect>) {
     owner: 'o',
     leaseMs: DAY_MS,
     keepPublishedMs: 0,
-    listener: undefined,
     topics: () => null,
   };
   return db.dialect === 'postgres'

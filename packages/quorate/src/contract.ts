@@ -57,12 +57,18 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    */
   readonly waitForDatabase?: boolean;
   /**
+   * Lets a serverless database sleep. After this many milliseconds without work, no statement is sent until this process
+   * publishes or uses a saga, or until something that it knows of is due. What other processes write is not noticed meanwhile.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
+  /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`
    */
   readonly lockBackend?: LockBackend;
   /** Further options of `createOutbox`. */
-  readonly outbox?: Omit<OutboxOptions<Events>, Shared>;
+  readonly outbox?: Omit<OutboxOptions<Events>, Shared | 'onPublish'>;
   /** Further options of `createRelay`. */
   readonly relay?: Omit<RelayOptions<Events>, Shared | 'publish'>;
   /** Further options of `createCoordinator`. */

@@ -26,7 +26,13 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
+import {
+  isOutage,
+  LONGEST_SLEEP_MS,
+  sleepAfterOption,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
@@ -52,6 +58,7 @@ const OPTIONS = {
   migrate: true,
   start: true,
   waitForDatabase: true,
+  sleepAfterMs: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -130,6 +137,9 @@ function join<Events extends object>(
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
+  const sleeps = options.sleepAfterMs !== undefined && {
+    sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+  };
 
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
     ...shared,
@@ -138,10 +148,10 @@ function join<Events extends object>(
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...schema, runtime }),
+    createOutbox<Events>({ ...own, ...schema, runtime, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
-    createCoordinator({ ...own, ...shared, db, definitions: sagas }),
+    createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),
   );
   const inboxes = new RetainedInboxes(
     db,
@@ -154,7 +164,12 @@ function join<Events extends object>(
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
   const jobLocks = new JobLocks(locks, runtime);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
-  const jobs = createScheduler({ ...shared, db, jobs: jobLocks.around({ ...options.jobs, ...ownJobs }) });
+  const jobs = createScheduler({
+    ...shared,
+    ...(sleeps && { pollMs: LONGEST_SLEEP_MS }),
+    db,
+    jobs: jobLocks.around({ ...options.jobs, ...ownJobs }),
+  });
   const reminder = startReminder(
     options.start === false ? Object.keys(options.jobs ?? {}) : [],
     runtime,
@@ -166,7 +181,7 @@ function join<Events extends object>(
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
     return part('relay', options.relay, (own) =>
-      namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })),
+      namingEvents(() => createRelay<Events>({ ...sleeps, ...own, ...shared, db, publish })),
     );
   };
   let relay = relayOf(options.events);

@@ -35,3 +35,4 @@ export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js'
 export { isOutage } from './errors/outage.js';
 export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
+export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';

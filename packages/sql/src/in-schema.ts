@@ -14,12 +14,13 @@ type Owner = Pick<Handle, 'quorateSchema'>;
 /** Leads from the view that rewrites to the handle under it. */
 const THEIRS = Symbol.for('@quorate/sql#theirs');
 
-type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> & ListenerSource & {
-  ping?: () => Promise<void>;
-  undoable?: SqlTransaction<Dialect>['savepoint'];
-  [USED_AS_TRANSACTION]?: () => void;
-  [THEIRS]?: Handle;
-};
+type Members = Partial<SqlDatabase<Dialect> & SqlTransaction<Dialect>> &
+  ListenerSource & {
+    ping?: () => Promise<void>;
+    undoable?: SqlTransaction<Dialect>['savepoint'];
+    [USED_AS_TRANSACTION]?: () => void;
+    [THEIRS]?: Handle;
+  };
 
 /**
  * The same database or transaction, on which the toolkit keeps its tables in `schema`: a schema of PostgreSQL, or the prefix

@@ -1,5 +1,5 @@
 /** How a part hears notifications without being given a listener: a database may offer a connection beside its pool. */
-import type { Health, Runtime } from '@quorate/runtime';
+import type { Runtime } from '@quorate/runtime';
 
 /** A listener whose connection takes no place in the user's pool. */
 export interface OwnListener {
@@ -9,7 +9,6 @@ export interface OwnListener {
     hear: (payload: string) => void,
     options: { readonly missed: () => void },
   ): Promise<unknown>;
-  health(): Health;
   /** Ends the listening and the connection. */
   close(): Promise<void>;
 }

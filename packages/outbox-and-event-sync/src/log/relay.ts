@@ -32,7 +32,7 @@ import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 /** Options of {@link createLogRelay}: those of a relay that do not concern tables, and these. */
 export interface LogRelayOptions<T extends object = Topics> extends Omit<
   RelayOptions<T>,
-  'leaseMs' | 'pollMs' | 'listener' | 'afterDead' | 'keepPublishedMs'
+  'leaseMs' | 'pollMs' | 'sleepAfterMs' | 'listener' | 'afterDead' | 'keepPublishedMs'
 > {
   /** The slot, as given to `createOutboxSlot` and `createOutbox`. */
   readonly slot: string;
@@ -69,7 +69,14 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
  */
 export function createLogRelay<T extends object = Topics>(options: LogRelayOptions<T>): Relay {
   const { slot, connect, deadLetter, ...common } = options;
-  for (const name of ['leaseMs', 'pollMs', 'listener', 'afterDead', 'keepPublishedMs'] as const) {
+  for (const name of [
+    'leaseMs',
+    'pollMs',
+    'sleepAfterMs',
+    'listener',
+    'afterDead',
+    'keepPublishedMs',
+  ] as const) {
     const value = (common as RelayOptions<T>)[name];
     if (value !== undefined)
       throw new InvalidOptionError(name, value, 'left out, because it concerns tables');

@@ -1,6 +1,7 @@
 import {
   booleanOption,
   choiceOption,
+  functionOption,
   integerOption,
   InvalidOptionError,
   optionNames,
@@ -72,6 +73,8 @@ export interface OutboxOptions<T extends object = Topics> {
    * @defaultValue that of the transaction's database
    */
   readonly schema?: string | undefined;
+  /** Called after each `publish`, before its transaction commits. `() => relay.expect()` wakes the relay of this process. */
+  readonly onPublish?: () => void;
 }
 
 /** Publishes within transactions. */
@@ -113,8 +116,10 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     numbered: true,
     slot: true,
     schema: true,
+    onPublish: true,
   });
-  const { schemas, headers } = options;
+  const { schemas, headers, onPublish } = options;
+  if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
   const schema = schemaOption(options.schema);
   const ids = idSource(runtime);
@@ -161,6 +166,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
           await (slot === undefined
             ? insertMessages(tx, rows, order === 'commit')
             : emitMessages(tx, slot, rows));
+          onPublish?.();
           return rows.map(({ id }) => id);
         },
       );

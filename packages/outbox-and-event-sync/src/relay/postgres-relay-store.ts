@@ -72,7 +72,7 @@ export class PostgresRelayStore<T extends object = Topics> implements RelayStore
         [...leases.keys()],
         [...leases.values()],
         processIdentity() ?? null,
-        this.#options.listener !== undefined,
+        this.#options.wantsNotifications?.() ?? false,
         JSON.stringify(this.#options.topics()),
       ],
       signal,

@@ -56,6 +56,11 @@ export interface TableRelay extends Relay {
   /** Pauses and resumes single topics in all processes. This relay follows at once. */
   readonly topics: TopicAdmin;
   /**
+   * Says that a transaction of this process has published, and will commit soon. A relay that is not notified looks again after
+   * 1, 2, 4… milliseconds. Give it to `createOutbox` as `onPublish`.
+   */
+  expect(): void;
+  /**
    * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
    * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
    * again. Messages stay that are scheduled for later, pause before another attempt, wait for a limit or a paused topic, or are the business of another relay.

@@ -12,9 +12,9 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
+import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { databaseOption, listenerSourceOf, type OpenListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../core/delivery.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../message.js';
@@ -86,9 +86,16 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
   readonly sameKey?: 'together' | 'apart';
   /**
    * The longest delay between two looks at an empty outbox, in milliseconds. After a message it begins at 5 ms and doubles.
-   * @defaultValue 200; 5_000 with a `listener`
+   * Without this option, a relay on a pool of `pg` also opens one connection beside the pool, on which it is notified of commits.
+   * @defaultValue 200; up to 5_000 while it is notified
    */
   readonly pollMs?: number;
+  /**
+   * Lets a serverless database sleep. After this many milliseconds without work, the relay gives its partitions up and sends no
+   * statement until `expect` or `wake` is called, or a message that it knows of is due. It does not notice what others publish.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
   /**
    * How long a call of the publisher may take before its signal aborts and its messages count as failed, in
    * milliseconds.
@@ -118,8 +125,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly keepPublishedMs?: number;
   /**
-   * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers notify as
-   * long as some relay listens. Without it the relay polls. PostgreSQL only.
+   * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers then notify
+   * however busy they are. Use it where the relay cannot listen by itself, as behind a pooler. PostgreSQL only.
    */
   readonly listener?: NotificationListener;
   /** @deprecated Use `listener`, or call `relay.wake()`. */
@@ -148,6 +155,9 @@ export interface RelaySettings<T extends object> {
   readonly publishTimeoutMs: number;
   readonly keepPublishedMs: number;
   readonly listener: NotificationListener | undefined;
+  /** Set if the relay listens by itself. */
+  readonly openListener: OpenListener | undefined;
+  readonly sleepAfterMs: number;
 }
 
 const MAX_BATCH = 10_000;
@@ -171,6 +181,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     concurrency: true,
     sameKey: true,
     pollMs: true,
+    sleepAfterMs: true,
     publishTimeoutMs: true,
     maxAttempts: true,
     afterDead: true,
@@ -210,6 +221,16 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
   };
   const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
+  const listener = listenerOption(options);
+  if (options.sleepAfterMs !== undefined && (listener !== undefined || (options.keepPublishedMs ?? 0) > 0))
+    throw new InvalidOptionError(
+      'sleepAfterMs',
+      options.sleepAfterMs,
+      'left out beside `listener` and `keepPublishedMs`, which keep the database awake',
+    );
+  // Notifications arrive in real time.
+  const listensItself =
+    runtime === systemRuntime && (listener ?? options.pollMs ?? options.sleepAfterMs) === undefined;
   return {
     db,
     publish: handlers === undefined ? callBatch(publish as PublishBatch<T>) : callHandlers(handlers, turn),
@@ -238,7 +259,9 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     }),
     publishTimeoutMs,
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
-    listener: listenerOption(options),
+    listener,
+    openListener: listensItself ? listenerSourceOf(db) : undefined,
+    sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
 }
 

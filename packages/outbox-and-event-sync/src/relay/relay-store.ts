@@ -115,7 +115,8 @@ export interface RelayStoreOptions<Database> {
   readonly owner: string;
   readonly leaseMs: number;
   readonly keepPublishedMs: number;
-  readonly listener: unknown;
+  /** Whether publishers should go on notifying. */
+  readonly wantsNotifications?: () => boolean;
   readonly topics: () => readonly string[] | null;
 }
 

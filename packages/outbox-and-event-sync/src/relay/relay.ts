@@ -11,6 +11,7 @@ import {
   type DrainLimit,
   drainOption,
   HealthTracker,
+  IdleClock,
   limitedDrain,
   type Loop,
   renewalSchedule,
@@ -20,7 +21,7 @@ import {
   worstHealth,
 } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { boundedDatabase, channelOf } from '@quorate/sql/internal';
+import { boundedDatabase } from '@quorate/sql/internal';
 import { ClaimStore } from './claims.js';
 import { InFlight } from '../core/delivery.js';
 import { BACKED_UP_MS, Courier, type NextPage } from './courier.js';
@@ -41,6 +42,7 @@ import { PlainRelayStore } from './plain-relay-store.js';
 import { PostgresRelayStore } from './postgres-relay-store.js';
 import { prunePublished, startPruning } from '../admin/published-messages.js';
 import type { Fetched, Judged, RelayStore, Settlement } from './relay-store.js';
+import { WakeUps } from './wake-ups.js';
 
 /** A relay, not yet started. Run one per process; any number share the work fairly, whatever their topics. */
 export function createRelay<T extends object = Topics>(options: RelayOptions<T>): TableRelay {
@@ -60,6 +62,8 @@ class OutboxRelay<T extends object> implements TableRelay {
   readonly #leases: LeaseKeeper<T>;
   readonly #pages: PageReader<T>;
   readonly #limited: LimitedTopics<T>;
+  readonly #wakeUps: WakeUps;
+  readonly #idle: IdleClock;
   readonly #pauses = new Pauses(() => {
     this.wake();
   });
@@ -80,14 +84,14 @@ class OutboxRelay<T extends object> implements TableRelay {
   #hasJoined = false;
   /** Resolves when messages are settled or partitions acquired. */
   #change = deferred();
-  #stopListening: (() => Promise<void>) | undefined;
+  /** Whether it has left because of `sleepAfterMs`. */
+  #isAsleep = false;
   /** Whether nothing is fetched because too much is in flight. */
   #full = false;
   /** The partition that the last full page ended with: the next page begins after it. */
   #lastPartition = -1;
   #lookForDueAt = 0;
   #searchAt = 0;
-  #delayMs = MIN_POLL_MS;
 
   constructor(given: RelaySettings<T>) {
     const db = boundedDatabase(given.db, {
@@ -101,8 +105,16 @@ class OutboxRelay<T extends object> implements TableRelay {
     this.#settings = settings;
     this.#life = new HealthTracker(settings.runtime);
     this.#life.stopped();
+    this.#idle = new IdleClock(settings.runtime, settings.sleepAfterMs);
+    this.#wakeUps = new WakeUps(settings, () => {
+      this.wake();
+    });
     this.#store = isPostgres(db)
-      ? new PostgresRelayStore<T>({ ...settings, db })
+      ? new PostgresRelayStore<T>({
+          ...settings,
+          db,
+          wantsNotifications: () => this.#wakeUps.wantsNotifications,
+        })
       : new PlainRelayStore<T>({ ...settings, db });
     this.#inFlight = new InFlight(settings.shape);
     this.#crashes = new CrashWatch(settings);
@@ -163,7 +175,7 @@ class OutboxRelay<T extends object> implements TableRelay {
       throw error;
     }
     if (this.#closed !== undefined) return;
-    void this.#listen();
+    void this.#wakeUps.listen();
     const { runtime, timeoutMs, keepPublishedMs, failures } = this.#settings;
     this.#life.succeeded();
     this.#loop = startLoop({
@@ -205,15 +217,22 @@ class OutboxRelay<T extends object> implements TableRelay {
     return worstHealth(
       this.#life.health(),
       this.#loop?.health(),
-      this.#leases.health(),
+      this.#isAsleep ? undefined : this.#leases.health(),
       this.#limited.health(),
       this.#courier.health(),
     );
   }
 
   wake(): void {
+    this.#idle.stir();
     this.#loop?.wake();
     this.#limited.wake();
+  }
+
+  expect(): void {
+    this.#idle.stir();
+    if (this.#wakeUps.expect() || this.#isAsleep) this.#loop?.wake(1);
+    if (!this.#wakeUps.wantsNotifications) this.#limited.wake(MIN_POLL_MS);
   }
 
   pause(): void {
@@ -261,7 +280,7 @@ class OutboxRelay<T extends object> implements TableRelay {
     };
     const steps = [
       leave().catch(report),
-      this.#stopListening?.().catch(report),
+      this.#wakeUps.close().catch(report),
       this.#pruning?.stop(Infinity),
     ].filter((step) => step !== undefined);
     const limitMs = drainMs + CLOSE_GRACE_MS;
@@ -345,30 +364,11 @@ class OutboxRelay<T extends object> implements TableRelay {
     return fetched + this.#inFlight.messages === 0 && !this.#leases.awaitsClaims;
   }
 
-  /** Without notifications the relay is slower but just as correct, so nothing waits for them. */
-  async #listen(): Promise<void> {
-    try {
-      const wake = (): void => {
-        this.wake();
-      };
-      const stop = await this.#settings.listener?.listen(
-        channelOf(this.#settings.db, 'quorate_outbox'),
-        wake,
-        { missed: wake },
-      );
-      if (this.#state !== 'running') await stop?.();
-      else this.#stopListening = stop;
-      // There were no notifications of earlier commits.
-      this.wake();
-    } catch (error) {
-      this.#settings.failures.error('listen', error);
-    }
-  }
-
   /** Fetches one page, and returns the delay until the next: none while pages come back full, then a growing one. */
   async #poll({ signal }: Turn): Promise<number> {
     const { pollMs, runtime, handlers } = this.#settings;
     if (this.#paused) return Infinity;
+    if (this.#isAsleep) await this.#rejoin(signal);
     const page = this.#courier.nextPage();
     // The courier wakes the loop when it has written something down. Calls that hang write nothing.
     const patienceMs = Math.min(pollMs, BACKED_UP_MS);
@@ -386,8 +386,24 @@ class OutboxRelay<T extends object> implements TableRelay {
     if (isSearch && !isFull) this.#searchAt = now + SEARCH_PAUSE_FACTOR * (now - begunAt);
     if (!isFull || now >= this.#lookForDueAt) await this.#deliverDue();
     if (isFull) return 0;
-    this.#delayMs = fetched > 0 ? MIN_POLL_MS : Math.min(pollMs, this.#delayMs * 2);
-    return isSearch ? Math.min(patienceMs, this.#delayMs) : this.#delayMs;
+    const pauseMs = this.#wakeUps.pauseAfter(fetched);
+    if (this.#idle.isSleepy) return Math.max(pauseMs, await this.#sleep());
+    return isSearch ? Math.min(patienceMs, pauseMs) : pauseMs;
+  }
+
+  /** Leaves the partitions to relays that are awake, unless work is due soon. Returns the time until it must look again. */
+  async #sleep(): Promise<number> {
+    if (this.#inFlight.messages > 0) return 0;
+    const sleepMs = await this.#idle.sleepMs(() => nextDueMs(this.#settings.db, this.#settings.topics()));
+    this.#isAsleep = sleepMs > 0;
+    if (this.#isAsleep) await this.#inTurn(() => this.#leave());
+    return sleepMs;
+  }
+
+  async #rejoin(signal: AbortSignal): Promise<void> {
+    this.#idle.stir();
+    await this.#inTurn(() => this.#join(signal, false));
+    this.#isAsleep = false;
   }
 
   /** Puts scheduled messages that are due into the outbox, and sees to it that the next one is not late. */
@@ -441,6 +457,8 @@ class OutboxRelay<T extends object> implements TableRelay {
   }
 
   async #settle(judged: readonly Judged<T>[]): Promise<Settlement<T>> {
+    this.#idle.stir();
+    for (const { verdict } of judged) this.#wakeUps.stayAlert(verdict.do === 'retry' ? verdict.delayMs : 0);
     const settlement = await this.#leases.settle(judged);
     // A message without its row is delivered, so the row stays unless the message has certainly left.
     if (settlement.fenced + settlement.refused.length > 0) return settlement;

@@ -2,9 +2,9 @@
  * When an idle relay looks at the outbox again.
  *
  * PostgreSQL lets transactions that notify commit only one after the other. So publishers notify only while `notify_until`
- * says so, and a relay that has a listener of its own asks for that only while it sleeps:
+ * says so, and a relay that has a listener of its own asks for that only while it is idle:
  *
- *     polling ──finds nothing for a while──▶ asking ──the database has it──▶ sleeping
+ *     polling ──finds nothing for a while──▶ asking ──the database has it──▶ notified
  *        ▲                                                                      │
  *        └────────── many notifications in a second, or a relay says so ────────┘
  *
@@ -51,7 +51,7 @@ export class WakeUps {
   #own: OwnListener | undefined;
   #stopListening: (() => Promise<void>) | undefined;
   #isClosed = false;
-  #state: 'deaf' | 'polling' | 'asking' | 'sleeping' = 'deaf';
+  #state: 'deaf' | 'polling' | 'asking' | 'notified' = 'deaf';
   #askAt = 0;
   #heard = { since: 0, count: 0 };
   #pauseMs = MIN_POLL_MS;
@@ -65,7 +65,7 @@ export class WakeUps {
 
   /** Whether a heartbeat should keep the publishers notifying. */
   get wantsNotifications(): boolean {
-    return this.#settings.listener !== undefined || this.#state === 'sleeping';
+    return this.#settings.listener !== undefined || this.#state === 'notified';
   }
 
   /** Without notifications the relay is slower but just as correct, so nothing waits for them. Never rejects. */
@@ -91,7 +91,7 @@ export class WakeUps {
     if (fetched > 0) this.stayAlert(0);
     // A transaction that published before the request does not notify, however late it commits. So pauses grow slowly.
     const longestMs =
-      this.#state === 'sleeping'
+      this.#state === 'notified'
         ? Math.max(pollMs, Math.min(NOTIFIED_POLL_MS, (now - this.#quietSince) / 4))
         : pollMs;
     this.#pauseMs = fetched > 0 ? MIN_POLL_MS : Math.min(longestMs, this.#pauseMs * 2);
@@ -121,9 +121,9 @@ export class WakeUps {
   async #listenItself(open: OpenListener, channel: string): Promise<void> {
     const enter = (state: 'deaf' | 'polling'): void => {
       if (this.#isClosed) return;
-      const wasAsleep = this.#state === 'sleeping';
+      const wasNotified = this.#state === 'notified';
       this.#state = state;
-      if (wasAsleep || state === 'polling') this.#wake();
+      if (wasNotified || state === 'polling') this.#wake();
     };
     const missed = (): void => {
       enter('polling');
@@ -160,7 +160,7 @@ export class WakeUps {
       () => false,
     );
     if ((this.#state as string) !== 'asking') return;
-    this.#state = isGranted ? 'sleeping' : 'polling';
+    this.#state = isGranted ? 'notified' : 'polling';
     this.stayAlert(0);
   }
 }

@@ -49,7 +49,6 @@ export function listenerBeside(pool: CopyablePool): OpenListener {
     const listener = pgListener(own, { runtime, pingMs: PING_MS, onError: onLost });
     return {
       listen: (channel, hear, options) => listener.listen(channel, hear, options),
-      health: () => listener.health(),
       async close() {
         await listener.close();
         if (!own.ending) await settleWithin(runtime, CLOSE_GRACE_MS, own.end());

@@ -36,6 +36,12 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    */
   readonly pollMs?: number;
   /**
+   * Lets a serverless database sleep. After this many milliseconds without work, the coordinator sends no statement until it is
+   * called or a saga that it knows of is due. It does not notice what other processes begin or signal.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
+  /**
    * The deadline of each statement on the store, and of each wait for a connection, in milliseconds. Past it the connection is
    * dropped, the failure is reported, and the work goes on with a new one.
    * @defaultValue 10_000; for a renewal a third of `leaseMs` if that is less, but at least 1000

@@ -14,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption, limitedDrain } from '@quorate/runtime/internal';
+import { describeValue, drainOption, limitedDrain, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
 import type {
@@ -92,6 +92,7 @@ class TccCoordinator implements Coordinator {
       owner: true,
       leaseMs: true,
       pollMs: true,
+      sleepAfterMs: true,
       timeoutMs: true,
       concurrency: true,
       stuckAfter: true,
@@ -134,6 +135,7 @@ class TccCoordinator implements Coordinator {
     const wake = this.wake.bind(this);
     this.#worker = new Worker({
       ...background,
+      sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
       rateLimits: this.#rateLimits,
       poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,
@@ -447,6 +449,7 @@ class TccCoordinator implements Coordinator {
         nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server: this.#store.server };
       if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
       else if (claimed !== undefined && startsHere) this.wake();
+      this.#worker.stayAwake();
     }
   }
 

@@ -4,6 +4,7 @@ import {
   type DrainLimit,
   FairShare,
   HealthTracker,
+  IdleClock,
   type Loop,
   renewalSchedule,
   settleWithin,
@@ -25,6 +26,7 @@ import { TccRun } from './tcc-run.js';
 /** The parts and settings of a worker, all checked. */
 export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
+  readonly sleepAfterMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
@@ -45,6 +47,7 @@ export class Worker {
   readonly #slots: FairShare;
   readonly #claims: FairClaims;
   readonly #notStarted: HealthTracker;
+  readonly #idleClock: IdleClock;
   #firstPoll = optionalWait();
   /** Whether `#firstPoll` found no tables, so that another start asks again. */
   #lackedTables = false;
@@ -68,13 +71,14 @@ export class Worker {
       this.#roomMade();
     });
     this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
+    this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
   }
 
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
   start(): Promise<void> {
-    const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    const { runtime, store, pollMs, leaseMs, timeoutMs, failures } = this.#options;
     if (this.#lackedTables) this.#firstPoll = optionalWait();
     this.#lackedTables = false;
     // A poll answers only the starts that came before it.
@@ -101,7 +105,9 @@ export class Worker {
         if (claimed > 0) return 0;
         const delayMs = Math.min(this.#expectMs, pollMs);
         this.#expectMs *= 2;
-        return delayMs;
+        if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
+        const sleepMs = await this.#idleClock.sleepMs(() => store.nextDueMs(this.#options.definitions()));
+        return Math.max(delayMs, sleepMs);
       },
     });
     return this.#firstPoll.promise;
@@ -194,12 +200,20 @@ export class Worker {
 
   /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
   expect(): void {
+    this.#idleClock.stir();
     this.#expectMs = EXPECT_MS;
     this.#polls?.wake(EXPECT_MS);
   }
 
+  /** Something may become due later. Polls that had ended because of `sleepAfterMs` go on. */
+  stayAwake(): void {
+    if (this.#idleClock.isSleepy) this.#polls?.wake(this.#options.pollMs);
+    this.#idleClock.stir();
+  }
+
   /** Something may be due: polls now. */
   wake(): void {
+    this.#idleClock.stir();
     this.#polls?.wake();
   }
 
@@ -307,6 +321,7 @@ export class Worker {
     const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
+      this.stayAwake();
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.

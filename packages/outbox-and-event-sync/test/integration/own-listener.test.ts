@@ -1,0 +1,84 @@
+import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox-and-event-sync';
+import { inSchema, migrate } from '@quorate/sql';
+import { pgDatabase } from '@quorate/sql/pg';
+import { freshDatabase, isolated, service } from '@quorate/testing';
+import pg from 'pg';
+import { expect, it, vi } from 'vitest';
+import { Collector } from './support.js';
+
+const PATIENT = { timeout: 40_000, interval: 20 };
+
+/** A relay with default options on a pool of one connection. `via` gives the address that it uses. */
+async function stage(via: (url: string) => string = (url) => url) {
+  const database = await freshDatabase('postgres');
+  const admin = new pg.Pool({ connectionString: database.url });
+  const pool = new pg.Pool({ connectionString: via(database.url), max: 1 });
+  await migrate(inSchema(pgDatabase(admin), 'shop'), outboxSchema);
+  const db = inSchema(pgDatabase(pool), 'shop');
+  const arrived = new Collector<Message>();
+  const errors: unknown[] = [];
+  const relay = createRelay({
+    db,
+    onError: (error) => errors.push(error),
+    publish: { placed: (message) => void arrived.add(message) },
+  });
+  await relay.start();
+  const rowsOf = async (text: string) => (await admin.query(text)).rowCount;
+  return {
+    relay,
+    arrived,
+    errors,
+    admin,
+    publish: () => db.transaction((tx) => createOutbox().publish(tx, { topic: 'placed', payload: 1 })),
+    notifies: async () => (await rowsOf('select from shop.outbox_settings where notify_until > now()')) === 1,
+    listeners: (columns = '') =>
+      rowsOf(
+        `select ${columns} from pg_stat_activity where datname = current_database() and query like 'listen "%'`,
+      ),
+    async [Symbol.asyncDispose]() {
+      await relay.close();
+      await Promise.all([pool.end(), admin.end()]);
+      await database.drop();
+    },
+  };
+}
+
+it('is notified on a connection beside the pool, which it replaces when it is lost and ends when it closes', async () => {
+  await using on = await stage();
+  await vi.waitUntil(on.notifies, PATIENT);
+  expect(await on.listeners('pg_terminate_backend(pid)')).toBe(1);
+  await on.publish();
+  await vi.waitUntil(() => on.arrived.items.length === 1, PATIENT);
+  await on.admin.query(`update shop.outbox_settings set notify_until = '-infinity'`);
+  await vi.waitUntil(on.notifies, PATIENT);
+  await vi.waitUntil(async () => (await on.listeners()) === 1, PATIENT);
+  await on.relay.close();
+  await vi.waitUntil(async () => (await on.listeners()) === 0, PATIENT);
+  expect(on.errors).toEqual([]);
+});
+
+it('turns notifications off while many come, and tells the other relays', async () => {
+  await using on = await stage();
+  await vi.waitUntil(on.notifies, PATIENT);
+  const other = await on.admin.connect();
+  const heard: unknown[] = [];
+  other.on('notification', ({ payload }) => heard.push(payload));
+  await other.query('listen "shop.quorate_outbox"');
+  await other.query(`select pg_notify('shop.quorate_outbox', n::text) from generate_series(1, 200) as n`);
+  await vi.waitUntil(() => heard.includes('off'), PATIENT);
+  other.release(true);
+  await vi.waitUntil(on.notifies, PATIENT);
+  expect(on.errors).toEqual([]);
+});
+
+it('polls without a word behind a pooler that swallows notifications', async () => {
+  await using pooler = await isolated('pgbouncer', { settings: { upstream: await service('postgres') } });
+  await using on = await stage(
+    (url) => Object.assign(new URL(pooler.url), { pathname: new URL(url).pathname }).href,
+  );
+  for (let count = 1; count <= 3; count++) {
+    await on.publish();
+    await vi.waitUntil(() => on.arrived.items.length === count, PATIENT);
+  }
+  expect([await on.notifies(), on.errors]).toEqual([false, []]);
+});

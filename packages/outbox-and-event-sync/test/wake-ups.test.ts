@@ -1,0 +1,74 @@
+import { createVirtualRuntime } from '@quorate/runtime/virtual';
+import type { SqlDatabase } from '@quorate/sql';
+import { describe, expect, it } from 'vitest';
+import { WakeUps } from '../src/relay/wake-ups.js';
+
+/** The decisions alone. integration/own-listener.test.ts runs the statements and the listener on a server. */
+async function stage() {
+  const runtime = createVirtualRuntime();
+  const sent: string[] = [];
+  const query = (text: string) => Promise.resolve(sent.push(text.includes('-infinity') ? 'off' : 'ask'));
+  const link = { hear: (_: string): unknown => undefined, lose: () => undefined as unknown };
+  const wakeUps = new WakeUps(
+    {
+      db: { query } as unknown as SqlDatabase,
+      runtime,
+      failures: { error: (_, error) => expect.unreachable(String(error)) },
+      leaseMs: 10_000,
+      pollMs: 200,
+      listener: undefined,
+      openListener: (_, lose) => ({
+        listen: (_channel, hear) => Promise.resolve(Object.assign(link, { hear, lose })),
+        close: () => Promise.resolve(),
+      }),
+    },
+    () => undefined,
+  );
+  await wakeUps.listen();
+  const idleFor = async (ms: number) => {
+    const pauses: number[] = [];
+    for (const end = runtime.now() + ms; runtime.now() < end; await runtime.advance(pauses.at(-1) ?? 0))
+      pauses.push(wakeUps.pauseAfter(0));
+    return pauses;
+  };
+  return { runtime, wakeUps, sent, link, idleFor };
+}
+
+describe('the wake-ups of a relay', () => {
+  it('ask once for notifications, and then poll less and less often', async () => {
+    const { sent, idleFor } = await stage();
+    expect(Math.max(...(await idleFor(800)))).toBe(200);
+    await idleFor(30_000);
+    expect(await idleFor(30_000)).toEqual(Array(6).fill(5_000));
+    expect(sent).toEqual(['ask']);
+  });
+
+  it('never ask while messages keep coming', async () => {
+    const { runtime, wakeUps, sent } = await stage();
+    for (let n = 0; n < 1_000; n++) await runtime.advance(wakeUps.pauseAfter(n % 2));
+    expect(sent).toEqual([]);
+  });
+
+  it('turn notifications off when many come, and ask again after a rest', async () => {
+    const { wakeUps, sent, link, idleFor } = await stage();
+    await idleFor(1_000);
+    for (let n = 0; n < 100; n++) link.hear('');
+    expect([sent, wakeUps.wantsNotifications]).toEqual([['ask', 'off'], false]);
+    await idleFor(1_500);
+    expect(sent).toEqual(['ask', 'off']);
+    await idleFor(1_000);
+    expect([sent, wakeUps.wantsNotifications]).toEqual([['ask', 'off', 'ask'], true]);
+  });
+
+  it.each(['another relay turns them off', 'the connection is lost', 'a retry is due'])(
+    'poll as without notifications when %s',
+    async (what) => {
+      const { wakeUps, link, idleFor } = await stage();
+      await idleFor(60_000);
+      if (what.includes('off')) link.hear('off');
+      else if (what.includes('lost')) link.lose();
+      else wakeUps.stayAlert(2_000);
+      expect(Math.max(...(await idleFor(2_000)))).toBe(200);
+    },
+  );
+});

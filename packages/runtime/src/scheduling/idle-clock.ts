@@ -1,0 +1,40 @@
+import { numberOption } from '../values/options.js';
+import type { Runtime } from '../runtime.js';
+
+/** The longest sleep. A timer is always set, so a part that sleeps keeps its process alive as one that polls does. */
+export const LONGEST_SLEEP_MS = 86_400_000;
+
+/** Checks the option `sleepAfterMs`. */
+export function sleepAfterOption(sleepAfterMs: number | undefined): number {
+  return sleepAfterMs === undefined ? Infinity : numberOption('sleepAfterMs', sleepAfterMs, { min: 1 });
+}
+
+/** The option `sleepAfterMs` of a part that polls a database: it says when the polls may end, and for how long. */
+export class IdleClock {
+  readonly #runtime: Runtime;
+  readonly #sleepAfterMs: number;
+  #sleepAt = 0;
+
+  constructor(runtime: Runtime, sleepAfterMs: number) {
+    this.#runtime = runtime;
+    this.#sleepAfterMs = sleepAfterMs;
+    this.stir();
+  }
+
+  /** There is work, or there may be some soon. */
+  stir(): void {
+    this.#sleepAt = this.#runtime.monotonic() + this.#sleepAfterMs;
+  }
+
+  /** Whether nothing has stirred it for `sleepAfterMs`. */
+  get isSleepy(): boolean {
+    return this.#runtime.monotonic() >= this.#sleepAt;
+  }
+
+  /** How long a sleepy part may sleep. It is 0 if work is due too soon, or has come during the question. */
+  async sleepMs(nextDueMs: () => Promise<number>): Promise<number> {
+    const dueMs = await nextDueMs();
+    if (dueMs <= this.#sleepAfterMs) this.stir();
+    return this.isSleepy ? Math.min(dueMs, LONGEST_SLEEP_MS) : 0;
+  }
+}
