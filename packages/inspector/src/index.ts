@@ -4,6 +4,7 @@ export { listPanel, type ListPanelOptions } from './list-panel.js';
 export type { SourceOptions, Sources } from './sources.js';
 export {
   type ActionField,
+  type FailedAttempt,
   type FilterChoice,
   type FilterValues,
   type Finding,
