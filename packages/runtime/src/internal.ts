@@ -34,3 +34,6 @@ export { type EncodedValue, UnstorableValueError, ValueCodec } from './values/va
 export { compareUtf8, countBelow, SortedSet } from './collections/sorted-set.js';
 export { stackTraceOf } from './errors/stack-trace.js';
 export { isOutage } from './errors/outage.js';
+export { processWide, shareIdentity } from './process-wide.js';
+export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
+export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';

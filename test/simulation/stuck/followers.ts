@@ -1,7 +1,6 @@
 // The parts that follow something else: copies, a database behind a log, configuration, registrations and gossip.
 import {
   createLogTransactions,
-  followerSchema,
   followLog,
   LogMachine,
 } from '@quorate/atomic-commit/ordered-log';
@@ -50,10 +49,22 @@ function sync(validate: Work, store: Work) {
   };
 }
 
+/** A follower needs PostgreSQL or MySQL, which have no virtual time. SQLite stands in, with two clauses in its own words. */
+async function followingDatabase(stage: Stage) {
+  const { db, sqlite, refuse } = await database(stage, []);
+  sqlite.exec(`create table tx_log_position (prefix text primary key, log_index int);
+    create table tx_log_history (prefix text primary key, client text, log_index int)`);
+  const prepare = sqlite.prepare.bind(sqlite);
+  const translated = (text: string) =>
+    prepare(text.replace('on duplicate key update', 'on conflict do update set').replace(/ for update$/, ''));
+  Object.assign(sqlite, { prepare: translated });
+  return { db, refuse };
+}
+
 function follower(apply: Work, write?: string) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
-    const { db, refuse } = await database(stage, [followerSchema]);
+    const { db, refuse } = await followingDatabase(stage);
     const transport = createTransport(createMemoryNetwork({ runtime }).link('a'), { runtime });
     defer(() => transport.close({ drainMs: 0 }));
     await transport.start();

@@ -17,7 +17,7 @@ export async function database({ runtime, defer }: Stage, schemas: readonly Para
     const trigger = `create trigger refusal before ${write} begin select raise(abort, 'disk is full'); end`;
     return { spoil: () => db.query(trigger), cure: () => db.query('drop trigger refusal') };
   };
-  return { db, refuse };
+  return { db, sqlite, refuse };
 }
 
 /** Takes three seconds on a good day. */

@@ -1,8 +1,10 @@
 import { abortable, type Deferred, deferred, errorCode, type Health } from '@quorate/runtime';
 import {
   CLOSE_GRACE_MS,
+  type DrainLimit,
   FairShare,
   HealthTracker,
+  IdleClock,
   type Loop,
   renewalSchedule,
   settleWithin,
@@ -24,6 +26,7 @@ import { TccRun } from './tcc-run.js';
 /** The parts and settings of a worker, all checked. */
 export interface WorkerOptions extends RunHost {
   readonly pollMs: number;
+  readonly sleepAfterMs: number;
   readonly timeoutMs: number;
   readonly concurrency: number;
   readonly onEnded: (id: string, outcome: () => Outcome) => void;
@@ -44,6 +47,7 @@ export class Worker {
   readonly #slots: FairShare;
   readonly #claims: FairClaims;
   readonly #notStarted: HealthTracker;
+  readonly #idleClock: IdleClock;
   #firstPoll = optionalWait();
   /** Whether `#firstPoll` found no tables, so that another start asks again. */
   #lackedTables = false;
@@ -67,13 +71,14 @@ export class Worker {
       this.#roomMade();
     });
     this.#claims = new FairClaims(this.#slots, concurrency, (name) => this.#room(name));
+    this.#idleClock = new IdleClock(runtime, options.sleepAfterMs);
     this.#notStarted = new HealthTracker(runtime);
     this.#notStarted.stopped();
   }
 
   /** Resolves after the first poll, and rejects if it found no tables. Keeps the process alive until `close`. */
   start(): Promise<void> {
-    const { runtime, pollMs, leaseMs, timeoutMs, failures } = this.#options;
+    const { runtime, store, pollMs, leaseMs, timeoutMs, failures } = this.#options;
     if (this.#lackedTables) this.#firstPoll = optionalWait();
     this.#lackedTables = false;
     // A poll answers only the starts that came before it.
@@ -100,35 +105,55 @@ export class Worker {
         if (claimed > 0) return 0;
         const delayMs = Math.min(this.#expectMs, pollMs);
         this.#expectMs *= 2;
-        return delayMs;
+        if (!this.#idleClock.isSleepy || !this.#isIdle()) return delayMs;
+        const sleepMs = await this.#idleClock.sleepMs(() => store.nextDueMs(this.#options.definitions()));
+        return Math.max(delayMs, sleepMs);
       },
     });
     return this.#firstPoll.promise;
   }
 
   /** Works until nothing is due and nothing runs. Calls take turns, because each would wait for the claims of the other. */
-  drain(): Promise<void> {
-    const drained = this.#lastDrain.then(() => this.#drain());
+  drain(limit?: DrainLimit): Promise<void> {
+    const drained = this.#lastDrain.then(() => this.#drain(limit));
     this.#lastDrain = drained.catch(() => undefined);
     return drained;
   }
 
-  async #drain(): Promise<void> {
+  async #drain(limit: DrainLimit | undefined): Promise<void> {
     if (this.#closing) throw new CoordinatorClosedError('drain');
     this.#renewals ??= this.#startRenewals();
     this.#draining = true;
     try {
-      for (;;) {
+      while (limit?.stop.aborted !== true) {
         const wasIdle = this.#isIdle();
         const claimed = await this.#claimDue();
         if (!this.isWorking()) throw new CoordinatorClosedError('drain');
         if (wasIdle && claimed === 0 && this.#isIdle()) return;
-        if (!this.#isIdle()) await (this.#freed ??= deferred()).promise;
+        if (!this.#isIdle())
+          await abortable((this.#freed ??= deferred()).promise, limit?.stop).catch(() => undefined);
       }
+      // A worker that was started keeps its runs.
+      if (this.#polls === undefined) await this.#windDown(limit.cutOff);
     } finally {
       this.#draining = false;
       this.#stopUnusedRenewals();
     }
+  }
+
+  /** Lets runs go on until `cutOff`, and hands the rest over. */
+  async #windDown(cutOff: AbortSignal): Promise<void> {
+    await abortable(this.#idle(), cutOff).catch(() => undefined);
+    if (this.#polls !== undefined) return;
+    await this.#handOverAll();
+    await this.#idle();
+  }
+
+  #handOverAll(): Promise<unknown> {
+    const runs = [...this.#runs.values()];
+    return Promise.all(
+      runs.map((run) => run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`))),
+    );
   }
 
   health(): Health {
@@ -175,12 +200,20 @@ export class Worker {
 
   /** An instance was inserted in a transaction that may commit at any time: poll again soon, then less and less often. */
   expect(): void {
+    this.#idleClock.stir();
     this.#expectMs = EXPECT_MS;
     this.#polls?.wake(EXPECT_MS);
   }
 
+  /** Something may become due later. Polls that had ended because of `sleepAfterMs` go on. */
+  stayAwake(): void {
+    if (this.#idleClock.isSleepy) this.#polls?.wake(this.#options.pollMs);
+    this.#idleClock.stir();
+  }
+
   /** Something may be due: polls now. */
   wake(): void {
+    this.#idleClock.stir();
     this.#polls?.wake();
   }
 
@@ -192,11 +225,9 @@ export class Worker {
     this.#firstPoll.resolve();
     const polled = this.#polls?.stop(drainMs + CLOSE_GRACE_MS);
     if (drainMs > 0 && !this.#isIdle()) await settleWithin(runtime, drainMs, this.#idle());
-    const handOvers = [...this.#runs.values()].map((run) =>
-      run.handOver(new CoordinatorClosedError(`saga ${run.id} was given back`)),
-    );
+    const handOvers = this.#handOverAll();
     const rest = [polled, this.#renewals?.stop(CLOSE_GRACE_MS), this.#idle(), alsoAwaited()];
-    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([...handOvers, ...rest]));
+    return settleWithin(runtime, CLOSE_GRACE_MS, Promise.all([handOvers, ...rest]));
   }
 
   #room(name: string): number {
@@ -290,6 +321,7 @@ export class Worker {
     const slot = this.#slots.take(definition.name);
     void run.finished.then((end) => {
       if (this.#runs.get(run.id) === run) this.#runs.delete(run.id);
+      this.stayAwake();
       if (end.how === 'ended') this.#options.onEnded(run.id, end.outcome);
       else if (end.how === 'paused') this.#polls?.wake(end.delayMs);
       // It has joined the queue, or made room.
