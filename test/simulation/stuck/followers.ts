@@ -10,6 +10,7 @@ import { createMemoryLog } from '@quorate/durable-log';
 import { pushSource, startSync } from '@quorate/outbox-and-event-sync/sync';
 import { createRaft, raftCodec } from '@quorate/raft-core';
 import { startNode } from '@quorate/replicated-log';
+import type { SqlDatabase } from '@quorate/sql';
 import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { type Datagrams, joinGossip } from '@quorate/transport/gossip';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
@@ -58,7 +59,8 @@ async function followingDatabase(stage: Stage) {
   const translated = (text: string) =>
     prepare(text.replace('on duplicate key update', 'on conflict do update set').replace(/ for update$/, ''));
   Object.assign(sqlite, { prepare: translated });
-  return { db, refuse };
+  const [query, transaction, session] = [db.query.bind(db), db.transaction.bind(db), db.session.bind(db)];
+  return { db: { dialect: 'mysql', query, transaction, session } as unknown as SqlDatabase, refuse };
 }
 
 function follower(apply: Work, write?: string) {
