@@ -44,21 +44,19 @@ rmSync(work, { recursive: true });
 await import('./bench/page.mjs');
 
 function runOf(folder, reported) {
-  const servers = reported
-    .filter(({ server }) => server !== undefined)
-    .map(({ server, version }) => [server, version]);
+  const versions = (kind) => reported.filter((one) => kind in one).map((one) => [one[kind], one.version]);
   return {
     date: new Intl.DateTimeFormat('sv', { timeZone: 'UTC' }).format(),
     commit: existsSync(join(root, '.git'))
       ? execFileSync('git', ['rev-parse', '--short', 'HEAD'], { encoding: 'utf8' }).trim()
       : 'unknown',
-    node: process.versions.node,
+    node: reported.find((one) => 'node' in one)?.node ?? process.versions.node,
     machine: `${availableParallelism()} × ${cpus()[0]?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${process.platform} ${process.arch}`,
     options: options.join(' '),
     // Apart, because some libraries have the name of their server.
-    servers: Object.fromEntries(servers),
-    libraries: Object.fromEntries(librariesOf(folder)),
-    findings: reported.filter(({ server }) => server === undefined),
+    servers: Object.fromEntries(versions('server')),
+    libraries: Object.fromEntries([...librariesOf(folder), ...versions('library')]),
+    findings: reported.filter((one) => 'rows' in one || 'note' in one),
   };
 }
 

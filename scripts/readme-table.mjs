@@ -23,10 +23,14 @@ export async function writeGenerated(file, text, script = 'generate:sql-modules'
 
 /** Puts `rows` below `heads` between `<!-- name: … -->` and `<!-- /name -->`. */
 export async function writeTable(readme, name, heads, rows, script = 'generate:sql-modules') {
+  await writeBlock(readme, name, markdownTable(heads, rows), script);
+}
+
+/** Puts `text` between `<!-- name: … -->` and `<!-- /name -->`. */
+export async function writeBlock(readme, name, text, script = 'generate:sql-modules') {
   const [begin, end] = [`<!-- ${name}: written by \`npm run ${script}\` -->`, `<!-- /${name} -->`];
   const before = readFileSync(readme, 'utf8');
   const [from, to] = [before.indexOf(begin), before.indexOf(end)];
   if (from === -1 || to < from) throw new Error(`${readme} lacks ${begin} … ${end}`);
-  const table = markdownTable(heads, rows);
-  await writeGenerated(readme, `${before.slice(0, from)}${begin}\n\n${table}\n\n${before.slice(to)}`, script);
+  await writeGenerated(readme, `${before.slice(0, from)}${begin}\n\n${text}\n\n${before.slice(to)}`, script);
 }

@@ -2,13 +2,15 @@
 // the last run in NAME.json. With --check it only compares them.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { markdownTable, writeGenerated, writeTable } from '../readme-table.mjs';
+import { markdownTable, writeBlock, writeGenerated } from '../readme-table.mjs';
 import { barChart } from './chart.mjs';
-import { DETAILS, HEADLINES, readJson, root, subjects } from './subjects.mjs';
+import { DEFAULTS, DETAILS, HEADLINES, readJson, root, subjects } from './subjects.mjs';
 
 const INTRODUCTION = `# Benchmarks
 
 <!-- Written by \`npm run generate:sql-modules\` from benchmarks/. -->
+
+The benchmark of \`quorate()\` shows what a service gets with default options. The others measure single packages, often tuned.
 
 Each benchmark compares a package with other libraries, or with a physical limit such as the disk's, in the same run. The contenders
 take turns in rounds. A ratio is the median of the rounds' ratios, so it can differ from the ratio of the two rates that are shown.
@@ -74,14 +76,39 @@ for (const { rows, row, column, chart } of headlines) {
   const bars = Object.entries(rows).map(([name, cells]) => [name, ratioIn(cells[column])]);
   await writeGenerated(join(root, chart), barChart(bars, row));
 }
-if (headlines.length > 0)
-  await writeTable(
-    join(root, 'README.md'),
-    'figures',
-    ['The rate of', 'Against', 'Ratio'],
-    headlines.map(({ subject, what, against, ratio }) => [
-      `[${what}](BENCHMARKS.md#${subject})`,
-      against,
-      ratio,
-    ]),
-  );
+const figures = [...defaultFigures(), ...partFigures()];
+if (figures.length > 0) await writeBlock(join(root, 'README.md'), 'figures', figures.join('\n\n'));
+
+function defaultFigures() {
+  const { findings } = readJson('benchmarks/quorate.json') ?? {};
+  if (findings === undefined) return [];
+  const lines = DEFAULTS.map(({ what, table, column, best }) => {
+    const { rows } = findings.find(({ title }) => table.test(title)) ?? {};
+    if (rows?.Quorate?.[column] === undefined)
+      throw new Error(`benchmarks/quorate.json has no figure for ${what}`);
+    const valueOf = (name) => Number(rows[name][column].replace(/k$/, 'e3'));
+    const top = best(...Object.keys(rows).map(valueOf));
+    const cell = (name) => (valueOf(name) === top ? `**${rows[name][column]}**` : rows[name][column]);
+    const others = Object.keys(rows).filter((name) => name !== 'Quorate');
+    return [what, cell('Quorate'), others.map((name) => `${name}: ${cell(name)}`).join(', ')];
+  });
+  return [
+    'This is [`quorate()` with default options](BENCHMARKS.md#quorate) beside other libraries, on one PostgreSQL that syncs each ' +
+      'commit.\nThe best figure of each row is bold.',
+    markdownTable(['', 'Quorate', 'Others'], lines),
+  ];
+}
+
+function partFigures() {
+  if (headlines.length === 0) return [];
+  const lines = headlines.map(({ subject, what, needs, against, ratio }) => [
+    `[${what}](BENCHMARKS.md#${subject})`,
+    needs,
+    against,
+    ratio,
+  ]);
+  return [
+    'These figures are of single parts. Each ratio compares two rates of the same run; 1 means equally fast.',
+    markdownTable(['The rate of', 'Needs', 'Against', 'Ratio'], lines),
+  ];
+}

@@ -17,12 +17,13 @@ const FURTHER = {
   'replication-adapters': ['backup'],
 };
 
-/** Each package or example with a script `bench`, and its further scripts. */
+/** Each package or example with a script `bench`, and its further scripts. `quorate` comes first. */
 export const subjects = ['packages', 'examples']
   .flatMap((parent) =>
     readdirSync(join(root, parent)).map((name) => ({ name, folder: `${parent}/${name}`, script: 'bench' })),
   )
   .filter(({ folder }) => readJson(`${folder}/package.json`)?.scripts?.bench !== undefined)
+  .toSorted((a, b) => Number(b.name === 'quorate') - Number(a.name === 'quorate'))
   .flatMap((one) => [
     one,
     ...(FURTHER[one.name] ?? []).map((name) => ({ ...one, name, script: `bench:${name}` })),
@@ -32,11 +33,24 @@ export const subjects = ['packages', 'examples']
 export const DETAILS =
   /^(?!postgres).*on one CPU and clients on another|^(merge|compare), (3|128) |^allocated by|again and again|^Draining$|^Behind a snapshot/;
 
-/** The figures of the main README. The table of each gets a chart of that column. */
+/** The README's first figures, from the benchmark of `quorate`: for each, the table and column, and which end is better. */
+export const DEFAULTS = [
+  ['ms from commit to handler', /^Commit to handler, in the same/, 'p50 ms', Math.min],
+  ['the same, from another process', /^Commit to handler, from another/, 'p50 ms', Math.min],
+  ['orders with an event per second, 8 at a time', /^Orders with/, 'per second', Math.max],
+  ['events per second from a backlog', /^A backlog/, 'per second', Math.max],
+  ['sagas per second, 32 at a time', /^Sagas with an id, 32 /, 'per second', Math.max],
+  ['sagas per second, one at a time', /^Sagas with an id, 1 /, 'per second', Math.max],
+  ['locks per second, in sequence', /^Locks, in sequence/, 'per second', Math.max],
+  ['statements per second when idle', /^An idle/, 'statements per second', Math.min],
+].map(([what, table, column, best]) => ({ what, table, column, best }));
+
+/** The README's figures of single parts, each with what it `needs` beyond the defaults. The table of each gets a chart of that column. */
 export const HEADLINES = [
   {
     subject: 'distributed-lock',
     what: 'a lock on Redis, in sequence',
+    needs: '`lockBackend: redisBackend(…)`',
     against: 'the two raw commands',
     table: /^acquire and release, in sequence/,
     row: 'quorate /redis',
@@ -45,6 +59,7 @@ export const HEADLINES = [
   {
     subject: 'postgres-locks',
     what: 'a session lock on PostgreSQL, in sequence',
+    needs: '`lockBackend: sessionLockBackend(…)`',
     against: 'the two raw statements',
     table: /^postgres: locks, in sequence/,
     row: 'session locks',
@@ -53,6 +68,7 @@ export const HEADLINES = [
   {
     subject: 'outbox-and-event-sync',
     what: 'a transaction that publishes an event',
+    needs: 'no option',
     against: 'one that inserts a plain row',
     table: /^Transactions, 1 at/,
     row: 'table',
@@ -61,6 +77,7 @@ export const HEADLINES = [
   {
     subject: 'tcc-saga',
     what: 'a saga of three steps, 32 at a time',
+    needs: '`begin` without an `id`',
     against: 'four bare commits',
     table: /^Sagas of three/,
     row: '@quorate/tcc-saga',
@@ -69,6 +86,7 @@ export const HEADLINES = [
   {
     subject: 'durable-puts',
     what: 'a durable put with Raft, 64 clients',
+    needs: '`@quorate/raft-core`',
     against: 'etcd',
     table: /^Three processes/,
     row: '64 clients, @quorate/raft-core',
@@ -77,6 +95,7 @@ export const HEADLINES = [
   {
     subject: 'transport',
     what: 'a request over TCP, 64 in flight',
+    needs: '`@quorate/transport`',
     against: 'a bare loop on `node:net`',
     table: /^bodies of/,
     row: 'quorate',

@@ -1,7 +1,7 @@
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
 it('npm run bench renews the sections that it ran, and keeps the others and those that failed', () => {
@@ -38,4 +38,52 @@ it('npm run bench renews the sections that it ran, and keeps the others and thos
   expect(run(0, 'b', '--rounds', '3')).toMatch(
     /`npm run bench -- b --rounds 3`.*\| second --rounds 3 \|\n$/s,
   );
+});
+
+it('the page and the README begin with quorate() once it is measured, also where a peer wins', () => {
+  const cwd = mkdtempSync(join(tmpdir(), 'quorate-bench-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const write = (path: string, text: string): void => {
+    mkdirSync(dirname(join(cwd, path)), { recursive: true });
+    writeFileSync(join(cwd, path), text);
+  };
+  const record = (name: string, findings: object[]): void => {
+    write(`benchmarks/${name}.json`, JSON.stringify({ options: '', servers: {}, libraries: {}, findings }));
+  };
+  const generate = (): string[] => {
+    execFileSync(process.execPath, [join(import.meta.dirname, '../../scripts/bench/page.mjs')], { cwd });
+    return ['BENCHMARKS.md', 'README.md'].map((file) => readFileSync(join(cwd, file), 'utf8'));
+  };
+  for (const name of ['a', 'quorate']) {
+    write(`packages/${name}/package.json`, JSON.stringify({ scripts: { bench: 'true' } }));
+    write(`benchmarks/${name}.md`, 'The method.');
+  }
+  mkdirSync(join(cwd, 'examples'));
+  write('README.md', '<!-- figures: written by `npm run generate:sql-modules` -->\n<!-- /figures -->\n');
+  record('a', []);
+  expect(generate().join('')).not.toContain('#quorate');
+
+  const rows = {
+    Quorate: { 'p50 ms': '3.0', 'per second': '12k', 'statements per second': '0.40' },
+    peer: { 'p50 ms': '2.0', 'per second': '900', 'statements per second': '6.0' },
+  };
+  const titles = [
+    'An idle service',
+    'Orders with an event, 8 at a time',
+    'A backlog of 10,000 events',
+    'Commit to handler, in the same process',
+    'Commit to handler, from another process',
+    'Sagas with an id, 32 at a time',
+    'Sagas with an id, 1 at a time',
+    'Locks, in sequence',
+  ];
+  record(
+    'quorate',
+    titles.map((title) => ({ title, rows })),
+  );
+  const [page, readme] = generate();
+  expect(page?.match(/^## .*/gm)).toEqual(['## quorate', '## a']);
+  expect(readme).toMatch(/from commit to handler +\| 3\.0 +\| peer: \*\*2\.0\*\* /);
+  expect(readme).toMatch(/from a backlog +\| \*\*12k\*\* +\| peer: 900 /);
+  expect(readme).toMatch(/when idle +\| \*\*0\.40\*\* +\| peer: 6\.0 /);
 });

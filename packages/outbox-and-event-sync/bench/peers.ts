@@ -1,9 +1,8 @@
 // Job queues on PostgreSQL, each tuned for throughput. They need a newer Node than this workspace, so they are installed into
 // a folder of their own, which later runs use again.
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { installPeers } from '@quorate/testing/bench';
 import type * as Bullmq from 'bullmq';
 import { BATCH, type Contender, PAYLOAD, url } from './stage.js';
 
@@ -19,7 +18,7 @@ interface Graphile {
 
 /** The peers by name. */
 export async function openPeers(): Promise<AsyncDisposable & { readonly all: Record<string, Contender> }> {
-  const load = install();
+  const load = createRequire(installPeers(join(import.meta.dirname, '..'), VERSIONS));
   const connectionString = url;
 
   const { PgBoss } = load('pg-boss') as { PgBoss: new (options: object) => Boss };
@@ -93,13 +92,4 @@ export async function openPeers(): Promise<AsyncDisposable & { readonly all: Rec
       await Promise.all([boss.stop(), utils.release(), queue.close()]);
     },
   };
-}
-
-function install(): NodeJS.Require {
-  const folder = join(import.meta.dirname, '../node_modules/.cache/peers');
-  mkdirSync(folder, { recursive: true });
-  const manifest = join(folder, 'package.json');
-  writeFileSync(manifest, JSON.stringify({ dependencies: VERSIONS }));
-  execFileSync('npm', ['install', '--prefix', folder, '--no-audit', '--ignore-scripts'], { cwd: folder });
-  return createRequire(manifest);
 }

@@ -4,6 +4,7 @@ export { etcdIsThere, startEtcdCluster } from './bench/etcd-cluster.js';
 export { connectEtcd } from './bench/etcd-session.js';
 export { reportNote, reportTable } from './bench/figures.js';
 export { type Load, LOAD_KEYS, type LoadResult, serveLoad } from './bench/load.js';
+export { installPeers, nodeOfAtLeast } from './bench/peers.js';
 export { ask, cpuUs, endProcesses, endScripts, runScript, until } from './bench/processes.js';
 export { freePorts } from './ports.js';
 export { median, quantile, ratio, readable } from './bench/statistics.js';

@@ -26,3 +26,13 @@ export function reportNote(note: string): void {
 export function recordServer(server: string, version: string): void {
   record({ server, version });
 }
+
+/** Records the version of a library that the workspace does not depend on. */
+export function recordLibrary(library: string, version: string): void {
+  record({ library, version });
+}
+
+/** Records the version of Node that ran the contenders, if it is not the one that runs the benchmark. */
+export function recordNode(node: string): void {
+  record({ node });
+}

@@ -35,11 +35,17 @@ function track(child: ChildProcess): ChildProcess {
   return child;
 }
 
-/** Runs a script with one argument, in JSON. */
-export function runScript(script: URL, argument: unknown, profile: string | undefined): ChildProcess {
+/** Runs a script with one argument, in JSON. `execPath` names another Node to run it. */
+export function runScript(
+  script: URL,
+  argument: unknown,
+  profile: string | undefined,
+  execPath = process.execPath,
+): ChildProcess {
   const flags = profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profile}`];
   return track(
     fork(script, [JSON.stringify(argument)], {
+      execPath,
       execArgv: [...process.execArgv, ...flags],
     }),
   );

@@ -1,0 +1,170 @@
+/**
+ * `quorate()` with default options beside DBOS, graphile-worker and pg-boss, on one private PostgreSQL with fsync on.
+ * benchmarks/quorate.md describes the method. `--quick` only shows that the benchmark works; `--profile DIR` writes a CPU profile
+ * of each service.
+ */
+import { join } from 'node:path';
+import { parseArgs } from 'node:util';
+import { sleep, systemRuntime } from '@quorate/runtime';
+import { isolated } from '@quorate/testing';
+import {
+  ask,
+  endScripts,
+  installPeers,
+  median,
+  nodeOfAtLeast,
+  quantile,
+  ratio,
+  readable,
+  reportTable,
+  runScript,
+} from '@quorate/testing/bench';
+import { Client } from 'pg';
+import { VERSIONS } from './defaults/peers.js';
+import type { Library, Setup } from './defaults/service.js';
+import type { Commit, Workloads } from './defaults/workloads.js';
+
+const { quick, profile } = parseArgs({
+  options: { quick: { type: 'boolean' }, profile: { type: 'string' } },
+}).values;
+const { rounds, roundMs, backlog, samples, settleMs, idleMs } = quick
+  ? { rounds: 1, roundMs: 200, backlog: 1_000, samples: 4, settleMs: 0, idleMs: 2_000 }
+  : { rounds: 5, roundMs: 1_200, backlog: 10_000, samples: 60, settleMs: 15_000, idleMs: 30_000 };
+const QUIET_EVENTS_PER_SECOND = 4;
+
+interface Service {
+  readonly library: Library;
+  run<Name extends keyof Workloads>(
+    name: Name,
+    ...args: Parameters<Workloads[Name]>
+  ): ReturnType<Workloads[Name]>;
+}
+
+const peers = installPeers(join(import.meta.dirname, '..'), VERSIONS);
+const node = await nodeOfAtLeast(22);
+const server = await isolated('postgres', {
+  settings: {
+    fsync: 'on',
+    full_page_writes: 'on',
+    wal_level: 'replica',
+    // No checkpoint falls into one contender's turn.
+    max_wal_size: '4GB',
+    shared_buffers: '512MB',
+    shared_preload_libraries: 'pg_stat_statements',
+  },
+});
+const admin = new Client({ connectionString: server.url });
+await admin.connect();
+
+const ours = await startAlone('Quorate');
+const queues = [ours, await startAlone('graphile-worker'), await startAlone('pg-boss')];
+const dbos = await startAlone('DBOS');
+await measureIdle([...queues, dbos]);
+
+await measureRates('Orders with an event, 8 at a time', queues, (one) => one.run('orders', 8, roundMs));
+await measureRates(`A backlog of ${backlog.toLocaleString('en')} events`, queues, (one) =>
+  one.run('backlog', backlog),
+);
+await measureLatency('Commit to handler, in the same process', queues, queues);
+const publishers = await Promise.all(queues.map(({ library }) => start(library, true)));
+await measureLatency('Commit to handler, from another process', publishers, queues);
+for (const width of [32, 1])
+  await measureRates(`Sagas with an id, ${width} at a time`, [ours, dbos], (one) =>
+    one.run('sagas', width, roundMs),
+  );
+const byHand = [await startAlone('two advisory lock calls'), await startAlone('two updates of a row')];
+await measureRates('Locks, in sequence', [ours, ...byHand], (one) => one.run('locks', roundMs / 2));
+
+for (const service of [...queues, dbos]) await service.run('verify');
+await endScripts();
+await admin.end();
+await server.stop();
+
+/** Starts a service with a database of its own. */
+async function startAlone(library: Library): Promise<Service> {
+  await admin.query(`create database ${databaseOf(library)}`);
+  return start(library, false);
+}
+
+async function start(library: Library, onlyPublishes: boolean): Promise<Service> {
+  const url = new URL(`/${databaseOf(library)}`, server.url).href;
+  const setup: Setup = { library, url, peers, onlyPublishes };
+  const child = runScript(new URL('defaults/service.ts', import.meta.url), setup, profile, node);
+  await ask(child, undefined);
+  return { library, run: (...command) => ask(child, command) as never };
+}
+
+function databaseOf(library: Library): string {
+  return library.toLowerCase().replaceAll(/\W/g, '_');
+}
+
+/** The server counts the statements, and then stops counting, which would slow the other measurements. */
+async function measureIdle(services: readonly Service[]): Promise<void> {
+  await admin.query('create extension pg_stat_statements');
+  await sleep(systemRuntime, settleMs);
+  await admin.query('select pg_stat_statements_reset()');
+  await sleep(systemRuntime, idleMs);
+  const { rows } = await admin.query<{ datname: string; calls: string }>(
+    'select datname, sum(calls) as calls from pg_stat_statements join pg_database on oid = dbid group by datname',
+  );
+  await admin.query(`alter system set pg_stat_statements.track = 'none'`);
+  await admin.query('select pg_reload_conf()');
+  const cellsOf = (library: Library): Record<string, string> => {
+    const calls = Number(rows.find(({ datname }) => datname === databaseOf(library))?.calls ?? 0);
+    return { 'statements per second': readable((calls * 1_000) / idleMs) };
+  };
+  reportTable(
+    'An idle service',
+    Object.fromEntries(services.map(({ library }) => [library, cellsOf(library)])),
+  );
+}
+
+/** The services take turns, and each round begins with another one. An extra round at the start warms them up. */
+async function measureRates(
+  title: string,
+  services: readonly Service[],
+  measure: (service: Service) => Promise<number>,
+): Promise<void> {
+  const all = services.map((service) => ({ service, rates: [] as number[] }));
+  for (let round = 0; round <= rounds; round++) {
+    const first = round % all.length;
+    for (const { service, rates } of [...all.slice(first), ...all.slice(0, first)]) {
+      const rate = await measure(service);
+      if (round > 0) rates.push(rate);
+    }
+  }
+  const rows = all.map(({ service, rates }) => {
+    const cells = {
+      'per second': readable(median(rates)),
+      'slowest round': readable(Math.min(...rates)),
+      'fastest round': readable(Math.max(...rates)),
+      'Quorate’s rate over this': ratio(all[0]?.rates ?? [], rates).toFixed(2),
+    };
+    return [service.library, cells] as const;
+  });
+  reportTable(title, Object.fromEntries(rows));
+}
+
+/** The senders take turns, one order at a time. Random pauses keep the orders out of step with any polling. */
+async function measureLatency(
+  title: string,
+  senders: readonly Service[],
+  handlers: readonly Service[],
+): Promise<void> {
+  const meanPauseMs = 1_000 / QUIET_EVENTS_PER_SECOND / senders.length;
+  const warmUp = Math.ceil(samples / 5);
+  const commits = senders.map((): Commit[] => []);
+  for (let sample = 0; sample < warmUp + samples; sample++) {
+    for (const [at, sender] of senders.entries()) {
+      const pause = sleep(systemRuntime, meanPauseMs * (0.5 + systemRuntime.random()));
+      commits[at]?.push(await sender.run('order'));
+      await pause;
+    }
+  }
+  const rows: Record<string, Record<string, string>> = {};
+  for (const [at, handler] of handlers.entries()) {
+    const taken = (await handler.run('latencies', commits[at] ?? [])).slice(warmUp);
+    rows[handler.library] = { 'p50 ms': readable(median(taken)), 'p90 ms': readable(quantile(taken, 0.9)) };
+  }
+  reportTable(title, rows);
+}
