@@ -11,7 +11,7 @@ import { nodeEvents } from '../events.js';
 import { HandOver } from './hand-over.js';
 import type { HardState } from './hard-state.js';
 import { Messenger } from './messenger.js';
-import { catchUpMembership, PendingChanges } from './membership-changes.js';
+import { catchUpMembership, PendingChanges, untilMajorityKnows } from './membership-changes.js';
 import type { CheckedNodeOptions, NodeOptions } from './options.js';
 import { NodeHealth } from './node-health.js';
 import { PendingCalls } from './pending-calls.js';
@@ -53,7 +53,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   readonly #handOver: HandOver<M, S>;
   readonly #clock: ClusterClock;
   readonly #stop = new AbortController();
-  readonly #leave: Unsubscribe[] = [];
+  readonly #leave: Unsubscribe;
   /** Makes the ids of this run unique across restarts. */
   readonly #life: string;
   readonly #maxCommandBytes: number;
@@ -126,6 +126,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       transport,
       guard,
       options,
+      membership: () => core.status().membership,
       step: (from, message) => {
         core.step(from, message);
         this.#wake();
@@ -139,7 +140,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       channel,
       troubles,
       membership: () => core.status().membership,
-      hasLeader: () => core.status().leader !== undefined,
+      leader: () => core.status().leader,
       known: () => this.#askAgain(),
     });
     const retention = new Retention(runtime, options.snapshotBytes, options.snapshotChunkTimeoutMs);
@@ -179,14 +180,11 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
       arrived: (from, message, staged) => this.#arrived(from, message, staged),
       wake: () => this.#wake(),
     });
-    this.#leave.push(
-      transport.subscribe(channel, ({ from, body }) => this.#messenger.receive(from, body)),
-      transport.onPeer((event) => {
-        if (event.type !== 'down') return;
-        core.reportUnreachable(event.peer);
-        this.#wake();
-      }),
-    );
+    this.#leave = transport.onPeer((event) => {
+      if (event.type !== 'down') return;
+      core.reportUnreachable(event.peer);
+      this.#wake();
+    });
     this.#ticker = new Ticker(runtime, options.tickMs, {
       tick: () => this.#tick(),
       stalled: () => core.reportStall(),
@@ -242,10 +240,17 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
   }
 
   async changeMembership(next: Membership, options: CallOptions = {}): Promise<Membership> {
+    if (this.#core.status().leader === this.id && this.#messenger.needsIntroduction(next))
+      await this.#messenger.introduce(next, options);
     const { leader, membership } = this.#core.status();
     const before = catchUpMembership(membership, next);
     if (leader === this.id && before !== undefined) await this.#change(before, options);
-    return this.#change(next, options);
+    const result = await this.#change(next, options);
+    const { applied } = this.#replica;
+    const knows = (id: NodeId): boolean => id === this.id || this.#guard.checkCommit(id, applied);
+    const { timeoutMs = this.#options.timeoutMs, signal } = options;
+    await untilMajorityKnows(result, knows, { ...this.#options, timeoutMs, signal, stopped: this.stopped });
+    return result;
   }
 
   #change(next: Membership, options: CallOptions): Promise<Membership> {
@@ -297,7 +302,7 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     }
     const id = this.#nextId();
     const ask = (): void => {
-      const timeMs = this.#clock.read(this.#machine.clockMs);
+      const timeMs = this.#clock.readForCommand(this.#machine.clockMs);
       // Waits like a call without a leader, and is asked again once the time is known.
       if (timeMs === undefined) this.#proposals.refuse({ id, ok: false, reason: 'not-leader' });
       else this.#core.propose([encodeCommand({ ...command, timeMs })], [id]);
@@ -463,10 +468,8 @@ export class LogNode<M, S extends CoreStatus, R, Q, A> implements ReplicatedLog<
     this.#stop.abort(reason);
     this.#health.stopped(reason);
     this.#ticker.stop();
-    for (const leave of this.#leave.splice(0)) leave();
-    this.#snapshots.close();
-    this.#clock.close();
-    this.#guard.close();
+    this.#leave();
+    for (const part of [this.#messenger, this.#snapshots, this.#clock, this.#guard]) part.close();
     this.#statuses.end();
   }
 
