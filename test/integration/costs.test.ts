@@ -21,7 +21,7 @@ const ROUND_TRIPS = {
   'as a participant': [4, 6],
   'as a participant, with a result': [5, 7],
   'lock and release on lease rows': [2, 3],
-  'a saga of three steps': [4, 23],
+  'a saga of three steps': [4, 5],
   'two-phase commit over two databases': [5, 8],
 };
 

@@ -11,7 +11,6 @@ import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
 import { amendEnded, endByForce, oldest } from './housekeeping.js';
-import { basisCondition } from './portable-basis.js';
 import {
   COLUMNS,
   IN_PAGES,
@@ -22,6 +21,7 @@ import {
   SHOWN_STATUS,
   unreadMail,
 } from './portable-rows.js';
+import { updateOf, writeAlone } from './portable-update.js';
 import {
   type BeginRow,
   type CheckedRow,
@@ -110,7 +110,10 @@ export class PortableStore implements Store {
           : this.#each(rows, (tx, row) => this.#insert(tx, row)),
       BATCHES,
     );
-    this.store = coalesce((rows) => this.#transaction((tx) => this.#writeAll(tx, rows), URGENT), BATCHES);
+    this.store = coalesce(async (rows) => {
+      if (await writeAlone(db, rows)) return [{ mail: undefined }];
+      return this.#transaction((tx) => this.#writeAll(tx, rows), URGENT);
+    }, BATCHES);
     this.storeWith = storeWithHooks(db, options, (tx, rows) => this.#writeAll(tx, rows));
     this.storeAfter = storeAfterWork(db, options, (tx, rows) => this.#writeAll(tx, rows));
   }
@@ -430,27 +433,10 @@ export class PortableStore implements Store {
   }
 
   async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
-    const { now } = this.#sql;
-    const { why, record, page, queueKey } = row;
-    const delay = why === 'retry' ? 'case when mail_count > ? or nudged = 1 then 0 else ? end' : '?';
-    const completes = record.status === 'completed';
-    const basis = basisCondition(this.#db.dialect, row);
-    const { rowCount } = await connection.query(
-      `update saga_instance set status = ?, reason = ?, state = ?, error = ?, attempts = ?,
-       next_run_ms = ${now} + ${delay}${why === 'decision' ? '' : ', lease_owner = null'}
-       ${why === 'end' ? `, ended_ms = ${now}` : ''}${queueKey === undefined ? '' : ', queued = 1, limit_key = ?'}
-       where id = ? and fence = ? and ended_ms is null and ${basis.text}
-       ${completes ? `and not (mail_count > ? and instr(mail, '"cancel"') > 0)` : ''}`,
-      [
-        ...[record.status, record.reason ?? null, row.state, row.error ?? null, row.attempts],
-        ...(why === 'retry' ? [row.mailCount] : []),
-        Math.ceil(row.delayMs),
-        ...(queueKey === undefined ? [] : [queueKey]),
-        ...[row.id, row.fence, ...basis.values],
-        ...(completes ? [row.mailCount] : []),
-      ],
-    );
-    if (rowCount === 0) return completes ? unreadMail(connection, row) : undefined;
+    const { page } = row;
+    const { text, values } = updateOf(connection.dialect, row);
+    const { rowCount } = await connection.query(`update saga_instance ${text} and id = ?`, [...values, row.id]);
+    if (rowCount === 0) return row.record.status === 'completed' ? unreadMail(connection, row) : undefined;
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)
       await connection.query(
