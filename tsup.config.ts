@@ -56,7 +56,7 @@ export default defineConfig({
   esbuildOptions(options, { format }) {
     // Node 20 has them. Without this a literal with \p{…} becomes a `new RegExp` wherever it is used.
     options.supported = { 'regexp-unicode-property-escapes': true };
-    // The maps point to `src`, which is published too: they need no copies of it.
+    // The maps name files and lines of `src` for stack traces. The sources themselves would make an install 60 % larger.
     options.sourcesContent = false;
     // Makes installs smaller, and keeps all names. ESM stays as it is, because bundlers need its comments to drop unused code.
     if (format === 'cjs') Object.assign(options, { minifyWhitespace: true, lineLimit: 160 });

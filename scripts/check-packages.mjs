@@ -98,14 +98,15 @@ try {
     ['js', 'await import'],
     ['cjs', 'require'],
   ]) {
-    await check(`a stack trace from .${ending} names the line in the published source`, async () => {
+    await check(`a stack trace from .${ending} names the line in the source`, async () => {
       const program = `(${load}('@quorate/runtime')).integerOption('count', 'none')`;
       const type = `--input-type=${ending === 'js' ? 'module' : 'commonjs'}`;
       const { stderr } = await node(['--enable-source-maps', type, '--eval', program]).catch(
         (error) => error,
       );
-      const [, file, line] = /integerOption \((?:file:\/\/)?(.*\.ts):(\d+):/.exec(stderr) ?? [];
-      const text = file === undefined ? '' : readFileSync(file, 'utf8').split('\n')[line - 1];
+      const [, file, line] = /integerOption \(.*@quorate\/(runtime\/src\/.*\.ts):(\d+):/.exec(stderr) ?? [];
+      const text =
+        file === undefined ? '' : readFileSync(join(root, 'packages', file), 'utf8').split('\n')[line - 1];
       if (!text.includes('new InvalidOptionError')) throw new Error(stderr);
     });
   }
@@ -184,9 +185,9 @@ try {
 console.log(failures === 0 ? 'All packages are sound.' : `${failures} checks failed.`);
 process.exitCode = failures === 0 ? 0 : 1;
 
-/** Every file that an exports map points to. */
+/** Every file that an exports map points to, but for the sources, which only the workspace uses. */
 function targets(exports) {
-  return Object.values(exports).flatMap((target) =>
-    typeof target === 'string' ? [target.replace('./', '')] : targets(target),
-  );
+  return Object.entries(exports)
+    .filter(([condition]) => condition !== '@quorate/source')
+    .flatMap(([, target]) => (typeof target === 'string' ? [target.replace('./', '')] : targets(target)));
 }

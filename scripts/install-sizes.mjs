@@ -2,9 +2,9 @@
 import { manifestOf } from './packed.mjs';
 
 /** The most kilobytes that one install may bring, unpacked. */
-const MAX_INSTALL_KB = 9_000;
+const MAX_INSTALL_KB = 6_500;
 /** The same for the package `quorate`, which brings all the others. */
-const MAX_WHOLE_KB = 22_000;
+const MAX_WHOLE_KB = 12_000;
 
 /** Prints the sizes, from npm's descriptions of the tarballs of the packages `names`. Throws if an install is too large. */
 export function checkSizes(names, tarballs) {

@@ -32,7 +32,7 @@ const manifest = {
     },
     './package.json': './package.json',
   },
-  files: ['dist', 'src', 'README.md', 'CHANGELOG.md'],
+  files: ['dist', 'README.md', 'CHANGELOG.md'],
   publishConfig: { access: 'public' },
   quorate: { floor: Number(floor) },
   scripts: {

@@ -15,7 +15,6 @@ import {
   systemRuntime,
 } from '@quorate/runtime';
 import { Access } from './access.js';
-import { web } from './web.gen.js';
 import { Overview } from './overview.js';
 import type { Panel, PanelAction } from './panel.js';
 import {
@@ -87,7 +86,6 @@ export interface Inspector {
 const OFF_IN_PRODUCTION =
   'The inspector is off because NODE_ENV is production. Its option enabled: true turns it on.';
 
-const FILES = new Map<string, string>(Object.entries(web));
 const TYPES = { html: 'text/html', css: 'text/css', js: 'text/javascript' } as const;
 /** Lets the page load and run the package's own files only, whatever a row contains, and lets no other page frame it. */
 const HEADERS = {
@@ -173,7 +171,7 @@ export function createInspector(options: InspectorOptions): Inspector {
     else if (key !== null) await watch(response, () => readFollowed(options.panels, key, runtime));
     else if (query.has('panels'))
       reply(response, 200, JSON.stringify(options.panels.map((one) => describePanel(one, mayRun))));
-    else serveFile(query.get('file') ?? 'index.html', response);
+    else await serveFile(query.get('file') ?? 'index.html', response);
   }
 
   async function answerPanel(panel: Panel, query: URLSearchParams, response: ServerResponse): Promise<void> {
@@ -335,8 +333,10 @@ function mounts(handler: Inspector['handler']): Pick<Inspector, 'handler' | 'fas
   };
 }
 
-function serveFile(name: string, response: ServerResponse): void {
-  const text = FILES.get(name);
+async function serveFile(name: string, response: ServerResponse): Promise<void> {
+  // The page is large, and most processes never serve it.
+  const { web } = await import('./web.gen.js');
+  const text = Object.hasOwn(web, name) ? web[name] : undefined;
   if (text === undefined) {
     reply(response, 404, 'no such file');
     return;

@@ -1,4 +1,4 @@
-import { finishAsDecided, listInDoubt, type TransactionInDoubt } from '@quorate/atomic-commit/in-doubt';
+import type { listInDoubt, TransactionInDoubt } from '@quorate/atomic-commit/in-doubt';
 import { listPanel, type Panel, type PanelItem, type PanelRow } from '@quorate/inspector';
 import { numberOption, type Runtime, systemRuntime } from '@quorate/runtime';
 import { counted } from './words.js';
@@ -34,6 +34,7 @@ export function transactionPanel(
   let seenAt = new Map<string, Date>();
 
   async function read(): Promise<Prepared[]> {
+    const { listInDoubt } = await import('./in-doubt.js');
     const all = new Map<string, Prepared>();
     for (const db of databases)
       for (const one of await listInDoubt(db, decisions)) {
@@ -79,6 +80,7 @@ export function transactionPanel(
         title: 'finish as decided',
         warning: 'Each is committed or rolled back, as its recorded decision says.',
         async run(id) {
+          const { finishAsDecided } = await import('./in-doubt.js');
           // Its manager may have finished it meanwhile.
           const found = await find(id);
           if (found !== undefined) await finishAsDecided(found.db, id, decisions);

@@ -1,6 +1,4 @@
 // The panels that one database can fill, for `quorate()` and for `quorate inspect`.
-import { storedReleases } from '@quorate/config-and-naming';
-import { postgresBackend } from '@quorate/config-and-naming/postgres';
 import type { Locks } from '@quorate/distributed-lock';
 import type { Panel } from '@quorate/inspector';
 import { trialPanel, type TrialSources } from '@quorate/inspector/config';
@@ -10,8 +8,7 @@ import { lockPanel } from '@quorate/inspector/locks';
 import { outboxPanel } from '@quorate/inspector/outbox';
 import { sagaPanel } from '@quorate/inspector/sagas';
 import { transactionPanel } from '@quorate/inspector/transactions';
-import { type JobAdmin, jobAdmin } from '@quorate/outbox-and-event-sync';
-import { postgresBroker } from '@quorate/outbox-and-event-sync/postgres';
+import { type Broker, type JobAdmin, jobAdmin } from '@quorate/outbox-and-event-sync';
 import type { Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { boundedDatabase, qualify, textOf } from '@quorate/sql/internal';
@@ -40,10 +37,8 @@ export function databasePanels(shown: Shown): Panel[] {
   const panels: Panel[] = [];
   if (coordinator !== undefined) panels.push(sagaPanel(coordinator));
   if (hasOutbox) panels.push(outboxPanel(bounded, { runtime }), jobPanel(jobs ?? jobAdmin(db)));
-  if (db.dialect === 'postgres') {
-    const { group } = postgresBroker(server, { runtime });
-    panels.push(groupPanel({ group, groups: () => queueGroups(bounded) }));
-  }
+  if (db.dialect === 'postgres')
+    panels.push(groupPanel({ group: groupsOnDemand(server, runtime), groups: () => queueGroups(bounded) }));
   if (locks !== undefined)
     panels.push(lockPanel(locks, { runtime, ...(hasLeaseRows && { discover: () => heldKeys(bounded) }) }));
   if (db.dialect !== 'sqlite') panels.push(transactionPanel([bounded as SqlDatabase], { runtime }));
@@ -57,6 +52,24 @@ async function hasTable(db: SqlDatabase<Dialect>, name: string): Promise<boolean
     qualify('postgres', db.quorateSchema, name),
   ]);
   return rows.length > 0;
+}
+
+/** The groups of the PostgreSQL broker, whose code is loaded at the first call. */
+function groupsOnDemand(db: SqlDatabase, runtime: Runtime): Broker['group'] {
+  let broker: Broker | undefined;
+  return (name) => {
+    const group = async (): Promise<ReturnType<Broker['group']>> => {
+      const { postgresBroker } = await import('./panel-sources.js');
+      broker ??= postgresBroker(db, { runtime });
+      return broker.group(name);
+    };
+    return {
+      lag: async (topics) => (await group()).lag(topics),
+      listDead: async (filter) => (await group()).listDead(filter),
+      redrive: async (filter) => (await group()).redrive(filter),
+      remove: async (topics, options) => (await group()).remove(topics, options),
+    };
+  };
 }
 
 async function queueGroups(db: SqlDatabase<Dialect>): Promise<ConsumerGroup[]> {
@@ -84,6 +97,7 @@ async function configurations(
   const { rows } = await bounded.query<{ namespace: string }>(
     `select split_part(key, '/', 2) as namespace from config_entry where key ~ '^config/[^/]+/release$' order by key`,
   );
+  const { postgresBackend, storedReleases } = await import('./panel-sources.js');
   const backend = postgresBackend(db, { runtime });
   return Object.fromEntries(
     rows.map(({ namespace }) => [namespace, storedReleases(backend, namespace, runtime)]),

@@ -435,7 +435,10 @@ export class PortableStore implements Store {
   async #write(connection: SqlConnection<Dialect>, row: CheckedRow): Promise<Stored | undefined> {
     const { page } = row;
     const { text, values } = updateOf(connection.dialect, row);
-    const { rowCount } = await connection.query(`update saga_instance ${text} and id = ?`, [...values, row.id]);
+    const { rowCount } = await connection.query(`update saga_instance ${text} and id = ?`, [
+      ...values,
+      row.id,
+    ]);
     if (rowCount === 0) return row.record.status === 'completed' ? unreadMail(connection, row) : undefined;
     // A write that got no answer may have left a page of this number.
     if (page !== undefined)

@@ -42,6 +42,8 @@ export async function writeAlone(db: SqlDatabase<Dialect>, rows: readonly Checke
   // A page takes a second statement. And under `repeatable read`, the check of ended children would wait for their locks.
   if (row.page !== undefined || row.basis.ended.length > 0) return false;
   const { text, values } = updateOf(db.dialect, row);
-  const { rowCount } = await db.query(`update ${UNLESS_LOCKED} ${text}`, [row.id, ...values], { urgent: true });
+  const { rowCount } = await db.query(`update ${UNLESS_LOCKED} ${text}`, [row.id, ...values], {
+    urgent: true,
+  });
   return rowCount > 0;
 }
