@@ -88,6 +88,15 @@ export interface ItemAction {
   readonly warning?: string | undefined;
 }
 
+/** An attempt that failed. */
+export interface FailedAttempt {
+  /** Such as `pay, attempt 3`. */
+  readonly label: string;
+  readonly at?: Date | undefined;
+  readonly error: string;
+  readonly stack?: string | undefined;
+}
+
 /** The page of one row. */
 export interface PanelItem {
   /** @defaultValue its id */
@@ -104,7 +113,9 @@ export interface PanelItem {
   readonly facts?: Readonly<Record<string, unknown>> | undefined;
   /** At most 1,000 spans. */
   readonly timeline?: readonly TimelineSpan[] | undefined;
-  /** Values by their names, each shown as JSON that folds. Large ones are cut. */
+  /** The oldest first. The last 100 are shown. */
+  readonly attempts?: readonly FailedAttempt[] | undefined;
+  /** Values by their names, each shown as a tree that folds, with the types that JSON lacks. Large ones are cut. */
   readonly data?: Readonly<Record<string, unknown>> | undefined;
   /** Shown as it is, up to 10,000 characters. */
   readonly text?: string | undefined;
@@ -158,7 +169,7 @@ export interface PanelPage {
   readonly note?: string | undefined;
 }
 
-/** Something that the person has to enter before an action. It is never optional. */
+/** Something that the person has to enter before an action. */
 export interface ActionField {
   /** Its key among the answers. */
   readonly name: string;
@@ -166,6 +177,8 @@ export interface ActionField {
   readonly label: string;
   /** The values to choose from; the first is chosen at the start. @defaultValue any text that is not empty */
   readonly choices?: readonly string[];
+  /** Takes several lines, and may stay empty. @defaultValue false */
+  readonly freeText?: boolean;
 }
 
 /** Something that can be done with a row. */

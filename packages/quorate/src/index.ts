@@ -3,6 +3,7 @@ export type { DatabaseClient } from './database.js';
 export type { Job } from './jobs.js';
 export { quorate } from './quorate.js';
 export type { Pruned, Retention } from './retention.js';
+export { type SharedQuorate, sharedQuorate, type SharedQuorateOptions } from './shared-quorate.js';
 // What a service writes its handlers, sagas and probes with.
 export {
   type AsJson,
@@ -14,5 +15,5 @@ export {
   type TopicMessage,
   withPayloadSchema,
 } from '@quorate/outbox-and-event-sync';
-export { healthHandler, QuorateError } from '@quorate/runtime';
+export { type DrainOptions, type DrainResult, healthHandler, QuorateError } from '@quorate/runtime';
 export { barrier, BranchRefused, defineSaga, defineTcc, saga, StepFailedError } from '@quorate/tcc-saga';

@@ -1,7 +1,7 @@
 import { LockBackendError, LockTimeoutError } from '@quorate/distributed-lock';
 import { InvalidOptionError, numberOption } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
-import { checkEngine, engineNamed, lockKeyOf, transactionOption } from '@quorate/sql/internal';
+import { checkEngine, engineNamed, lockKeyOf, rowsWith, transactionOption } from '@quorate/sql/internal';
 import { advisoryId } from '../core/advisory-id.js';
 import { asTransactionLockError, sqlKeyOption } from './lock-sql.js';
 
@@ -52,9 +52,12 @@ export async function transactionLock(
     } else {
       // The savepoint undoes the setting and the error. Only a savepoint that is rolled back releases the lock.
       await tx.savepoint(async (inner) => {
-        const { rows } = await inner.query<{ before: string }>(
-          `select current_setting('lock_timeout') as before, set_config('lock_timeout', $1, true)`,
-          [String(Math.max(1, Math.ceil(waitMs)))],
+        const rows = rowsWith(
+          await inner.query<{ before: string }>(
+            `select current_setting('lock_timeout') as before, set_config('lock_timeout', $1, true)`,
+            [String(Math.max(1, Math.ceil(waitMs)))],
+          ),
+          'before',
         );
         await onPrimary(inner, key, `pg_advisory_xact_lock${suffix}($1)`, id);
         await inner.query(`select set_config('lock_timeout', $1, true)`, [rows[0]?.before]);
@@ -67,9 +70,13 @@ export async function transactionLock(
 
 /** Calls a function that takes a lock, and resolves with its result. A standby grants advisory locks too, so it is refused. */
 async function onPrimary(tx: SqlTransaction, key: string, call: string, id: string): Promise<unknown> {
-  const { rows } = await tx.query<{ result: unknown; standby: unknown; version: string }>(
-    `select ${call}::text as result, pg_is_in_recovery()::int as standby, version() as version`,
-    [id],
+  const rows = rowsWith(
+    await tx.query<{ result: unknown; standby: unknown; version: string }>(
+      `select ${call}::text as result, pg_is_in_recovery()::int as standby, version() as version`,
+      [id],
+    ),
+    'result',
+    'standby',
   );
   checkEngine('transactionLock', engineNamed('postgres', String(rows[0]?.version)));
   if (Number(rows[0]?.standby) !== 1) return rows[0]?.result;

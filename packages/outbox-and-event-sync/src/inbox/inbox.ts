@@ -13,6 +13,7 @@ import {
   DIALECTS,
   ours,
   pruneInBatches,
+  rowsWith,
   schemaOption,
   transactionOption,
   undoable,
@@ -155,7 +156,7 @@ export function createInbox(options: InboxOptions): Inbox {
     const { id, sequence } = identity;
     const { keep, recall, last, advance } = SQL[dialect];
     if (!(await withSchema('inboxSchema', () => insertMark(tx, consumer, id, history)))) {
-      const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
+      const rows = rowsWith(await tx.query<{ result: string | null }>(recall, [consumer, id]), 'result');
       if (rows.length === 0 && history !== undefined) {
         // It is no duplicate, so the server is not one of those that the history knows.
         await history.accept(await readHistory(tx));
@@ -165,7 +166,10 @@ export function createInbox(options: InboxOptions): Inbox {
       return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
     }
     if (sequence !== undefined) {
-      const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
+      const rows = rowsWith(
+        await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series])),
+        'last_number',
+      );
       await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
       await tx.query(advance, [consumer, sequence.series, sequence.number]);
     }

@@ -1,6 +1,8 @@
 /** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
 import {
   choiceOption,
+  type DrainOptions,
+  type DrainResult,
   errorReporter,
   type Health,
   identifierOption,
@@ -12,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption } from '@quorate/runtime/internal';
+import { describeValue, drainOption, limitedDrain } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
 import type {
@@ -37,6 +39,7 @@ import { tccSagaEvents } from '../events.js';
 import { poolQueueOf } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
+import { heldCopy, keyOf } from './held-definitions.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
@@ -154,10 +157,14 @@ class TccCoordinator implements Coordinator {
     return this.#worker.start();
   }
 
-  async drain(): Promise<void> {
+  drain(): Promise<void>;
+  drain(options: DrainOptions): Promise<DrainResult>;
+  async drain(options?: DrainOptions): Promise<unknown> {
     this.#refuseWhenClosed('drain');
-    await this.#worker.drain();
-    await this.#rateLimits.flush();
+    return limitedDrain(this.#runtime, options, {
+      work: (limit) => this.#worker.drain(limit).then(() => this.#rateLimits.flush()),
+      nextDueMs: () => this.#store.nextDueMs([...this.#definitions.values()]),
+    });
   }
 
   health(): Health {
@@ -176,13 +183,11 @@ class TccCoordinator implements Coordinator {
   }
 
   async begin<Definition extends AnyDefinition>(
-    definition: Definition,
+    given: Definition,
     options: BeginOptions<InputOf<Definition>>,
   ): Promise<BeginResult> {
     this.#refuseWhenClosed('begin');
-    if (this.#definitions.get(keyOf(definition)) !== definition) {
-      throw new InvalidOptionError('definition', keyOf(definition), 'registered at this coordinator');
-    }
+    const definition = heldCopy(given, this.#definitions);
     optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
@@ -478,10 +483,6 @@ function bounded(
   const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
   databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
   return boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
-}
-
-function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {
-  return `${definition.name} version ${String(definition.version)}`;
 }
 
 /** An instance that was inserted with its first claim made. */

@@ -4,6 +4,7 @@ import {
   DIALECTS,
   ours,
   pruneInBatches,
+  rowsWith,
   transactionOption,
   withSchema,
 } from '@quorate/sql/internal';
@@ -116,9 +117,15 @@ async function readFirst(
   tx: SqlConnection<Dialect>,
   { gid, branch, op, seq }: Key,
 ): Promise<{ readonly reason: string; readonly result: unknown }> {
-  const { rows } = await ours(tx).query<{ reason: string; result: string | null }>(
-    sql[`barrier-read.${tx.dialect}`],
-    [gid, branch, op, seq],
+  const rows = rowsWith(
+    await ours(tx).query<{ reason: string; result: string | null }>(sql[`barrier-read.${tx.dialect}`], [
+      gid,
+      branch,
+      op,
+      seq,
+    ]),
+    'reason',
+    'result',
   );
   const first = rows[0];
   // A cancel that found only its try's row in place: somebody deleted rows by hand. Treat it as one that ran.
