@@ -99,14 +99,13 @@ it.each(['postgres', 'mysql'] as const)(
       };
       return view.parts.map(({ name, status }) => `${String(name)} ${String(status)}`);
     };
-    await expect
-      .poll(statuses)
-      .toEqual([
-        ...['Sagas', 'Outbox', 'Jobs', 'Locks', 'Transactions', 'Trials'].map((name) => `${name} working`),
-        'Coordinator stalled',
-        'Scheduler stalled',
-        'Lock backend working',
-      ]);
+    const working = (...workers: string[]): string[] =>
+      ['Sagas', 'Outbox', 'Jobs', 'Locks', 'Transactions', 'Trials', ...workers, 'Lock backend'].map(
+        (name) => `${name} working`,
+      );
+    await expect.poll(statuses).toEqual(working());
+    await q.start();
+    await expect.poll(statuses).toEqual(working('Coordinator', 'Scheduler'));
     expect(await ask(address, 'panel=Locks')).toContain('"nightly"');
   },
 );
