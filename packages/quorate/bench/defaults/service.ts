@@ -46,8 +46,8 @@ const contender = await LIBRARIES[library]({
 const workloads = new Workloads(contender, ledger, pool);
 
 process.on('message', ([name, ...args]: [keyof Workloads, ...unknown[]]) => {
-  const running = Reflect.apply(workloads[name], workloads, args) as Promise<unknown>;
-  running.then((result) => process.send?.(result ?? null), fail);
+  const commands = workloads as unknown as Record<typeof name, (...given: unknown[]) => Promise<unknown>>;
+  commands[name](...args).then((result) => process.send?.(result ?? null), fail);
 });
 process.on('disconnect', () => process.exit());
 process.send?.('ready');
