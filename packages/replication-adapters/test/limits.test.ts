@@ -37,6 +37,8 @@ describe('a primary whose replicas lag', () => {
   it('goes on leading if stepDown runs out of time, and says what close could not hand over', async () => {
     const group = await virtualGroup({ ...options, suspectMs: 60_000 });
     const old = await group.primary();
+    // With this `suspectMs`, the first election takes long enough to be reported.
+    expect(group.errors.splice(0).filter((error) => !error.endsWith('NO_PRIMARY'))).toEqual([]);
     group.isolate(old);
     await group.write(old, 'x', 1);
     await expect(group.settled(group.at(old).stepDown())).rejects.toThrow('DEADLINE');
