@@ -48,9 +48,15 @@ export async function checkNotBehind({
   if (isOutdated(lineage ?? {}, latest.point.swept))
     throw behind('it is older than deletions that the group has forgotten since');
   // A key may be missing because its deletion was forgotten. That takes a sweep after the backup.
-  const mayHaveForgotten = isOutdated({ announced: latest.point.announced }, lineage?.swept);
+  const hasSweptSince = (stored: StoredLog): boolean =>
+    isOutdated({ announced: latest.point.announced }, notesOf(stored).lineage?.swept);
   const rules = causal === undefined ? QUORUM : CAUSAL;
-  const key = await unlessCorrupt(firstOlderKey(store, storage, latest, rules, mayHaveForgotten));
+  const findOlderKey = (mayHaveForgotten: boolean): Promise<string | undefined> =>
+    unlessCorrupt(firstOlderKey(store, storage, latest, rules, mayHaveForgotten));
+  let key = await findOlderKey(hasSweptSince(head));
+  // The node runs on, so that sweep may have happened during the comparison.
+  if (key !== undefined && !hasSweptSince(head) && hasSweptSince(await store.load()))
+    key = await findOlderKey(true);
   if (key !== undefined) throw behind(`it lacks a write of ${JSON.stringify(key)}`);
 }
 

@@ -162,7 +162,8 @@ export class QuorumNode<T> implements NodeOf<QuorumReplicated<T>> {
     const { sets, isSloppy } = this.parts.layout;
     if (sets.some(({ w }) => w === 1)) return membersMissing(away, 'it exchanges no writes with them');
     const isShort = sets.some(
-      ({ members, n, r, w }) => n < members.length && members.filter((id) => away.includes(id)).length > n - Math.max(r, w),
+      ({ members, n, r, w }) =>
+        n < members.length && members.filter((id) => away.includes(id)).length > n - Math.max(r, w),
     );
     return isShort && !isSloppy ? membersMissing(away, 'some keys may lack their quorum') : undefined;
   }

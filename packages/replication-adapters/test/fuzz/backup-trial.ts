@@ -285,7 +285,7 @@ class Trial {
     const what = this.#random();
     if (what < 0.35 || this.#backups.length === 0) return this.#checkLatest(1);
     const { position, at } = this.#pick(this.#backups);
-    if (what < 0.55) return this.#compare(position, (result) => this.#windowOf(result));
+    if (what < 0.55) return this.#compare(position, ({ series }) => this.#windowOf({ series, position }));
     if (what < 0.7 && this.#tokens.size > 0) {
       const [token, { ackedMs }] = this.#pick([...this.#tokens]);
       return this.#compare(token, () => ({ fromMs: ackedMs + 1, toMs: ackedMs + 1 }));
@@ -294,7 +294,11 @@ class Trial {
     await this.#compare(new Date(toMs), (result) => {
       if (result.scope !== 'group') return { fromMs: 0, toMs };
       // A snapshot stands for all the times at which it ran.
-      return this.kind === 'primary' ? { fromMs: toMs, toMs } : this.#windowOf(result);
+      if (this.kind === 'primary') return { fromMs: toMs, toMs };
+      if (this.kind === 'consensus') return this.#windowOf(result);
+      // Without a primary, a restored store ends with one more entry, which gives it a new name.
+      const position = result.position.replace(/\d+$/, (seq) => String(Number(seq) - 1));
+      return this.#windowOf({ series: result.series, position });
     });
   }
 

@@ -15,6 +15,7 @@ it.each(KINDS)('restores what the group had, or refuses: %s', async (kind) => {
 it.each([
   [1009, 'a stale store replaced a newer backup'],
   [1033, 'a current store was refused, because a key was written again after its deletion was forgotten'],
+  [10233, 'a current store was refused, because it forgot a deletion while it was compared'],
 ])('passes seed %i, in which %s', async (seed) => {
   await expect(backupTrial(seed)).resolves.toHaveProperty('restore to latest');
 });
