@@ -24,6 +24,8 @@ const SLOW: readonly RegExp[] = [
   /\/topic-options\./,
   // Minutes of virtual time for each part.
   /^test\/simulation\/stuck\./,
+  // The backup fuzzer.
+  /^packages\/replication-adapters\/test\/simulation\/backup\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

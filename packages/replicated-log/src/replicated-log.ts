@@ -89,6 +89,7 @@ export interface ReplicatedLog<R, Q, A, S extends CoreStatus = CoreStatus> exten
   /**
    * Changes the members; call it at the leader. Resolves when the change, including the joint configuration on the way
    * to it, is complete and a majority of the new voters knows that. Removed nodes can be switched off then.
+   * Over TCP, members learn each other's addresses; it rejects with `UNREACHABLE` if a new voter cannot connect to the others.
    */
   changeMembership(next: Membership, options?: CallOptions): Promise<Membership>;
   /**
