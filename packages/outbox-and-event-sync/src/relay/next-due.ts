@@ -4,7 +4,7 @@ import { NEVER, runPlain } from '../plain-sql.js';
 
 /**
  * The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics. A message waits for its time, or
- * for the end of its key's pause.
+ * for the end of its key's pause. The messages of a paused topic are never due.
  */
 export async function nextDueMs(
   db: SqlConnection<Dialect>,
@@ -14,7 +14,8 @@ export async function nextDueMs(
   const isPostgres = db.dialect === 'postgres';
   const msOf = (time: string): string => (isPostgres ? `date_part('epoch', ${time}) * 1000` : time);
   const isOurs = (table: string): string =>
-    topics === null ? 'true' : `${table}.topic in (${topics.map(() => '?').join(', ')})`;
+    `${table}.topic not in (select topic from outbox_paused_topic)` +
+    (topics === null ? '' : ` and ${table}.topic in (${topics.map(() => '?').join(', ')})`);
   const sameKey = ['partition', 'topic', 'key']
     .map((name) => (isPostgres ? name : `\`${name}\``))
     .map((name) => `b.${name} = m.${name}`)

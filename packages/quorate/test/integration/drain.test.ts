@@ -63,6 +63,9 @@ describe.each([...Object.entries(pools), ['sqlite', new Database(':memory:')] as
       expect(await next()).toEqual([false, 3]);
       await publish({ topic: 'failing' });
       expect(await next()).toEqual([false, 1]);
+      await q.topics.pause('failing');
+      await publish({ topic: 'failing' });
+      expect(await next()).toEqual([false, 3]);
     });
 
     it('takes no further work after its signal, and the next drain does the rest once', async () => {
