@@ -14,6 +14,8 @@ import { freshFolder, inProject, install, tarball, userEnv } from './project.mjs
 /** A command that still runs after this time, such as `inspect`, has taken its arguments. */
 const ENDLESS_MS = 30_000;
 const REFUSED = /there is no command|INVALID_OPTION|DRIVER_MISSING|Cannot find package/;
+/** The simulator takes a missing scenario for a wrong argument. */
+const LACKS_SCENARIO = /^no scenarios? (found|is called)/;
 
 /** The commands in blocks as they are. Those within a sentence may have placeholders, so only their help is asked for. */
 function commandsOf(markdown) {
@@ -37,15 +39,19 @@ const [postgres, redis, mysql] = await Promise.all([
 ]);
 const config = createServer((_, response) => response.writeHead(503).end()).listen(0, '127.0.0.1');
 await once(config, 'listening');
+const standIn = `127.0.0.1:${config.address().port}`;
 const env = {
   DATABASE_URL: postgres.url,
-  QUORATE_CONFIG_URL: `http://127.0.0.1:${config.address().port}`,
+  QUORATE_CONFIG_URL: `http://${standIn}`,
   QUORATE_CONFIG_TOKEN: 'ada.token',
+  OWN_SERVERS: [standIn, ...[postgres, redis, mysql].map(({ url }) => new URL(url).host)].join(','),
+  NODE_OPTIONS: `--import ${import.meta.resolve('./own-servers.mjs')}`,
 };
 const PLACES = { postgres: postgres.url, mysql: mysql.url, redis: redis.url, s3: join(project, 'backups') };
 
 function argumentsOf(command) {
   return command
+    .replace(/--nodes \S+/, `--nodes stock-1=${standIn}`)
     .replaceAll(/(\w+):\/\/[^\s,]*/g, (address, scheme) => {
       if (PLACES[scheme] === undefined) throw new Error(`this check has no server for ${address}`);
       return PLACES[scheme];
@@ -69,12 +75,17 @@ async function tryCommand(command) {
   return {
     code,
     output,
-    isRefused: code === 2 || REFUSED.test(output) || (code !== 0 && args.includes('--help')),
+    isRefused:
+      (code === 2 && !LACKS_SCENARIO.test(output)) ||
+      REFUSED.test(output) ||
+      (code !== 0 && args.includes('--help')),
   };
 }
 
 try {
-  await inProject(project, ['npx', '--offline', '--no', 'quorate', 'migrate'], env);
+  await inProject(project, ['npx', '--offline', '--no', 'quorate', 'migrate'], {
+    DATABASE_URL: postgres.url,
+  });
   for (const command of new Set(pages.flatMap((page) => commandsOf(readFileSync(root + page, 'utf8'))))) {
     const { code, output, isRefused } = await tryCommand(command).catch((error) => ({
       output: error.message,
