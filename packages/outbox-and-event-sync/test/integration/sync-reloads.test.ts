@@ -88,8 +88,9 @@ async function session({ url }: Pick<Place, 'url'>): Promise<pg.Client> {
 }
 
 describe('the generator', () => {
-  // With seeds 1051 and 10026, PostgreSQL 15 fails to decode its own log after a partitioned table was altered.
-  it.each([1, 2, 1051, 10026])('finds the copy equal to its source with seed %i', async (seed) => {
+  // With seeds 1051 and 10026, PostgreSQL 15 fails to decode its own log after a partitioned table was altered. With 10239 it fails
+  // after a table with large values was rewritten.
+  it.each([1, 2, 1051, 10026, 10239])('finds the copy equal to its source with seed %i', async (seed) => {
     expect(await play({ source: origin, copy: elsewhere }, planOf(seed), 60_000)).toMatchObject({
       failure: undefined,
     });

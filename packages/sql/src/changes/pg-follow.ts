@@ -51,6 +51,8 @@ const MESSAGES_SINCE = 140_000;
 const RESHAPED = 'tables, partitions or columns were added, changed or dropped';
 /** Too many connections, and too many slots. */
 const NO_ROOM = /^53[34]00$/;
+/** The server's source files that decode the log before its plugin is called. An error names the file that raised it. */
+const DECODER_FILES = /^(?:reorderbuffer|decode)\.c$/;
 const EMPTY: PgChangeBatch = {
   changes: [],
   position: undefined,
@@ -344,14 +346,13 @@ class Follower {
 }
 
 /**
- * Whether the server's plugin has failed internally, or over an earlier definition of a table or publication. It would do so at the
- * same change again; only a new slot gets past it.
+ * Whether the server's decoder or its plugin has failed internally, or over an earlier definition of a table or publication. It would
+ * do so at the same change again; only a new slot gets past it.
  */
 function isUndecodable(error: unknown): boolean {
-  return (
-    /^(?:XX000|42(?!501))/.test(sqlStateOf(error) ?? '') &&
-    String((error as { readonly where?: unknown }).where).includes('pgoutput')
-  );
+  if (!/^(?:XX000|42(?!501))/.test(sqlStateOf(error) ?? '')) return false;
+  const { where, file } = error as { readonly where?: unknown; readonly file?: unknown };
+  return String(where).includes('pgoutput') || DECODER_FILES.test(String(file));
 }
 
 function unidentified(table: PgTableName): PgChangesError {
