@@ -35,6 +35,8 @@ export interface SourceTable {
   readonly generated?: readonly string[];
   /** From PostgreSQL's log: the type of each of `columns`. */
   readonly types?: readonly string[];
+  /** The source does not send its deletions. A new load must then keep the rows that it lacks. */
+  readonly archived?: boolean;
 }
 
 /** Changes that travel together. */

@@ -38,6 +38,11 @@ export class CopyTables implements Copy {
     return this.#ids.get(table) ?? '';
   }
 
+  /** Whether it keeps the rows that the source deletes. */
+  isArchive(table: Table): boolean {
+    return this.sources.some(({ id, archived }) => archived === true && id === this.idOf(table));
+  }
+
   /** The tables with some `id`s, parents first. */
   named(ids: readonly string[] = []): Table[] {
     return ids.length === 0 ? [] : this.tables.filter((table) => ids.includes(this.idOf(table)));

@@ -74,6 +74,8 @@ class CopyWriter implements Writer {
       await this.#staging?.drop(tx);
       const endsHere = more ? isWhole : !provisional;
       this.#staging = endsHere ? await Staging.create(tx, copy, copy.tables) : undefined;
+      // An interrupted first load has no `more`, and no history to lose.
+      if (!endsHere && more) checkNoArchive(copy);
       const referenced = endsHere ? undefined : await findReferenced(tx, copy.tables);
       if (referenced !== undefined)
         throw batch.repairable === true
@@ -236,6 +238,17 @@ class CopyWriter implements Writer {
     );
     return copy.tables.filter(({ layout: { id } }) => parents.includes(id) && this.#deleting.has(id));
   }
+}
+
+/** Refuses to empty a table that has rows which no load can bring back. */
+function checkNoArchive(copy: CopyTables): void {
+  const archive = copy.tables.find((table) => copy.isArchive(table));
+  if (archive !== undefined)
+    throw new OutboxError(
+      'TARGET_NOT_EMPTY',
+      `a new load that comes in parts has to empty ${archive.path}, which keeps the rows that the source has deleted. Let one ` +
+        'process serve the target, so that the load is merged into the rows',
+    );
 }
 
 function differs(

@@ -80,7 +80,7 @@ export class LogTable {
 
   /** The table as a target checks it. */
   describe(): SourceTable {
-    const { schema, name, columns, generated = [], types } = this.published;
+    const { schema, name, columns, generated = [], types, unpublished } = this.published;
     return {
       id: this.id,
       schema,
@@ -89,6 +89,7 @@ export class LogTable {
       columns: columns.map((column) => column.name),
       ...(generated.length > 0 && { generated }),
       ...(types && { types }),
+      ...(unpublished.includes('delete') && { archived: true }),
     };
   }
 

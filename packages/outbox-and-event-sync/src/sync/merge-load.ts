@@ -1,6 +1,6 @@
 /**
  * Makes tables equal to a load that is in temporary tables. It writes only the rows that differ, and deletes only those that the
- * load lacks, so rows of other tables that refer to the copy stay.
+ * load lacks, so rows of other tables that refer to the copy stay. From an archive it deletes nothing.
  */
 import { OutboxError } from '@quorate/outbox-and-event-sync';
 import { isUniqueViolation, type SqlConnection, type SqlTransaction } from '@quorate/sql';
@@ -16,6 +16,8 @@ export interface LoadedTable {
   readonly scratch: Table;
   /** The columns to write. */
   readonly columns: readonly Column[];
+  /** Whether the rows that the load lacks stay. */
+  readonly isArchive: boolean;
 }
 
 /** Merges tables that are ordered parents first. `all` are all tables of the copy. Resolves with those that lacked rows. */
@@ -61,7 +63,7 @@ function differ(columns: readonly Column[]): string {
 /** One statement for all tables: foreign keys are checked and followed at its end, so no order of rows or tables is wrong. */
 async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]): Promise<Table[]> {
   const steps: { readonly sql: string; readonly insertsInto?: Table; readonly unkeyed?: Table }[] = [];
-  for (const { table, scratch, columns } of loaded) {
+  for (const { table, scratch, columns, isArchive } of loaded) {
     const { scope, path } = table;
     const insert = `insert into ${path} (${listOf(columns)}) overriding system value select ${listOf(columns)}`;
     if (table.key.length === 0) {
@@ -70,12 +72,13 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
       const numbered = (from: string, more: string): string =>
         `(select ${text} as sync_text, row_number() over (partition by ${text}) as sync_number${more} from ${from})`;
       const same = 't.sync_text = s.sync_text and t.sync_number = s.sync_number';
-      steps.push({
-        sql: `delete from ${scope} where (tableoid, ctid) in (select sync_table, sync_row
+      if (!isArchive)
+        steps.push({
+          sql: `delete from ${scope} where (tableoid, ctid) in (select sync_table, sync_row
           from ${numbered(scope, ', tableoid as sync_table, ctid as sync_row')} as t
           where not exists (select from ${numbered(scratch.path, '')} as s where ${same}))`,
-        unkeyed: table,
-      });
+          unkeyed: table,
+        });
       if (columns.length > 0)
         steps.push({
           sql: `${insert} from ${numbered(scratch.path, `, ${listOf(columns)}`)} as s
@@ -85,9 +88,10 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
       continue;
     }
     const same = sameKey(table);
-    steps.push({
-      sql: `delete from ${scope} as t where not exists (select from ${scratch.path} as s where ${same})`,
-    });
+    if (!isArchive)
+      steps.push({
+        sql: `delete from ${scope} as t where not exists (select from ${scratch.path} as s where ${same})`,
+      });
     // The server refuses to set an identity, even to the value that it has.
     const identities = columns.filter(({ isIdentity }) => isIdentity);
     const setsIdentity =
@@ -109,6 +113,7 @@ async function mergeInPostgres(tx: SqlConnection, loaded: readonly LoadedTable[]
         insertsInto: table,
       });
   }
+  if (steps.length === 0) return [];
   // Reading the steps runs them in this order, so a deleted row has freed its unique values for the others.
   const { rows } = await tx.query<{ step: unknown }>(
     `with ${steps.map(({ sql }, index) => `sync_step${index} as (${sql} returning 1)`).join(', ')}
@@ -142,17 +147,19 @@ async function mergeInMysql(
         : `${table.verb('delete')} t from ${table.path} as t left join ${scratch.path} as s on ${sameKey(table)} where s.${table.key[0]?.quoted ?? ''} is null`,
     );
   const isEarly = ({ table }: LoadedTable): boolean => table.key.length === 0 || isInner(table);
-  for (const { table, scratch } of loaded.filter(isEarly)) await remove(table.unchecked(), scratch);
+  const mirrors = loaded.filter(({ isArchive }) => !isArchive);
+  for (const { table, scratch } of mirrors.filter(isEarly)) await remove(table.unchecked(), scratch);
 
   const grown: Table[] = [];
   const hasCycle = isCyclic(all);
-  for (const { table, scratch, columns } of loaded) {
+  for (const one of loaded) {
+    const { table, scratch, columns } = one;
     if (columns.length === 0) continue;
     const target = hasCycle ? table.unchecked() : table;
     const insert = (): Promise<{ rowCount: number }> =>
       tx.query(
         `${target.verb('insert')} into ${table.path} (${listOf(columns)}) select ${columns.map(({ quoted }) => `s.${quoted}`).join(', ')}
-         from ${scratch.path} as s ${table.key.length === 0 ? '' : `where not exists (select 1 from ${table.path} as t where ${sameKey(table)})`}`,
+         from ${missingInMysql(one)}`,
       );
     if (table.key.length > 0)
       await tx.query(
@@ -162,22 +169,42 @@ async function mergeInMysql(
     if ((await insert()).rowCount > 0) grown.push(table);
   }
   // These deletions follow the foreign keys of tables that only the copy has.
-  for (const { table, scratch } of loaded.filter((one) => !isEarly(one)).toReversed())
+  for (const { table, scratch } of mirrors.filter((one) => !isEarly(one)).toReversed())
     await remove(table, scratch);
   return grown;
+}
+
+/** The rows of a load that its table lacks, as `s`. A table without a key was emptied, unless it is an archive. */
+function missingInMysql({ table, scratch, columns, isArchive }: LoadedTable): string {
+  if (table.key.length > 0)
+    return `${scratch.path} as s where not exists (select 1 from ${table.path} as t where ${sameKey(table)})`;
+  if (!isArchive) return `${scratch.path} as s`;
+  // Equal rows are told apart by a number.
+  const values = columns.map(({ quoted }) => `coalesce(sha2(cast(${quoted} as binary), 256), '')`);
+  const hash = `sha2(concat_ws(',', ${values.join(', ')}), 256)`;
+  const numbered = (from: string, more: string): string =>
+    `(select ${hash} as sync_hash, row_number() over (partition by ${hash}) as sync_number${more} from ${from})`;
+  return `${numbered(scratch.path, `, ${listOf(columns)}`)} as s left join ${numbered(table.path, '')} as t
+    on t.sync_hash = s.sync_hash and t.sync_number = s.sync_number where t.sync_number is null`;
 }
 
 /**
  * Takes unique values from the rows that will lose them, so that two rows can swap theirs: by setting them to null, or by deleting
  * the rows where that loses nothing.
  */
-async function freeUniqueValues(tx: SqlConnection, { table, scratch, columns }: LoadedTable): Promise<void> {
+async function freeUniqueValues(
+  tx: SqlConnection,
+  { table, scratch, columns, isArchive }: LoadedTable,
+): Promise<void> {
   const { layout, scope, key } = table;
   if (key.length === 0) return;
   const isKey = (column: Column): boolean => key.some(({ name }) => name === column.name);
   const unique = columns.filter((column) => !isKey(column) && layout.uniqueKeys.flat().includes(column.name));
   if (unique.length === 0) return;
-  const changing = `not exists (select 1 from ${scratch.path} as s where ${sameKey(table)} and not ${differ(unique)})`;
+  const loadedRow = `select 1 from ${scratch.path} as s where ${sameKey(table)}`;
+  const changing = isArchive
+    ? `exists (${loadedRow} and ${differ(unique)})`
+    : `not exists (${loadedRow} and not ${differ(unique)})`;
   const isWhole = layout.columns.every(
     ({ name, generated }) => generated || columns.some((column) => column.name === name),
   );

@@ -146,7 +146,7 @@ function logSource(
         if (begins)
           isReload ||=
             position !== undefined && (!position.includes(' copying ') || (run?.differing?.size ?? 0) > 0);
-        // A publication that leaves out deletions makes an archive, whose surplus rows a reload would remove.
+        // If the publication leaves out a kind of change, a missing or surplus row is no evidence of a fault.
         const isMirror = (tables[0]?.published.unpublished ?? []).length === 0;
         yield withChanges(batch, {
           ...(begins &&

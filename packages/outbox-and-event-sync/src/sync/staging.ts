@@ -101,6 +101,7 @@ export class Staging {
           table,
           scratch: staged.scratch,
           columns: table.writable.filter(({ name }) => staged.given.has(name)),
+          isArchive: copy.isArchive(table),
         },
       ];
     });

@@ -14,15 +14,15 @@ import { postgresDatabase } from '@quorate/sql/postgres';
 import { isolated } from '@quorate/testing';
 import postgres from 'postgres';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
-import { follow, logOf, type Place, postgresAt, postgresOn } from './sync-support.js';
+import { follow, logOf, mysql, type Place, postgresAt, postgresOn } from './sync-support.js';
 
 const server = await isolated('postgres', { settings: { max_replication_slots: '30' } });
 afterAll(() => server.stop());
 
 const rowsOf = ({ sql }: Place, table = 't') => sql(`select ${table}::text from ${table} order by id`);
 
-async function pair(schema: string, rows: string, published = 'table t') {
-  const [source, copy] = await Promise.all([postgresOn(server), postgresOn(server)]);
+async function pair(schema: string, rows: string, published = 'table t', target = () => postgresOn(server)) {
+  const [source, copy] = await Promise.all([postgresOn(server), target()]);
   await source.sql(
     `drop table sync_position, quorate_migration; ${schema}; ${rows}; create publication p for ${published}`,
   );
@@ -46,6 +46,13 @@ const editing = (from: SyncSource<SqlRow>, edit: (row: SqlRow) => void): SyncSou
     }
   },
 });
+
+/** Two serving processes that answer in turn. */
+function behindBalancer(to: SyncTarget<SqlRow>): SyncTarget<SqlRow> {
+  const [one, other] = [serveTarget(to), serveTarget(to)];
+  let turn = 0;
+  return remoteTarget((request) => (turn++ % 2 === 0 ? one : other)(request));
+}
 
 describe('a first load', () => {
   const TABLE = 'create table t (id int primary key, s text, n numeric(8, 2))';
@@ -152,16 +159,52 @@ it('under `for all tables` a TRUNCATE causes no load, and a table that was unlog
   }
 });
 
-it('an archive keeps the rows that the source has deleted, also when one of them is inserted again', async () => {
-  const { source, copy, catchUp } = await pair(
-    'create table t (id int primary key, n int)',
-    'insert into t values (1, 1), (2, 2)',
-    `table t with (publish = 'insert, update')`,
-  );
-  await catchUp();
-  await source.sql('delete from t; insert into t values (1, 9)');
-  await catchUp();
-  expect(await rowsOf(copy)).toEqual([['(1,9)'], ['(2,2)']]);
+describe('an archive', () => {
+  const archive = (target?: () => Promise<Place>) =>
+    pair(
+      'create table t (id int primary key, n int unique); create table visit (page varchar(9), n int)',
+      `insert into t values (1, 1), (2, 2), (3, 3); insert into visit values ('a', null), ('b', 1), ('b', 1), ('c', 1)`,
+      `table t, visit with (publish = 'insert')`,
+      target,
+    );
+  const all = async ({ sql }: Place, table: string) =>
+    (await sql(`select * from ${table}`)).map(String).sort();
+
+  it('keeps the rows that the source has deleted, also when one of them is inserted again', async () => {
+    const { source, copy, catchUp } = await archive();
+    await catchUp();
+    await source.sql('delete from t; insert into t values (1, 9)');
+    await catchUp();
+    expect(await all(copy, 't')).toEqual(['1,9', '2,2', '3,3']);
+  });
+
+  it.each([
+    ['PostgreSQL', undefined],
+    ['MySQL', mysql],
+  ])('in %s keeps them through a reload and a whole load', async (_, target) => {
+    const { source, copy, log, catchUp } = await archive(target);
+    await catchUp();
+    // Rows 2 and 3 swap their unique values.
+    await source.sql('delete from t where id = 1; alter table t alter n type int using 5 - n');
+    await catchUp();
+    expect(await all(copy, 't')).toEqual(['1,1', '2,3', '3,2']);
+
+    await source.sql(`select pg_drop_replication_slot('${log.slot}'); delete from t; insert into t values (4, 4);
+      delete from visit where page = 'c'; insert into visit values ('a', null), ('d', 1)`);
+    await catchUp();
+    expect([await all(copy, 't'), await all(copy, 'visit')]).toEqual([
+      ['1,1', '2,3', '3,2', '4,4'],
+      ['a,', 'a,', 'b,1', 'b,1', 'c,1', 'd,1'],
+    ]);
+  });
+
+  it('is not emptied by a load that reaches several processes', async () => {
+    const { source, copy, catchUp } = await archive();
+    await catchUp();
+    await source.sql('delete from t; alter table t alter n type int using -n');
+    await expect(catchUp(behindBalancer(sqlTables({ db: copy.db })))).rejects.toThrow(/TARGET_NOT_EMPTY/);
+    expect(await all(copy, 't')).toEqual(['1,1', '2,2', '3,3']);
+  });
 });
 
 describe('behind remoteTarget', () => {
@@ -226,9 +269,7 @@ describe('behind remoteTarget', () => {
 
   it('a load that reaches several processes empties the tables, unless other rows refer to them', async () => {
     const { source, copy, catchUp, to } = await migrated();
-    const [one, other] = [serveTarget(to), serveTarget(to)];
-    let turn = 0;
-    const target = remote((request) => (turn++ % 2 === 0 ? one : other)(request));
+    const target = behindBalancer(to);
     await expect(catchUp(target)).rejects.toThrow(/TABLE_REFERENCED/);
     expect(await rowsOf(copy, 'own')).toEqual([['(1)']]);
     await copy.sql('drop table own');
