@@ -12,7 +12,7 @@ export function readJson(path) {
 /** Scripts `bench:NAME` that have a section of their own, by package. */
 const FURTHER = {
   'distributed-lock': ['postgres-locks'],
-  'outbox-and-event-sync': ['members', 'sync', 'costs'],
+  'outbox-and-event-sync': ['members', 'sync-load', 'sync', 'sync-reload', 'costs'],
   'raft-core': ['durable-puts'],
   'replication-adapters': ['backup'],
 };
