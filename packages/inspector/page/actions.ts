@@ -12,7 +12,9 @@ export interface Question {
   readonly title: string;
   readonly extent: string;
   readonly warning: string | undefined;
-  readonly answer: (isYes: boolean) => void;
+  readonly fields: ActionView['fields'];
+  /** Gets the values of the fields by their keys in the query; undefined for a no. */
+  readonly answer: (values: Readonly<Record<string, string>> | undefined) => void;
 }
 
 /** The actions of a view. */
@@ -25,28 +27,36 @@ export interface Acting {
 
 /** Ids travel in the address, which servers limit. */
 const MAX_QUERY = 4_000;
+/** The answers to an action's fields travel in a header, which they limit too. */
+const MAX_ANSWERS = 6_000;
 
 /** Runs the actions of a panel. `onDone` gets the ids of the rows that failed. */
 export function useActions(panel: string, onDone: (failed: readonly string[]) => void): Acting {
   const [question, setQuestion] = useState<Question>();
   const [result, setResult] = useState<Acting['result']>();
 
-  async function run({ label, title = label, warning }: ActionView, target: Target): Promise<void> {
+  async function run({ label, title = label, warning, fields }: ActionView, target: Target): Promise<void> {
     const common = { panel, action: label };
     const failures: ActionOutcome['failures'][number][] = [];
     let [done, more] = [0, false];
+    const headers: Record<string, string> = { 'x-quorate-inspector': '1' };
     try {
-      if (warning !== undefined || 'query' in target) {
+      if ((warning ?? fields) !== undefined || 'query' in target) {
         const extent = await extentOf(common, target);
-        const isYes = await new Promise<boolean>((answer) => setQuestion({ title, extent, warning, answer }));
+        const values = await new Promise<Parameters<Question['answer']>[0]>((answer) =>
+          setQuestion({ title, extent, warning, fields, answer }),
+        );
         setQuestion(undefined);
-        if (!isYes) return;
+        if (values === undefined) return;
+        const answers = new URLSearchParams(values).toString();
+        if (answers.length > MAX_ANSWERS) throw new Error('the text is too long to be sent');
+        if (answers !== '') headers['x-quorate-fields'] = answers;
       }
       setResult({ text: `${title} …`, failures: [] });
       for (const query of queriesOf(common, target)) {
         const outcome = await call<ActionOutcome>(query, {
           method: 'POST',
-          headers: { 'x-quorate-inspector': '1' },
+          headers,
         });
         done += outcome.done;
         more = outcome.more === true;

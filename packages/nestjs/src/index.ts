@@ -1,7 +1,7 @@
 export { lockSignal } from './guarded-method.js';
 export { QuorateModule } from './module.js';
 export { OncePerTick, type OncePerTickOptions } from './once-per-tick.js';
-export { OnOutboxEvent } from './on-outbox-event.js';
+export { OnOutboxEvent, type OnOutboxEventOptions } from './on-outbox-event.js';
 export { WithLock } from './with-lock.js';
 export type { JoinedParts, QuorateOptions } from './options.js';
 export { COORDINATOR, LOCKS, OUTBOX, QUORATE } from './tokens.js';

@@ -6,7 +6,7 @@
  * statements that do so compare the server's name themselves. On another server the message is read again.
  */
 import type { Dialect, SqlConnection, SqlDatabase } from '@quorate/sql';
-import { HISTORY_SQL } from '@quorate/sql/internal';
+import { HISTORY_SQL, rowsWith } from '@quorate/sql/internal';
 import { OutboxError } from './errors.js';
 
 export { HISTORY_SQL };
@@ -18,7 +18,10 @@ export function urgently(db: SqlDatabase<Dialect>): SqlConnection<Dialect> {
 
 /** Asks a server for the name of its history. */
 export async function readHistory(connection: SqlConnection<Dialect>): Promise<string> {
-  const { rows } = await connection.query(`select ${HISTORY_SQL[connection.dialect]} as history`);
+  const rows = rowsWith(
+    await connection.query(`select ${HISTORY_SQL[connection.dialect]} as history`),
+    'history',
+  );
   return String(rows[0]?.['history']);
 }
 

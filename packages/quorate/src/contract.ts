@@ -2,16 +2,17 @@ import type { Lease, LockBackend, Locks, Work } from '@quorate/distributed-lock'
 import type { OnceOptions } from '@quorate/distributed-lock/cron';
 import type { Inspector, InspectorOptions } from '@quorate/inspector';
 import type {
-  Handlers,
   Inbox,
   JobAdmin,
   Outbox,
   OutboxOptions,
   Relay,
   RelayOptions,
+  TopicAdmin,
+  TopicHandlers,
   Topics,
 } from '@quorate/outbox-and-event-sync';
-import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
@@ -30,8 +31,8 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    * @defaultValue that of `db`, or none
    */
   readonly schema?: string;
-  /** A handler for each topic that this service handles. Without any, no relay runs here. */
-  readonly events?: Handlers<Events>;
+  /** A handler for each topic that this service handles, or `{ handle, … }` with limits and retries of its own. Without any, no relay runs here. */
+  readonly events?: TopicHandlers<Events>;
   /** The sagas and TCCs of this service. */
   readonly sagas?: readonly AnyDefinition[];
   /** Jobs that run on one replica at each tick, by name. */
@@ -56,12 +57,18 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    */
   readonly waitForDatabase?: boolean;
   /**
+   * Lets a serverless database sleep. After this many milliseconds without work, no statement is sent until this process
+   * publishes or uses a saga, or until something that it knows of is due. What other processes write is not noticed meanwhile.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
+  /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`
    */
   readonly lockBackend?: LockBackend;
   /** Further options of `createOutbox`. */
-  readonly outbox?: Omit<OutboxOptions<Events>, Shared>;
+  readonly outbox?: Omit<OutboxOptions<Events>, Shared | 'onPublish'>;
   /** Further options of `createRelay`. */
   readonly relay?: Omit<RelayOptions<Events>, Shared | 'publish'>;
   /** Further options of `createCoordinator`. */
@@ -81,6 +88,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
   readonly coordinator: Coordinator;
   /** Shows the jobs and their last runs; runs, pauses and resumes them. */
   readonly jobs: JobAdmin;
+  /** Pauses and resumes topics in all processes. */
+  readonly topics: TopicAdmin;
   /** The inbox of a consumer, which lets a repeated message take effect once. From now on its old marks are pruned. */
   inbox(consumer: string): Inbox;
   /** Runs a tick of a job on one replica, and resolves with undefined on the others. Call it from any scheduler. */
@@ -91,12 +100,14 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * Begins the work in the background, if the option `start` was false. Idempotent.
    * @param events the handlers, if they did not exist yet when the options were given
    */
-  start(events?: Handlers<Events>): Promise<void>;
+  start(events?: TopicHandlers<Events>): Promise<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. It says whether work is left, and when the next is due. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */
   prune(): Promise<Pruned>;
-  /** The health of the worst part. `stalled` before the start and after the close. */
+  /** The health of the worst part. Before the start only the locks count, so a replica that never starts is ready. `stalled` after the close. */
   health(): Health;
   /**
    * Closes the inspectors, then jobs and relay, then the coordinator, then the locks, so that each still has what it uses.

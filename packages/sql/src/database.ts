@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
-import { Deadlines } from '@quorate/runtime/internal';
+import { Deadlines, processWide } from '@quorate/runtime/internal';
 import type {
   Dialect,
   ServerDialect,
@@ -17,6 +17,7 @@ import { driverCallOf } from './drivers/driver-call.js';
 import type { StatementResult } from './statement-result.js';
 import { MissingRowCountError, TransactionMisuseError } from './errors.js';
 import { inSchema } from './in-schema.js';
+import { listenerSourceOf, OPEN_LISTENER, type OpenListener } from './own-listener.js';
 import { runSession, runStatement } from './run-session.js';
 import { SavepointTransaction, type TransactionBody } from './savepoints.js';
 import type { SessionSource } from './session.js';
@@ -66,7 +67,7 @@ function resultOf<Row>(given: StatementResult | readonly StatementResult[]): Sql
   return { rows: rows as Row[], rowCount: rowCount ?? rows.length, command };
 }
 
-const adopted = new WeakMap<object, TransactionBody>();
+const adopted = /* @__PURE__ */ processWide('sql#adopted', () => new WeakMap<object, TransactionBody>());
 
 /** How statements and savepoints run in a transaction that somebody else began. */
 export interface AdoptedClient<Client extends object> {
@@ -211,6 +212,10 @@ class PooledDatabase implements SqlDatabase<Dialect> {
 
   get dialect(): Dialect {
     return this.driver.dialect;
+  }
+
+  get [OPEN_LISTENER](): OpenListener | undefined {
+    return listenerSourceOf(this.driver);
   }
 
   query<Row>(text: string, values?: readonly unknown[], options?: StatementOptions): Promise<SqlResult<Row>> {

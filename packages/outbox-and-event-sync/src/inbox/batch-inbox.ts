@@ -4,6 +4,7 @@ import {
   databaseOption,
   DIALECTS,
   ours,
+  rowsWith,
   schemaOption,
   transactionOption,
   undoable,
@@ -42,8 +43,8 @@ const MAX_MESSAGES = 10_000;
 
 /** An inbox for batches, over the tables of `inboxSchema`. Prune its marks with `createInbox`. */
 export function createBatchInbox(options: InboxOptions): BatchInbox {
-  optionNames('options', options, { consumer: true, onGap: true, schema: true });
-  const checkGap = gapCheck(options.onGap);
+  optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
+  const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);
   const schema = schemaOption(options.schema);
 
@@ -73,9 +74,13 @@ export function createBatchInbox(options: InboxOptions): BatchInbox {
     const names = [...new Set(sequences.map(({ series }) => series))].sort();
     if (names.length === 0) return;
     const { dialect } = tx;
-    const { rows } = await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
-      `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
-      [consumer, ...names],
+    const rows = rowsWith(
+      await tx.query<{ series: string | Uint8Array; last_number: unknown }>(
+        `select series, last_number from inbox_series where consumer = ${marks(dialect, 1, 1)} and series in (${marks(dialect, 2, names.length)})`,
+        [consumer, ...names],
+      ),
+      'series',
+      'last_number',
     );
     const last = new Map(rows.map((row) => [Buffer.from(row.series).toString(), Number(row.last_number)]));
     for (const sequence of sequences) {
@@ -133,9 +138,13 @@ async function mark(tx: SqlTransaction<Dialect>, consumer: string, ids: readonly
   const into = `into inbox_seen (consumer, message_id) values ${tuples(dialect, ids.length, 2)}`;
   const values = ids.flatMap((id) => [consumer, id]);
   if (dialect !== 'mysql') {
-    const { rows } = await tx.query<{ message_id: string; history: unknown }>(
-      `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
-      values,
+    const rows = rowsWith(
+      await tx.query<{ message_id: string; history: unknown }>(
+        `insert ${into} on conflict do nothing returning message_id, ${HISTORY_SQL[dialect]} as history`,
+        values,
+      ),
+      'message_id',
+      'history',
     );
     return { marked: new Set(rows.map((row) => row.message_id)), server: String(rows[0]?.history) };
   }

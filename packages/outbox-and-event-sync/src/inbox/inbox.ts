@@ -1,4 +1,4 @@
-import { identifierOption, optionNames } from '@quorate/runtime';
+import { type ErrorReportOptions, identifierOption, optionNames } from '@quorate/runtime';
 import type {
   Dialect,
   PruneOptions,
@@ -13,6 +13,7 @@ import {
   DIALECTS,
   ours,
   pruneInBatches,
+  rowsWith,
   schemaOption,
   transactionOption,
   undoable,
@@ -28,7 +29,7 @@ import { inboxTransaction } from './work-not-begun.js';
 import { sql } from '../sql.gen.js';
 
 /** Options of {@link createInbox}. */
-export interface InboxOptions {
+export interface InboxOptions extends ErrorReportOptions {
   /**
    * Names the consumer: each takes every message once. Two services that share a database need two names. 1 to 255
    * bytes.
@@ -38,7 +39,7 @@ export interface InboxOptions {
    * Called before the work when earlier messages of the key have not taken effect: the broker lost them, they are dead letters,
    * or the consumer joined later. Return to go on without them; throw to refuse the message. Needs
    * `createOutbox({ numbered: true })`, delivery in order, and the whole message passed to `once`.
-   * @defaultValue a warning of the process with the code `KEY_GAP`
+   * @defaultValue reports `KEY_GAP` to `onError` and `logger`, or else as a warning of the process
    */
   readonly onGap?: (gap: KeyGap) => unknown;
   /**
@@ -138,8 +139,8 @@ const SQL = {
 
 /** An inbox for one consumer. Its tables come with `migrate(db, inboxSchema)`; PostgreSQL, MySQL, MariaDB and SQLite. */
 export function createInbox(options: InboxOptions): Inbox {
-  optionNames('options', options, { consumer: true, onGap: true, schema: true });
-  const checkGap = gapCheck(options.onGap);
+  optionNames('options', options, { consumer: true, onGap: true, onError: true, logger: true, schema: true });
+  const checkGap = gapCheck(options);
   const consumer = identifierOption('consumer', options.consumer);
   const schema = schemaOption(options.schema);
   const own = <H extends SqlConnection<Dialect>>(handle: H): H =>
@@ -155,7 +156,7 @@ export function createInbox(options: InboxOptions): Inbox {
     const { id, sequence } = identity;
     const { keep, recall, last, advance } = SQL[dialect];
     if (!(await withSchema('inboxSchema', () => insertMark(tx, consumer, id, history)))) {
-      const { rows } = await tx.query<{ result: string | null }>(recall, [consumer, id]);
+      const rows = rowsWith(await tx.query<{ result: string | null }>(recall, [consumer, id]), 'result');
       if (rows.length === 0 && history !== undefined) {
         // It is no duplicate, so the server is not one of those that the history knows.
         await history.accept(await readHistory(tx));
@@ -165,7 +166,10 @@ export function createInbox(options: InboxOptions): Inbox {
       return { outcome: 'duplicate', result: (stored === null ? undefined : resultCodec.parse(stored)) as R };
     }
     if (sequence !== undefined) {
-      const { rows } = await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series]));
+      const rows = rowsWith(
+        await withSchema('inboxSchema', () => tx.query(last, [consumer, sequence.series])),
+        'last_number',
+      );
       await checkGap(sequence, Number(rows[0]?.['last_number'] ?? 0));
       await tx.query(advance, [consumer, sequence.series, sequence.number]);
     }

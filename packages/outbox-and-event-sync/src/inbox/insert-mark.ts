@@ -1,4 +1,5 @@
 import type { Dialect, SqlTransaction } from '@quorate/sql';
+import { rowsWith } from '@quorate/sql/internal';
 import { type History, HISTORY_SQL } from '../history.js';
 
 const INTO = 'into inbox_seen (consumer, message_id)';
@@ -16,7 +17,7 @@ export async function insertMark(
 ): Promise<boolean> {
   const values = [consumer, id];
   if (tx.dialect === 'postgres') {
-    const [row] = (await tx.query<{ history: string }>(POSTGRES, values)).rows;
+    const [row] = rowsWith(await tx.query<{ history: string }>(POSTGRES, values), 'history');
     if (row !== undefined) await history?.accept(row.history);
     return row !== undefined;
   }

@@ -1,6 +1,7 @@
 import {
   booleanOption,
   choiceOption,
+  functionOption,
   integerOption,
   InvalidOptionError,
   optionNames,
@@ -57,14 +58,14 @@ export interface OutboxOptions<T extends object = Topics> {
   /**
    * Numbers the messages of each topic, key and priority in the header `key-sequence`, so that an inbox notices when one is
    * missing. Costs a statement per key and call (two on MySQL and MariaDB), and a row of `outbox_key` per key. Messages
-   * without a key or with `deliverAt` get no number.
+   * without a key, or with `deliverAt` or `dedupeKey`, get no number.
    * @defaultValue false
    */
   readonly numbered?: boolean;
   /**
    * Writes messages to PostgreSQL's log instead of a table, for {@link createLogRelay}. Names the slot that
    * {@link createOutboxSlot} made in the same database; without it `publish` fails with `SLOT_MISSING`. No lock is taken.
-   * `priority` and `deliverAt` are refused, and {@link outboxSlotStatus} replaces `status`.
+   * `priority`, `deliverAt` and `dedupeKey` are refused, and {@link outboxSlotStatus} replaces `status`.
    */
   readonly slot?: string;
   /**
@@ -72,6 +73,8 @@ export interface OutboxOptions<T extends object = Topics> {
    * @defaultValue that of the transaction's database
    */
   readonly schema?: string | undefined;
+  /** Called after each `publish`, before its transaction commits. `() => relay.expect()` wakes the relay of this process. */
+  readonly onPublish?: () => void;
 }
 
 /** Publishes within transactions. */
@@ -113,8 +116,10 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     numbered: true,
     slot: true,
     schema: true,
+    onPublish: true,
   });
-  const { schemas, headers } = options;
+  const { schemas, headers, onPublish } = options;
+  if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
   const schema = schemaOption(options.schema);
   const ids = idSource(runtime);
@@ -161,6 +166,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
           await (slot === undefined
             ? insertMessages(tx, rows, order === 'commit')
             : emitMessages(tx, slot, rows));
+          onPublish?.();
           return rows.map(({ id }) => id);
         },
       );

@@ -12,14 +12,15 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { backoffDelayMs, backoffOptions } from '@quorate/runtime/internal';
+import { backoffDelayMs, backoffOptions, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
-import { databaseOption } from '@quorate/sql/internal';
+import { databaseOption, listenerSourceOf, type OpenListener } from '@quorate/sql/internal';
 import type { CallShape, RetryPolicy } from '../core/delivery.js';
 import { Failures } from './failures.js';
 import type { Topics } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
-import { callBatch, callHandlers, type Handlers, type PublishBatch, type PublishCall } from './publisher.js';
+import { callBatch, callHandlers, type PublishBatch, type PublishCall } from './publisher.js';
+import { HandlerTable, type TopicHandlers } from './topic-options.js';
 
 /** Receives notifications of PostgreSQL: the `pgListener(pool)` of `@quorate/sql/pg`. */
 export interface NotificationListener {
@@ -35,8 +36,11 @@ export interface NotificationListener {
 export interface RelayOptions<T extends object = Topics> extends ErrorReportOptions {
   /** The database with the outbox. The relay uses up to three of its connections at a time, and two more for upkeep. */
   readonly db: SqlDatabase<Dialect>;
-  /** The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics. */
-  readonly publish: PublishBatch<T> | Handlers<T>;
+  /**
+   * The destination of messages: one function for batches, or a handler per topic. Handlers get only their own topics, and each
+   * may be an object `{ handle, … }` with limits, attempts and a time limit of its own.
+   */
+  readonly publish: PublishBatch<T> | TopicHandlers<T>;
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
@@ -70,7 +74,7 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
   /**
    * The most calls of the publisher, or of handlers, at a time. A call that takes longer than a second frees its slot; up to
    * 16 times as many may be slow, for each topic that has a handler. A free slot goes to the topic with the fewest calls,
-   * so that handlers that hang hold no other topic up.
+   * so that handlers that hang hold no other topic up. For a firm limit, give the topic its own `concurrency`.
    * @defaultValue 16
    */
   readonly concurrency?: number;
@@ -82,9 +86,16 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
   readonly sameKey?: 'together' | 'apart';
   /**
    * The longest delay between two looks at an empty outbox, in milliseconds. After a message it begins at 5 ms and doubles.
-   * @defaultValue 200; 5_000 with a `listener`
+   * Without this option, a relay on a pool of `pg` also opens one connection beside the pool, on which it is notified of commits.
+   * @defaultValue 200; up to 5_000 while it is notified
    */
   readonly pollMs?: number;
+  /**
+   * Lets a serverless database sleep. After this many milliseconds without work, the relay gives its partitions up and sends no
+   * statement until `expect` or `wake` is called, or a message that it knows of is due. It does not notice what others publish.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
   /**
    * How long a call of the publisher may take before its signal aborts and its messages count as failed, in
    * milliseconds.
@@ -114,8 +125,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
    */
   readonly keepPublishedMs?: number;
   /**
-   * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers notify as
-   * long as some relay listens. Without it the relay polls. PostgreSQL only.
+   * Wakes the relay when a transaction with messages commits: `pgListener(pool)` of `@quorate/sql/pg`. Publishers then notify
+   * however busy they are. Use it where the relay cannot listen by itself, as behind a pooler. PostgreSQL only.
    */
   readonly listener?: NotificationListener;
   /** @deprecated Use `listener`, or call `relay.wake()`. */
@@ -126,6 +137,8 @@ export interface RelayOptions<T extends object = Topics> extends ErrorReportOpti
 export interface RelaySettings<T extends object> {
   readonly db: SqlDatabase<Dialect>;
   readonly publish: PublishCall<T>;
+  /** Undefined if one function takes all topics. */
+  readonly handlers: HandlerTable | undefined;
   /** The topics of the handlers, sorted; null if one function takes all. A program may add handlers at any time. */
   readonly topics: () => readonly string[] | null;
   readonly shape: CallShape;
@@ -142,6 +155,9 @@ export interface RelaySettings<T extends object> {
   readonly publishTimeoutMs: number;
   readonly keepPublishedMs: number;
   readonly listener: NotificationListener | undefined;
+  /** Set if the relay listens by itself. */
+  readonly openListener: OpenListener | undefined;
+  readonly sleepAfterMs: number;
 }
 
 const MAX_BATCH = 10_000;
@@ -165,6 +181,7 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     concurrency: true,
     sameKey: true,
     pollMs: true,
+    sleepAfterMs: true,
     publishTimeoutMs: true,
     maxAttempts: true,
     afterDead: true,
@@ -195,24 +212,37 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
   });
   const publishTimeoutMs = numberOption('publishTimeoutMs', options.publishTimeoutMs ?? 30_000, { min: 1 });
   const turn = { runtime, messages: MAX_PER_KEY, ms: Math.min(KEY_TURN_MS, publishTimeoutMs / 10) };
+  const policy: RetryPolicy = {
+    maxAttempts:
+      maxAttempts === Number.POSITIVE_INFINITY
+        ? maxAttempts
+        : integerOption('maxAttempts', maxAttempts, { min: 1 }),
+    afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
+    delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
+  };
+  const handlers = typeof publish === 'function' ? undefined : new HandlerTable(publish, policy, runtime);
+  const listener = listenerOption(options);
+  if (options.sleepAfterMs !== undefined && (listener !== undefined || (options.keepPublishedMs ?? 0) > 0))
+    throw new InvalidOptionError(
+      'sleepAfterMs',
+      options.sleepAfterMs,
+      'left out beside `listener` and `keepPublishedMs`, which keep the database awake',
+    );
+  // Notifications arrive in real time.
+  const listensItself =
+    runtime === systemRuntime && (listener ?? options.pollMs ?? options.sleepAfterMs) === undefined;
   return {
     db,
-    publish: typeof publish === 'function' ? callBatch(publish) : callHandlers(handlersOption(publish), turn),
-    topics: () => (typeof publish === 'function' ? null : Object.getOwnPropertyNames(publish).sort()),
+    publish: handlers === undefined ? callBatch(publish as PublishBatch<T>) : callHandlers(handlers, turn),
+    handlers,
+    topics: () => handlers?.topics() ?? null,
     shape: {
       callOf: typeof publish !== 'function' ? 'key' : sameKey === 'apart' ? 'apart' : 'page',
       maxPerCall: batchSize,
       maxPerKey: MAX_PER_KEY,
       longCallsUpTo: (maxInFlight - batchSize) / 2,
     },
-    policy: {
-      maxAttempts:
-        maxAttempts === Number.POSITIVE_INFINITY
-          ? maxAttempts
-          : integerOption('maxAttempts', maxAttempts, { min: 1 }),
-      afterDead: choiceOption('afterDead', options.afterDead ?? 'block-key', ['block-key', 'continue-key']),
-      delayMs: (attempts) => backoffDelayMs(runtime, attempts, growth),
-    },
+    policy,
     runtime,
     failures: new Failures(name, errorReporter(runtime, options)),
     owner: name,
@@ -229,7 +259,9 @@ export function relaySettings<T extends object>(options: RelayOptions<T>): Relay
     }),
     publishTimeoutMs,
     keepPublishedMs: integerOption('keepPublishedMs', options.keepPublishedMs ?? 0, { min: 0 }),
-    listener: listenerOption(options),
+    listener,
+    openListener: listensItself ? listenerSourceOf(db) : undefined,
+    sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
   };
 }
 
@@ -240,16 +272,4 @@ function listenerOption(options: Pick<RelayOptions, 'listener' | 'hints'>): Noti
   if (typeof hints !== 'function' || listener !== undefined)
     throw new InvalidOptionError('hints', hints, 'a function, and left out beside `listener`');
   return { listen: (_channel, wake) => hints(wake) };
-}
-
-function handlersOption<T extends object>(handlers: Handlers<T>): Handlers<T> {
-  if (typeof handlers !== 'object' || (handlers as unknown) === null || Object.keys(handlers).length === 0)
-    throw new InvalidOptionError('publish', handlers, 'a function, or an object with a handler per topic');
-  if (Symbol.asyncDispose in handlers)
-    throw new InvalidOptionError('publish', handlers, 'a function: pass broker.publish, not the broker');
-  for (const [topic, handler] of Object.entries(handlers)) {
-    if (typeof handler !== 'function')
-      throw new InvalidOptionError(`publish[${JSON.stringify(topic)}]`, handler, 'a function');
-  }
-  return handlers;
 }

@@ -1,6 +1,8 @@
 /** The coordinator: it checks the calls of users, and joins the store, the worker and the waiters. */
 import {
   choiceOption,
+  type DrainOptions,
+  type DrainResult,
   errorReporter,
   type Health,
   identifierOption,
@@ -12,7 +14,7 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { describeValue, drainOption } from '@quorate/runtime/internal';
+import { describeValue, drainOption, limitedDrain, sleepAfterOption } from '@quorate/runtime/internal';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import { boundedDatabase, databaseOption, pruneInBatches, transactionOption } from '@quorate/sql/internal';
 import type {
@@ -37,6 +39,7 @@ import { tccSagaEvents } from '../events.js';
 import { poolQueueOf } from './pool-queue.js';
 import { Failures } from './failures.js';
 import { derivedId, firstRow } from './first-row.js';
+import { heldCopy, keyOf } from './held-definitions.js';
 import { FUNCTION_SHAPE, isFunctionSaga } from '../function/define.js';
 import { type Instance, instanceOf } from '../operations/instance.js';
 import { offerSurvey } from '../operations/survey-sagas.js';
@@ -55,6 +58,7 @@ import {
   type StoredInstance,
   type StoreOptions,
 } from '../stores/store.js';
+import { RateLimits } from './rate-limits.js';
 import { Waiters } from './waiters.js';
 import { Worker } from './worker.js';
 
@@ -75,6 +79,7 @@ class TccCoordinator implements Coordinator {
   readonly #pagedSteps: boolean;
   readonly #waiters: Waiters;
   readonly #worker: Worker;
+  readonly #rateLimits: RateLimits;
   /** Drops the connections of the worker and the waiters when `close` runs out of time. */
   readonly #abandon = new AbortController();
   #closing: Promise<void> | undefined;
@@ -87,6 +92,7 @@ class TccCoordinator implements Coordinator {
       owner: true,
       leaseMs: true,
       pollMs: true,
+      sleepAfterMs: true,
       timeoutMs: true,
       concurrency: true,
       stuckAfter: true,
@@ -111,10 +117,14 @@ class TccCoordinator implements Coordinator {
     // The calls of users go on working after `close`.
     this.#store = storeOf(options.db, limits);
     offerSurvey(this, options.db, this.#store, limits);
+    const report = errorReporter(this.#runtime, options);
+    const db =
+      options.db instanceof MemoryStore ? undefined : bounded(options.db, limits, this.#abandon.signal);
+    this.#rateLimits = new RateLimits(db, this.#runtime, this.#leaseMs, report);
     const background = {
       store: storeOf(options.db, limits, this.#abandon.signal),
       runtime: this.#runtime,
-      failures: new Failures(this.owner, errorReporter(this.#runtime, options), this.#runtime),
+      failures: new Failures(this.owner, report, this.#runtime),
       pollMs,
       timeoutMs,
     };
@@ -125,6 +135,8 @@ class TccCoordinator implements Coordinator {
     const wake = this.wake.bind(this);
     this.#worker = new Worker({
       ...background,
+      sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+      rateLimits: this.#rateLimits,
       poolQueue: poolQueueOf(options.db, this.#runtime, wake),
       owner: this.owner,
       leaseMs: this.#leaseMs,
@@ -147,9 +159,14 @@ class TccCoordinator implements Coordinator {
     return this.#worker.start();
   }
 
-  async drain(): Promise<void> {
+  drain(): Promise<void>;
+  drain(options: DrainOptions): Promise<DrainResult>;
+  async drain(options?: DrainOptions): Promise<unknown> {
     this.#refuseWhenClosed('drain');
-    await this.#worker.drain();
+    return limitedDrain(this.#runtime, options, {
+      work: (limit) => this.#worker.drain(limit).then(() => this.#rateLimits.flush()),
+      nextDueMs: () => this.#store.nextDueMs([...this.#definitions.values()]),
+    });
   }
 
   health(): Health {
@@ -168,13 +185,11 @@ class TccCoordinator implements Coordinator {
   }
 
   async begin<Definition extends AnyDefinition>(
-    definition: Definition,
+    given: Definition,
     options: BeginOptions<InputOf<Definition>>,
   ): Promise<BeginResult> {
     this.#refuseWhenClosed('begin');
-    if (this.#definitions.get(keyOf(definition)) !== definition) {
-      throw new InvalidOptionError('definition', keyOf(definition), 'registered at this coordinator');
-    }
+    const definition = heldCopy(given, this.#definitions);
     optionNames('options', options, { input: true, id: true, dedupeKey: true, delayMs: true, tx: true });
     const delayMs = numberOption('delayMs', options.delayMs ?? 0, { max: MAX_MS });
     const { tx, dedupeKey } = options;
@@ -365,7 +380,9 @@ class TccCoordinator implements Coordinator {
   }
 
   async #close(drainMs: number): Promise<void> {
-    const answered = await this.#worker.close(drainMs, () => this.#waiters.stopPolls());
+    const answered = await this.#worker.close(drainMs, async () => {
+      await Promise.all([this.#waiters.stopPolls(), this.#rateLimits.close()]);
+    });
     this.#waiters.close();
     if (!answered) this.#abandon.abort(new CoordinatorClosedError('a statement was given up'));
   }
@@ -432,6 +449,7 @@ class TccCoordinator implements Coordinator {
         nowMs === undefined ? undefined : { ...claimedBy(row, nowMs), server: this.#store.server };
       if (lease !== undefined) await this.#worker.unreserve(claimed, sentAt);
       else if (claimed !== undefined && startsHere) this.wake();
+      this.#worker.stayAwake();
     }
   }
 
@@ -454,16 +472,20 @@ const ENDED: readonly Instance['status'][] = ['completed', 'compensated', 'confi
 
 function storeOf(db: SqlDatabase<Dialect> | MemoryStore, options: StoreOptions, signal?: AbortSignal): Store {
   if (db instanceof MemoryStore) return db;
-  const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
-  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
-  const bounded = boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
-  return bounded.dialect === 'postgres'
-    ? new PostgresStore(bounded as SqlDatabase, options)
-    : new PortableStore(bounded, options);
+  const own = bounded(db, options, signal);
+  return own.dialect === 'postgres'
+    ? new PostgresStore(own as SqlDatabase, options)
+    : new PortableStore(own, options);
 }
 
-function keyOf(definition: Pick<AnyDefinition, 'name' | 'version'>): string {
-  return `${definition.name} version ${String(definition.version)}`;
+function bounded(
+  db: SqlDatabase<Dialect>,
+  options: StoreOptions,
+  signal?: AbortSignal,
+): SqlDatabase<Dialect> {
+  const { timeoutMs: statementTimeoutMs, idleTimeoutMs } = options;
+  databaseOption('db', db, 'postgres', 'mysql', 'sqlite');
+  return boundedDatabase(db, { statementTimeoutMs, idleTimeoutMs, signal });
 }
 
 /** An instance that was inserted with its first claim made. */

@@ -23,10 +23,12 @@ import { inputOf, storedOutput } from '../values.js';
 import { type ChildEnd, lookAtChildren, rowOfHeld, type Wanted } from './child-steps.js';
 import { beginNextRun, noteRecentRun, resultOfChild } from './children.js';
 import { type Beginning, derivedId } from './first-row.js';
+import { park, unpark } from './parked-replays.js';
 import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
 import { Wakeups } from './wakeups.js';
+import { thrownOf } from './failures.js';
 
 /** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const CHILDREN_MS = 1_000;
@@ -66,10 +68,11 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     this.#isKnown = true;
     const { seed = '', reseeds, startedMs = 0 } = this.#record;
     const start = { id: this.id, input: inputOf(this.instance), seed, reseeds, startedMs };
-    this.#replay = new Replay(start, (error) => {
+    this.#replay = unpark(this.host, start, this.#table) ?? new Replay(start);
+    this.#replay.onOutside = (error) => {
       this.#record = { ...this.#record, halted: describeError(error) };
       this.#wake();
-    });
+    };
     if (claim.late) this.#table.wantTurn('deadline');
     this.onMail(this.mail.slice(record.read ?? 0).flatMap(({ order }) => order ?? []));
   }
@@ -203,7 +206,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       return;
     }
     this.#table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
-    this.#record = { ...this.#record, thrown: describeError(end.error) };
+    this.#record = { ...this.#record, ...thrownOf(end.error) };
     this.host.failures.thrown(this.definition.name, end.error);
     this.#wake();
   }
@@ -285,14 +288,16 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
     const { op, name, limits } = call;
-    return this.attempt(op, name, { ...limits, hasConnection: tx !== undefined }, async (...controls) => {
+    const work = async (controls: [AbortSignal, () => void]): Promise<StepResult> => {
       const context = stepContext(this.instance, call, this.#table.steps.get(name), ...controls);
       const answer = await this.#asked(name).request[op]?.(context, tx);
       return {
         outcome: 'succeeded',
         ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
       };
-    });
+    };
+    const terms = { ...limits, hasConnection: tx !== undefined };
+    return this.attempt(op, name, terms, (...given) => this.limited(limits, given, () => work(given)));
   }
 
   #failed(call: StepAttempt, error: unknown): StepResult {
@@ -387,6 +392,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #rest(move: Extract<core.Move, { type: 'pause' | 'stick' | 'end' }>, waits: Waits): Promise<void> {
     const { end } = this.#replay;
     this.#record = without(this.#record, 'halfDone');
+    if (core.openChildren(this.#state()).length > 0) park(this.host, this.id, this.#replay);
     if (move.type === 'pause') return this.#write('retry', this.#changes(), move.untilMs);
     if (move.type === 'stick') {
       if (move.why === 'compensation') return this.#stick(undefined, NEVER_MS);
@@ -402,10 +408,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     const facts = { input: end.next, parent, firstRun };
     const next = await this.#rowOf('next run', { name: this.definition.name, version: end.version }, facts);
     if (next === undefined) return this.#stick(this.#mistake());
-    if (firstRun !== this.id)
-      await noteRecentRun(this.host.store, firstRun, this.id).catch((error: unknown) => {
-        this.report('store', error);
-      });
+    if (firstRun !== this.id) await noteRecentRun(this.host.store, firstRun, this.id);
     await this.#finish({ status: 'completed', continuedAs: next.id }, (tx) =>
       beginNextRun(this.host.store, tx, this.id, next, waits.taken),
     );

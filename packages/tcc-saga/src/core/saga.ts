@@ -25,7 +25,7 @@
  * multidatabase systems" (ICDCS 1992).
  */
 
-import type { SagaOp, SagaReason, SagaRecord, StepPlan, StepRecord } from './saga-record.js';
+import type { SagaOp, SagaReason, SagaRecord, StepFailure, StepPlan, StepRecord } from './saga-record.js';
 
 export type {
   SagaOp,
@@ -33,16 +33,23 @@ export type {
   SagaRecord,
   SagaRerun,
   SagaStatus,
+  StepFailure,
   StepKind,
   StepPlan,
   StepRecord,
 } from './saga-record.js';
 
-/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits. */
+/** The outcome of an invocation. `failed` means that its effect is unknown, `later` that the step waits, `throttled` that it never began. */
 export type StepResult =
   | { readonly outcome: 'succeeded' | 'skipped'; readonly output?: unknown; readonly types?: unknown }
   | { readonly outcome: 'unstorable'; readonly error: string }
-  | { readonly outcome: 'refused' | 'failed'; readonly error: string; readonly retryMs: number }
+  | {
+      readonly outcome: 'refused' | 'failed';
+      readonly error: string;
+      readonly retryMs: number;
+      readonly stack?: string | undefined;
+    }
+  | { readonly outcome: 'throttled'; readonly retryMs: number }
   | { readonly outcome: 'later'; readonly untilMs: number };
 
 /** An order from outside: by a caller, or a person at the command line. */
@@ -260,8 +267,22 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
       return { state: 'refused', ...kept, endedMs: nowMs, error: result.error };
     case 'failed': {
       const attempts = (known.attempts ?? 0) + 1;
-      return { ...known, unsure: true, attempts, error: result.error, dueMs: nowMs + result.retryMs };
+      const failures = withFailure(
+        known,
+        { op: 'run', attempt: attempts, atMs: nowMs, error: result.error },
+        result.stack,
+      );
+      return {
+        ...known,
+        unsure: true,
+        attempts,
+        failures,
+        error: result.error,
+        dueMs: nowMs + result.retryMs,
+      };
     }
+    case 'throttled':
+      return { ...known, dueMs: nowMs + result.retryMs };
     case 'later':
       return { ...known, untilMs: result.untilMs, dueMs: result.untilMs };
   }
@@ -276,12 +297,29 @@ export function afterCompensation(
 ): StepRecord {
   if (result.outcome === 'succeeded')
     return { ...without(known, 'attempts', 'dueMs'), state: 'compensated', compensatedMs: nowMs };
+  if (result.outcome === 'throttled') return { ...known, dueMs: nowMs + result.retryMs };
   // A compensation has to succeed in the end, so a refusal is a failure too.
   const compensationError = 'error' in result ? result.error : 'it did not end';
   const retryMs = 'retryMs' in result ? result.retryMs : 0;
   const attempts = (known.attempts ?? 0) + 1;
   const state = attempts >= (plan?.compensationAttempts ?? 0) ? 'stuck' : known.state;
-  return { ...known, state, attempts, compensationError, dueMs: nowMs + retryMs };
+  const failure = { op: 'compensate', attempt: attempts, atMs: nowMs, error: compensationError } as const;
+  const failures = withFailure(known, failure, 'stack' in result ? result.stack : undefined);
+  return { ...known, state, attempts, failures, compensationError, dueMs: nowMs + retryMs };
+}
+
+/** The number of failed attempts that a step remembers. */
+const KEPT_FAILURES = 5;
+
+function withFailure(
+  { failures = [] }: StepRecord,
+  latest: StepFailure,
+  stack: string | undefined,
+): StepFailure[] {
+  const earlier = failures
+    .slice(1 - KEPT_FAILURES)
+    .map(({ op, attempt, atMs, error }) => ({ op, attempt, atMs, error }));
+  return [...earlier, stack === undefined ? latest : { ...latest, stack }];
 }
 
 /** Notes why the saga has to turn back, if it still can. The first reason counts. */

@@ -1,5 +1,6 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
+import { shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
@@ -12,7 +13,9 @@ import {
   type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  msUntilDue,
   type OldInstance,
+  type OldPosition,
   queueKeyOf,
   recordOf,
   type Renewal,
@@ -22,6 +25,7 @@ import {
   type Stored,
   type StoredInstance,
   type StoreRow,
+  type Versioned,
 } from './store.js';
 
 interface Row {
@@ -66,6 +70,10 @@ export type StoreAccess = <T>(what: string, access: () => Promise<T>) => Promise
 
 /** Made by {@link memoryStore}. */
 export class MemoryStore implements Store {
+  static {
+    shareIdentity(this, 'tcc-saga#MemoryStore');
+  }
+
   readonly dialects = ['postgres', 'mysql', 'sqlite'] as const;
   readonly #runtime: Runtime;
   readonly #rows: Map<string, Row>;
@@ -124,8 +132,9 @@ export class MemoryStore implements Store {
     return nowMs;
   }
 
-  beginIn(_connection: unknown, row: BeginRow): Promise<number | undefined> {
-    return this.begin(row);
+  beginIn(connection: unknown, row: BeginRow): Promise<number | undefined> {
+    // A child or a next run is part of the write that records it. An access of its own could fail alone.
+    return connection === NO_TRANSACTION ? Promise.resolve(this.#insert(row)) : this.begin(row);
   }
 
   storeWith(row: StoreRow, hook: EndHook): Promise<Stored | undefined> {
@@ -312,12 +321,26 @@ export class MemoryStore implements Store {
     return Promise.resolve(old.length);
   }
 
-  oldest(olderThanMs: number, skip: number, limit: number): Promise<OldInstance[]> {
+  oldest(olderThanMs: number, { endedMs, skip }: OldPosition, limit: number): Promise<OldInstance[]> {
     return Promise.resolve(
       this.#endedBefore(olderThanMs)
+        .map((row) => ({ row, endedMs: row.endedMs ?? 0 }))
+        .filter((one) => one.endedMs >= endedMs)
+        .sort((a, b) => a.endedMs - b.endedMs)
         .slice(skip, skip + limit)
-        .map(read),
+        .map((one) => ({ ...read(one.row), endedMs: one.endedMs })),
     );
+  }
+
+  nextDueMs(definitions: readonly Versioned[]): Promise<number> {
+    let dueAt = Infinity;
+    for (const { definition, version, endedMs, nextRunMs } of this.#rows.values())
+      if (
+        endedMs === undefined &&
+        definitions.some((one) => one.name === definition && one.version === version)
+      )
+        dueAt = Math.min(dueAt, nextRunMs);
+    return Promise.resolve(msUntilDue(dueAt, this.#runtime.now()));
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {

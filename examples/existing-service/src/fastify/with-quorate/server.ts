@@ -1,7 +1,6 @@
 import { fastify } from 'fastify';
 import { Redis } from 'ioredis';
 import { type Generated, Kysely, PostgresDialect } from 'kysely';
-import { schedule } from 'node-cron';
 import { Pool } from 'pg';
 import { quorate } from 'quorate';
 import { kyselyTransaction } from 'quorate/sql/kysely';
@@ -26,7 +25,14 @@ const app = fastify({ logger: { level: 'error' } });
 
 const q = await quorate<Events>({
   db: pool,
-  events: { mail: ({ payload }) => sendMail(payload.to, payload.text) },
+  schema: 'invoices',
+  events: {
+    mail: {
+      handle: ({ payload }) => sendMail(payload.to, payload.text),
+      rateLimit: { limit: 5, perMs: 1_000 },
+    },
+  },
+  jobs: { report: { cron: config.reportAt, timeZone: 'Europe/Berlin', run: reportOpenInvoices } },
 });
 
 app.post<{ Body: { customer: string; cents: number } }>('/invoices', async ({ body }, reply) => {
@@ -61,11 +67,9 @@ async function reportOpenInvoices(): Promise<void> {
   await sendReport(`${open.length} invoices are open`);
 }
 
-const nightly = schedule(config.reportAt, () => q.once('report', reportOpenInvoices, { atLeastMs: 600_000 }));
 await app.listen({ port: config.port });
 
 async function close(): Promise<void> {
-  await nightly.stop();
   await app.close();
   await q.close();
   await db.destroy();
