@@ -58,7 +58,7 @@ export class ServedLoads<Row> {
   }
 
   /** Gives a load up, if it is still open. */
-  cancel(name: string, id: string | undefined): undefined {
+  cancel(name: string, id: string | undefined): void {
     const load = this.#open.get(name);
     if (load === undefined || load.id !== id) return;
     this.#open.delete(name);

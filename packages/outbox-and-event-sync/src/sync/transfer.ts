@@ -126,8 +126,11 @@ export function serveTarget<Row>(target: SyncTarget<Row>): Exchange {
 
   async function answer({ name, batch, after, history, about, load, part }: Request<Row>): Promise<unknown> {
     if (history === true) return { history: await target.history?.(name) };
-    if (load !== undefined)
-      return part === undefined ? loads.cancel(name, load.id) : loads.add(name, load, part, after);
+    if (load !== undefined) {
+      if (part !== undefined) return loads.add(name, load, part, after);
+      loads.cancel(name, load.id);
+      return undefined;
+    }
     if (batch !== undefined) {
       loads.cancelWhole(name);
       return target.receive(name, batch, after);

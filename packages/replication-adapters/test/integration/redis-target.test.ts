@@ -112,7 +112,7 @@ it('holds its position while a table waits for its reload, also over a restart',
   expect(await position()).toBe(before);
 
   await open.query('rollback');
-  follow('held');
+  void follow('held');
   await expect.poll(position).toBeGreaterThan(BigInt(rows[0]?.at ?? 0));
   expect(await redis.hget('app:held:slow:1', 'n')).toBe('2');
 });
