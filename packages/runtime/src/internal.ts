@@ -36,3 +36,4 @@ export { stackTraceOf } from './errors/stack-trace.js';
 export { isOutage } from './errors/outage.js';
 export { processWide, shareIdentity } from './process-wide.js';
 export { type DrainLimit, limitedDrain } from './scheduling/drain.js';
+export { IdleClock, LONGEST_SLEEP_MS, sleepAfterOption } from './scheduling/idle-clock.js';
