@@ -1,5 +1,5 @@
 // Runs one random program through kills, deployments, downtime, prunes, signals and a cancellation, and has it judged.
-import { seededRandom } from '@quorate/runtime';
+import { describeError, seededRandom } from '@quorate/runtime';
 import { type Coordinator, createCoordinator, type Instance } from '@quorate/tcc-saga';
 import { judge } from './oracle.js';
 import { ASK_MS, Books, definitionsOf, type Job } from './program-sagas.js';
@@ -120,12 +120,13 @@ class Sender {
   }
 }
 
-/** Whether a saga took a message. */
+/** Whether a saga took a message. It may have ended or turned back since it was listed. */
 function unlessEnded(sent: Promise<void>): Promise<boolean> {
   return sent.then(
     () => true,
     (error: unknown) => {
-      if ((error as { code?: string }).code !== 'SAGA_NOT_FOUND') throw error;
+      const { code } = error as { code?: string };
+      if (code !== 'SAGA_NOT_FOUND' && code !== 'SIGNAL_TOO_LATE') throw error;
       return false;
     },
   );
@@ -204,11 +205,13 @@ export async function failureOf(
   seed: number,
   { open = simulatedWorld, helpers = true }: Conditions = {},
 ): Promise<string | undefined> {
+  const run = async (variant: Program): Promise<string | undefined> =>
+    trial(await open(seed), seed, variant).catch((error: unknown) => `a call threw ${describeError(error)}`);
   let program = drawProgram(seededRandom(seed), helpers);
-  let wrong = await trial(await open(seed), seed, program);
+  let wrong = await run(program);
   for (let left = wrong === undefined ? [] : smaller(program); left.length > 0;) {
     const variant = left.shift() ?? [];
-    const still = await trial(await open(seed), seed, variant);
+    const still = await run(variant);
     if (still !== undefined) [program, wrong, left] = [variant, still, smaller(variant)];
   }
   return wrong && `seed ${String(seed)}: ${wrong}\n${JSON.stringify(program)}`;
