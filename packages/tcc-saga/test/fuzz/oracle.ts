@@ -46,7 +46,7 @@ function interpretOne(one: Statement): Promised {
   // The earlier runs of a child stay when a later one is undone.
   if (one.is === 'child')
     return inTurn(runsOf(one.body), (_, run) => ({ throws: true, must: [], may: lasting(run) }));
-  if (one.is !== 'map') return interpret(one.body);
+  if (one.is !== 'map' && one.is !== 'all') return interpret(one.body);
   const items = one.body.map((item) => interpret([item]));
   const throws = items.some((item) => item.throws);
   // After an error, an item that has done nothing yet may end at its first wait.
@@ -74,10 +74,11 @@ function lasting(run: Program): string[] {
   );
 }
 
-/** Whether a helper may be left behind: it is forgotten, or an error comes before its await. */
+/** Whether a helper may be left behind: it is forgotten, it may lose a race, or an error comes before its await. */
 function mayStray(program: Program): boolean {
   const kinds = new Set(statementsOf(program).map(({ is }) => is));
-  return kinds.has('forget') || (kinds.has('late') && kinds.has('refuse'));
+  const isLoose = kinds.has('late') || kinds.has('all');
+  return kinds.has('forget') || kinds.has('race') || (isLoose && kinds.has('refuse'));
 }
 
 /** Returns what is wrong, if anything. */

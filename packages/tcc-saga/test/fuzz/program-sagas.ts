@@ -93,7 +93,11 @@ export function definitionsOf(
       } else if (statement.is === 'refuse') {
         await s.step(name, { run: () => Promise.reject(new BranchRefused('no')), retry });
       } else if (statement.is === 'map') {
-        await s.map(statement.body, (item) => all(s, [item]));
+        await s.map(statement.body, (item) => all(s, [item]), { limit: statement.limit });
+      } else if (statement.is === 'all') {
+        await Promise.all(statement.body.map((item) => all(s, [item])));
+      } else if (statement.is === 'race') {
+        await s.race({ helper: all(s, statement.body), limit: s.sleep(name, statement.ms * slowness) });
       } else if (statement.is === 'child') {
         const compensate = () => {
           for (const inner of statementsOf(statement.body)) books.undone.add(inner.name);

@@ -15,26 +15,30 @@ export type Leaf =
 /** The time at which a signal is sent: before its saga starts, before its limit, after its limit, or never. */
 export type Sending = 'early' | 'in time' | 'late' | 'never';
 
-/** A `late` helper is awaited at the end of its block, and one to `forget` never. */
+/** A `late` helper is awaited at the end of its block, and one to `forget` never. `all` is `Promise.all` of its statements. */
 export type Statement =
   | Leaf
   | {
-      readonly is: 'try' | 'map' | 'child' | 'late' | 'forget';
+      readonly is: 'try' | 'all' | 'child' | 'late' | 'forget';
       readonly name: string;
       readonly body: Program;
     }
+  | { readonly is: 'map'; readonly name: string; readonly limit: number; readonly body: Program }
+  /** A race of a helper against a sleep. */
+  | { readonly is: 'race'; readonly name: string; readonly ms: number; readonly body: Program }
   | { readonly is: 'loop'; readonly name: string; readonly times: number; readonly body: Program };
 export type Program = readonly Statement[];
 
 const LEAVES = ['transfer', 'transfer', 'transfer', 'transfer', 'ask', 'ask', 'book', 'refuse'] as const;
 const BLOCKS = ['try', 'try', 'map', 'map', 'child', 'loop'] as const;
+const HELPERS = ['late', 'forget', 'all', 'race'] as const;
 
 /** Half of the programs have `helpers`, if those are allowed: async functions that are awaited late or never. */
 export function drawProgram(random: () => number, helpers: boolean): Program {
   let count = 0;
   const below = (limit: number): number => Math.floor(random() * limit);
   const pick = <T>(...all: readonly T[]): T => all[below(all.length)] as T;
-  const blocks = random() < 0.5 && helpers ? [...BLOCKS, 'late' as const, 'forget' as const] : BLOCKS;
+  const blocks = random() < 0.5 && helpers ? [...BLOCKS, ...HELPERS] : BLOCKS;
   const statement = (depth: number): Statement => {
     const [name, ms] = [`n${String(count++)}`, below(4) * 40];
     const is = depth < 2 && random() < 0.45 ? pick(...blocks) : pick(...LEAVES);
@@ -43,6 +47,8 @@ export function drawProgram(random: () => number, helpers: boolean): Program {
     if (is === 'refuse') return { is, name };
     if (is === 'ask')
       return { is, name, sent: pick('early', 'in time', 'in time', 'late', 'never'), race: random() < 0.5 };
+    if (is === 'map') return { is, name, limit: pick(2, 3, 3), body: block(depth + 1, false) };
+    if (is === 'race') return { is, name, ms: ms * 3, body: block(depth + 1, false) };
     if (is !== 'loop') return { is, name, body: block(depth + 1, is === 'child') };
     // A long history now and then, which has pages and is parked.
     if (depth === 0 && random() < 0.1) return { is, name, times: 10, body: [statement(2)] };
