@@ -49,6 +49,9 @@ export function drawProgram(random: () => number, helpers: boolean): Program {
       return { is, name, sent: pick('early', 'in time', 'in time', 'late', 'never'), race: random() < 0.5 };
     if (is === 'map') return { is, name, limit: pick(2, 3, 3), body: block(depth + 1, false) };
     if (is === 'race') return { is, name, ms: ms * 3, body: block(depth + 1, false) };
+    // A helper that fails before anybody awaits it is too rare by chance alone.
+    if ((is === 'late' || is === 'forget') && random() < 0.4)
+      return { is, name, body: [...block(depth + 1, false), { is: 'refuse', name: `${name}r` }] };
     if (is !== 'loop') return { is, name, body: block(depth + 1, is === 'child') };
     // A long history now and then, which has pages and is parked.
     if (depth === 0 && random() < 0.1) return { is, name, times: 10, body: [statement(2)] };
