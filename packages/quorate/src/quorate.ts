@@ -7,12 +7,15 @@ import {
   createOutbox,
   createRelay,
   createScheduler,
-  type Handlers,
   type TableRelay,
+  topicAdmin,
+  type TopicHandlers,
   type Topics,
 } from '@quorate/outbox-and-event-sync';
 import {
   booleanOption,
+  type DrainOptions,
+  type ErrorReporter,
   errorReporter,
   type Health,
   InvalidOptionError,
@@ -23,12 +26,20 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
+import {
+  isOutage,
+  LONGEST_SLEEP_MS,
+  sleepAfterOption,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { whereTablesAre } from '@quorate/sql/internal';
+import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
+import { drainAll } from './drain.js';
+import { namingEvents, observed } from './events.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
 import { part } from './part-options.js';
@@ -47,6 +58,7 @@ const OPTIONS = {
   migrate: true,
   start: true,
   waitForDatabase: true,
+  sleepAfterMs: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -74,6 +86,7 @@ export async function quorate<Events extends object = Topics>(
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
+    await checkClient(q.db, runtime, report);
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
   };
@@ -91,6 +104,16 @@ export async function quorate<Events extends object = Topics>(
   } catch (error) {
     await q.close();
     throw error;
+  }
+}
+
+/** Refuses a client with which nothing would work, and reports one that changes only some text. */
+async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
+  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
+  const flaws = await clientFlaws(boundedDatabase(db, limits));
+  for (const flaw of flaws) {
+    if (flaw.kind === 'basics') throw flawError(flaw);
+    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
   }
 }
 
@@ -114,6 +137,9 @@ function join<Events extends object>(
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
+  const sleeps = options.sleepAfterMs !== undefined && {
+    sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+  };
 
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
     ...shared,
@@ -122,10 +148,10 @@ function join<Events extends object>(
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...schema, runtime }),
+    createOutbox<Events>({ ...own, ...schema, runtime, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
-    createCoordinator({ ...own, ...shared, db, definitions: sagas }),
+    createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),
   );
   const inboxes = new RetainedInboxes(
     db,
@@ -138,7 +164,12 @@ function join<Events extends object>(
   const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
   const jobLocks = new JobLocks(locks, runtime);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
-  const jobs = createScheduler({ ...shared, db, jobs: jobLocks.around({ ...options.jobs, ...ownJobs }) });
+  const jobs = createScheduler({
+    ...shared,
+    ...(sleeps && { pollMs: LONGEST_SLEEP_MS }),
+    db,
+    jobs: jobLocks.around({ ...options.jobs, ...ownJobs }),
+  });
   const reminder = startReminder(
     options.start === false ? Object.keys(options.jobs ?? {}) : [],
     runtime,
@@ -146,10 +177,12 @@ function join<Events extends object>(
   );
 
   let handled = 0;
-  const relayOf = (events: Handlers<Events> = {}): TableRelay | undefined => {
+  const relayOf = (events: TopicHandlers<Events> = {}): TableRelay | undefined => {
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
-    return part('relay', options.relay, (own) => createRelay<Events>({ ...own, ...shared, db, publish }));
+    return part('relay', options.relay, (own) =>
+      namingEvents(() => createRelay<Events>({ ...sleeps, ...own, ...shared, db, publish })),
+    );
   };
   let relay = relayOf(options.events);
   let closed: Promise<void> | undefined;
@@ -184,6 +217,9 @@ function join<Events extends object>(
     outbox,
     coordinator,
     jobs,
+    get topics() {
+      return relay?.topics ?? topicAdmin(db);
+    },
     get relay() {
       return relay;
     },
@@ -230,17 +266,11 @@ function join<Events extends object>(
         report(error, 'starting the coordinator failed');
       });
     },
-    async drain() {
+    drain: (async (limits?: DrainOptions) => {
       refuseWhenClosed();
       reminder?.cancel();
-      await jobs.drain();
-      // A saga may publish an event, whose handler may begin or signal a saga.
-      for (let before = -1; before !== handled;) {
-        before = handled;
-        await coordinator.drain();
-        await relay?.drain();
-      }
-    },
+      return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
+    }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,
@@ -256,20 +286,4 @@ function leaseRows(db: SqlDatabase<Dialect>, runtime: Runtime): LockBackend {
       'given, because SQLite keeps no locks: for a single process, memoryBackend() of quorate/distributed-lock/memory',
     );
   return (db.dialect === 'postgres' ? postgresLeaseRows : mysqlLeaseRows)(db as SqlDatabase, { runtime });
-}
-
-/** The handlers, each of which also calls `onHandled` when it has succeeded. */
-function observed<Events extends object>(events: unknown, onHandled: () => unknown): Handlers<Events> {
-  if (typeof events !== 'object' || events === null || Array.isArray(events))
-    throw new InvalidOptionError('events', events, 'an object with a handler for each topic');
-  const entries = Object.entries(events).map(([topic, handle]: [string, unknown]) => {
-    if (typeof handle !== 'function') throw new InvalidOptionError(`events.${topic}`, handle, 'a function');
-    const handler = async (...args: unknown[]): Promise<unknown> => {
-      const result: unknown = await Reflect.apply(handle, events, args);
-      onHandled();
-      return result;
-    };
-    return [topic, handler] as const;
-  });
-  return Object.fromEntries(entries) as Handlers<Events>;
 }

@@ -2,12 +2,14 @@ import type { JSX } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import type { Question } from '../actions.js';
 
+type Control = HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement;
+
 /** Asks before an action. The focus begins on the first field or on "Cancel", so a second Enter destroys nothing. */
 export function Confirmation({ title, extent, warning, fields = [], answer }: Question): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const inputs = (): (HTMLInputElement | HTMLSelectElement)[] => [
-    ...(dialog.current?.querySelectorAll<HTMLInputElement | HTMLSelectElement>('input, select') ?? []),
+  const inputs = (): Control[] => [
+    ...(dialog.current?.querySelectorAll<Control>('input, select, textarea') ?? []),
   ];
   const values = (): Record<string, string> =>
     Object.fromEntries(inputs().map(({ name, value }) => [`field.${name}`, value]));
@@ -21,10 +23,12 @@ export function Confirmation({ title, extent, warning, fields = [], answer }: Qu
       <p>
         This touches <strong>{extent}</strong>. {warning}
       </p>
-      {fields.map(({ name, label, choices }) => (
+      {fields.map(({ name, label, choices, freeText = false }) => (
         <label key={name}>
           {label}
-          {choices === undefined ? (
+          {freeText ? (
+            <textarea name={name} rows={5} spellcheck={false} />
+          ) : choices === undefined ? (
             <input name={name} required />
           ) : (
             <select name={name}>

@@ -24,7 +24,7 @@ import { LeaseLostError, RelayStateError } from '../errors.js';
 import { Failures } from '../relay/failures.js';
 import type { Message, Topics } from '../message.js';
 import { type RelayOptions, relaySettings } from '../relay/relay-options.js';
-import type { Relay, RelayStatus } from '../relay/relay.js';
+import type { Relay, RelayStatus } from '../relay/relay-contract.js';
 import { LogDispatcher, type LogSettings } from './dispatcher.js';
 import { textReader } from './record.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
@@ -32,7 +32,7 @@ import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 /** Options of {@link createLogRelay}: those of a relay that do not concern tables, and these. */
 export interface LogRelayOptions<T extends object = Topics> extends Omit<
   RelayOptions<T>,
-  'leaseMs' | 'pollMs' | 'listener' | 'afterDead' | 'keepPublishedMs'
+  'leaseMs' | 'pollMs' | 'sleepAfterMs' | 'listener' | 'afterDead' | 'keepPublishedMs'
 > {
   /** The slot, as given to `createOutboxSlot` and `createOutbox`. */
   readonly slot: string;
@@ -69,12 +69,27 @@ const NO_DEADLINE_MS = 2 ** 31 - 1;
  */
 export function createLogRelay<T extends object = Topics>(options: LogRelayOptions<T>): Relay {
   const { slot, connect, deadLetter, ...common } = options;
-  for (const name of ['leaseMs', 'pollMs', 'listener', 'afterDead', 'keepPublishedMs'] as const) {
+  for (const name of [
+    'leaseMs',
+    'pollMs',
+    'sleepAfterMs',
+    'listener',
+    'afterDead',
+    'keepPublishedMs',
+  ] as const) {
     const value = (common as RelayOptions<T>)[name];
     if (value !== undefined)
       throw new InvalidOptionError(name, value, 'left out, because it concerns tables');
   }
   const settings = relaySettings<T>({ ...common, timeoutMs: common.timeoutMs ?? 30_000 });
+  const [limit] =
+    settings.handlers?.limited().flatMap((topic) => settings.handlers?.get(topic)?.limits ?? []) ?? [];
+  if (limit !== undefined)
+    throw new InvalidOptionError(
+      limit.option,
+      limit.limit,
+      'left out, because messages can wait for a limit only in a table',
+    );
   return new LogRelay(databaseOption('db', options.db, 'postgres'), functionOption('connect', connect), {
     ...settings,
     failures: new Failures(settings.owner, errorReporter(settings.runtime, options), 'deadLetter'),

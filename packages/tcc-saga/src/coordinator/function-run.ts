@@ -28,6 +28,7 @@ import type { RunEnd } from './run.js';
 import { type StepAttempt, StepRun } from './step-run.js';
 import { Waits } from './waits.js';
 import { Wakeups } from './wakeups.js';
+import { thrownOf } from './failures.js';
 
 /** How often a saga that is in memory anyway polls its children. One that is paused is woken by their ends. */
 const CHILDREN_MS = 1_000;
@@ -205,7 +206,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       return;
     }
     this.#table.wantTurn(end.error instanceof BranchRefused ? 'refused' : 'failed');
-    this.#record = { ...this.#record, thrown: describeError(end.error) };
+    this.#record = { ...this.#record, ...thrownOf(end.error) };
     this.host.failures.thrown(this.definition.name, end.error);
     this.#wake();
   }
@@ -287,14 +288,16 @@ export class FunctionRun extends StepRun<FunctionSaga> {
 
   #call(call: StepAttempt, tx: SqlTransaction | undefined): Promise<StepResult> {
     const { op, name, limits } = call;
-    return this.attempt(op, name, { ...limits, hasConnection: tx !== undefined }, async (...controls) => {
+    const work = async (controls: [AbortSignal, () => void]): Promise<StepResult> => {
       const context = stepContext(this.instance, call, this.#table.steps.get(name), ...controls);
       const answer = await this.#asked(name).request[op]?.(context, tx);
       return {
         outcome: 'succeeded',
         ...(op === 'run' && storedOutput(`the result of step ${name}`, answer)),
       };
-    });
+    };
+    const terms = { ...limits, hasConnection: tx !== undefined };
+    return this.attempt(op, name, terms, (...given) => this.limited(limits, given, () => work(given)));
   }
 
   #failed(call: StepAttempt, error: unknown): StepResult {

@@ -1,5 +1,5 @@
 import { describeError, retry } from '@quorate/runtime';
-import { UnstorableValueError } from '@quorate/runtime/internal';
+import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
 import {
   isSagaOver,
   type SagaClaim,
@@ -15,7 +15,7 @@ import { BranchRefused, DefinitionMismatchError, SuspendedError } from '../error
 import { markOfLast, messageOf, readMail, type StoredMessage } from '../stores/mail.js';
 import { hasPages, joinPages, pagedRecord, Pager, rememberingReader, withSteps } from '../stores/pages.js';
 import { type ClaimedInstance, type EndHook, isPaged, type StoreRow, UNSTORABLE } from '../stores/store.js';
-import { type StoredOutput, storedOutput } from '../values.js';
+import { inputOf, type StoredOutput, storedOutput } from '../values.js';
 import { afterReopening } from './history.js';
 import { Run, type RunHost, type Saved } from './run.js';
 
@@ -70,6 +70,16 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     return markOfLast(this.mail);
   }
 
+  /** Calls the user's code within an attempt, unless a rate limit makes the step wait. */
+  protected limited(
+    limits: StepLimits,
+    [signal, progress]: readonly [AbortSignal, () => void],
+    work: () => Promise<StepResult>,
+  ): Promise<StepResult> {
+    const input = (): unknown => inputOf(this.instance);
+    return this.host.rateLimits.run({ limits, gid: this.id, input, signal, progress }, work);
+  }
+
   /** Reports the error of an attempt, and says what it means. `repeated` is whether another attempt follows a failure. */
   protected failed(
     { op, name, attempt, limits }: StepAttempt,
@@ -85,7 +95,8 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (!refused && !this.isStopped())
       this.host.failures.attempt({ id: this.id, definition, branch: name, op, attempt, error }, repeated);
     const retryMs = this.retryMs(attempt, limits.retry);
-    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs };
+    const stack = refused ? undefined : stackTraceOf(error);
+    return { outcome: refused ? 'refused' : 'failed', error: describeError(error), retryMs, stack };
   }
 
   /** The payload of a signal as the result of a wait; undefined if `parse` refuses it. */

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { coalesce } from '@quorate/runtime/internal';
 import { type Dialect, isDataError, isLockTimeout, type SqlConnection, type SqlDatabase } from '@quorate/sql';
-import { HISTORY_SQL, ours, withSchema } from '@quorate/sql/internal';
+import { HISTORY_SQL, ours, rowsWith, withSchema } from '@quorate/sql/internal';
 import { admit } from './admission.js';
 import { storeWithHooks } from './end-hooks.js';
 import { storeAfterWork } from './step-transaction.js';
-import { amendEnded, endByForce, oldest } from './housekeeping.js';
+import { amendEnded, endByForce, nextDueMs, oldest } from './housekeeping.js';
 import { sql } from '../sql.gen.js';
 import {
   type BeginRow,
@@ -105,9 +105,13 @@ export class PostgresStore implements Store {
     connection: SqlConnection<Dialect> | undefined,
     row: Pick<BeginRow, 'id' | 'definition' | 'dedupeKey'>,
   ): Promise<{ readonly id: string; readonly definition: string } | undefined> {
-    const { rows } = await ours(connection ?? this.#db, this.#db).query<{ id: string; definition: string }>(
-      sql['find-begun'],
-      [row.id, row.definition, row.dedupeKey ?? null],
+    const rows = rowsWith(
+      await ours(connection ?? this.#db, this.#db).query<{ id: string; definition: string }>(
+        sql['find-begun'],
+        [row.id, row.definition, row.dedupeKey ?? null],
+      ),
+      'id',
+      'definition',
     );
     return rows[0];
   }
@@ -188,6 +192,8 @@ export class PostgresStore implements Store {
   oldest(olderThanMs: number, from: OldPosition, limit: number): Promise<OldInstance[]> {
     return oldest(this.#db, olderThanMs, from, limit);
   }
+
+  readonly nextDueMs: Store['nextDueMs'] = (definitions) => nextDueMs(this.#db, definitions);
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
     return amendEnded(this.#db, id, record);
@@ -292,7 +298,8 @@ async function insertRows(
   const result = await withSchema('tccSagaSchema', () =>
     connection.query<{ id: string; now_ms: Numeric; server: string }>(statement, values),
   );
-  if (result.rows[0] !== undefined) onServer(result.rows[0].server);
+  const [first] = rowsWith(result, 'id', 'now_ms', 'server');
+  if (first !== undefined) onServer(first.server);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
   return rows.map(({ id }) => {
     const nowMs = inserted.get(id);
