@@ -314,7 +314,11 @@ describe('the night of an incident', () => {
     await visit('#');
     // The coordinator and the relay are listed too, for as long as these failures count in their health.
     await expect
-      .poll(async () => (await texts('.verdict li strong')()).filter((text) => !/^(Coordinator|Relay) is degraded$/.test(text)))
+      .poll(async () =>
+        (await texts('.verdict li strong')()).filter(
+          (text) => !/^(Coordinator|Relay) is degraded$/.test(text),
+        ),
+      )
       .toEqual([
         '2 stuck sagas',
         '2 dead letters',
