@@ -45,7 +45,9 @@ export function definitionsOf(
   const effect = (s: SagaContext, entry: string, isLocal = false) =>
     isLocal
       ? s.transaction(entry, {
-          run: async (tx) => void (await post(tx, entry, 1)),
+          run: async (tx) => {
+            await post(tx, entry, 1);
+          },
           compensate: (tx) => post(tx, entry, -1),
           retry,
         })

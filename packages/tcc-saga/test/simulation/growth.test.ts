@@ -88,7 +88,10 @@ it('has promise hooks on only while a function takes its turn', async () => {
   const started = vi.spyOn(v8.promiseHooks, 'createHook').mockImplementation((hooks) => {
     const stop = createHook(hooks) as () => void;
     on++;
-    return () => (on--, stop());
+    return () => {
+      on--;
+      stop();
+    };
   });
   const seen: number[] = [];
   const run = () => sleep(runtime, 10).then(() => seen.push(on));
