@@ -277,7 +277,7 @@ function report(status: OutboxStatus, counts: readonly MessageCount[]): PanelRep
       text: `${counted(waiting.count, 'waiting event', waiting.atLeast)}, for up to ${Math.round(oldestMs / 1000)} s`,
       detail: isUnserved
         ? `No running relay takes ${unhandledTopics.join(', ') || 'them'}.`
-        : 'The relays are behind.',
+        : 'The relays are behind, or a topic is paused or waits for its limit.',
       // The oldest message may be a blocked one, which is named above.
       count: oldestMs >= LATE_MS && (isUnserved || blockedKeys === 0) ? waiting.count : 0,
       tone: isUnserved ? 'bad' : 'warning',

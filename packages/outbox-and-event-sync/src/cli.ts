@@ -25,7 +25,7 @@ import { ours } from '@quorate/sql/internal';
 import { columns } from './admin/columns.js';
 import { NEVER, runPlain } from './plain-sql.js';
 import { groupCommands } from './admin/group-commands.js';
-import { topicCommands } from './admin/topic-commands.js';
+import { pausedTopics, topicCommands } from './admin/topic-commands.js';
 import { jobCommands } from './admin/job-commands.js';
 import { syncCommand } from './admin/sync-command.js';
 
@@ -46,7 +46,11 @@ const status: CliCommand = {
   run: (values) =>
     withDatabase(values, async (db) => {
       const { relays, unhandledTopics, ...counts } = await createOutbox().status(db);
-      const texts = { relays: relays.join(', '), unhandledTopics: unhandledTopics.join(', ') };
+      const texts = {
+        relays: relays.join(', '),
+        unhandledTopics: unhandledTopics.join(', '),
+        pausedTopics: (await pausedTopics(db)).join(', '),
+      };
       const lists =
         values['json'] === undefined ? {} : { relayList: relays, unhandledTopicList: unhandledTopics };
       return { ...counts, ...texts, ...lists };

@@ -1,6 +1,7 @@
 /** The commands that pause and resume a topic. */
-import { topicAdmin } from '@quorate/outbox-and-event-sync';
+import { OutboxNotMigratedError, topicAdmin } from '@quorate/outbox-and-event-sync';
 import { type CliCommand, DATABASE_OPTIONS } from '@quorate/runtime/internal/cli';
+import type { Dialect, SqlDatabase } from '@quorate/sql';
 import { withDatabase } from '@quorate/sql/internal/open-database';
 
 function action(method: 'pause' | 'resume', summary: string): CliCommand {
@@ -17,6 +18,16 @@ function action(method: 'pause' | 'resume', summary: string): CliCommand {
         return { paused: await topics.paused() };
       }),
   };
+}
+
+/** The paused topics for `status`, which also runs before an upgrade has migrated the tables. */
+export function pausedTopics(db: SqlDatabase<Dialect>): Promise<string[]> {
+  return topicAdmin(db)
+    .paused()
+    .catch((error: unknown) => {
+      if (error instanceof OutboxNotMigratedError) return [];
+      throw error;
+    });
 }
 
 /** The commands by their names. */

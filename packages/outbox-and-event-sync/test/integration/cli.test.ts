@@ -20,6 +20,14 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('on %s', (dialect) => {
     return JSON.parse(out);
   }
 
+  it('pauses and resumes a topic, and shows the pause in the status', async () => {
+    expect(await json('pause', '--topic', 'mail')).toEqual({ paused: ['mail'] });
+    expect(await json('paused')).toEqual({ paused: ['mail'] });
+    expect(await json('status')).toMatchObject({ pausedTopics: 'mail' });
+    expect(await json('resume', '--topic', 'mail')).toEqual({ paused: [] });
+    expect(await json('status')).toMatchObject({ pausedTopics: '' });
+  });
+
   it('finds a message by its content, and retries or skips a dead one', async () => {
     const settled = fixture.events<RelaySettledEvent>(outboxEvents.settled, 'cli');
     const [bad = '', blocked = ''] = await fixture.publish(

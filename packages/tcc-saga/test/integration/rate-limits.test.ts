@@ -1,0 +1,35 @@
+// The rate limits of steps on real servers, with only the tables of this package.
+import { createCoordinator, saga } from '@quorate/tcc-saga';
+import { expect, it, onTestFinished } from 'vitest';
+import { sagaServer } from './support.js';
+
+const HOUR = 3_600_000;
+
+it.each(['postgres', 'mysql'] as const)(
+  'two coordinators on %s share the rate limit of a step, and the other sagas wait without an attempt',
+  async (kind) => {
+    const server = await sagaServer(kind);
+    const tenants: string[] = [];
+    const book = saga<{ tenant: string }>('book').step('call', {
+      run: ({ input }) => tenants.push(input.tenant),
+      compensate: 'none',
+      retry: { attempts: 1 },
+      rateLimit: { name: 'partner', limit: 2, perMs: HOUR, key: ({ input }) => input.tenant },
+    });
+    const open = () => createCoordinator({ db: server.db, definitions: [book] });
+    const coordinators = [open(), open()] as const;
+    onTestFinished(async () => {
+      await Promise.all(coordinators.map((coordinator) => coordinator.close()));
+      await server.drop();
+    });
+    for (const coordinator of coordinators) {
+      for (const tenant of ['big', 'big', 'big', 'small'])
+        await coordinator.begin(book, { input: { tenant } });
+      await coordinator.drain();
+    }
+    expect(tenants.toSorted()).toEqual(['big', 'big', 'small', 'small']);
+    const statuses = (await coordinators[0].list()).map(({ status }) => status);
+    expect(statuses.toSorted().join()).toBe(`${'completed,'.repeat(4)}running,running,running,running`);
+  },
+  120_000,
+);
