@@ -12,7 +12,7 @@ import type {
   TopicHandlers,
   Topics,
 } from '@quorate/outbox-and-event-sync';
-import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, SqlDatabase } from '@quorate/sql';
 import type { AnyDefinition, Coordinator, CoordinatorOptions } from '@quorate/tcc-saga';
 import type { DatabaseClient } from './database.js';
@@ -57,12 +57,18 @@ export interface QuorateOptions<Events extends object = Topics> extends ErrorRep
    */
   readonly waitForDatabase?: boolean;
   /**
+   * Lets a serverless database sleep. After this many milliseconds without work, no statement is sent until this process
+   * publishes or uses a saga, or until something that it knows of is due. What other processes write is not noticed meanwhile.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
+  /**
    * Where locks are kept, such as `redisBackend(redis)`. SQLite keeps none, so it needs this.
    * @defaultValue lease rows in `db`
    */
   readonly lockBackend?: LockBackend;
   /** Further options of `createOutbox`. */
-  readonly outbox?: Omit<OutboxOptions<Events>, Shared>;
+  readonly outbox?: Omit<OutboxOptions<Events>, Shared | 'onPublish'>;
   /** Further options of `createRelay`. */
   readonly relay?: Omit<RelayOptions<Events>, Shared | 'publish'>;
   /** Further options of `createCoordinator`. */
@@ -95,6 +101,8 @@ export interface Quorate<Events extends object = Topics> extends AsyncDisposable
    * @param events the handlers, if they did not exist yet when the options were given
    */
   start(events?: TopicHandlers<Events>): Promise<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. It says whether work is left, and when the next is due. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /** Runs the ticks that are due, then works on the sagas and events that are due or that these cause, until none is left. */
   drain(): Promise<void>;
   /** Deletes now what is older than its retention, and counts the rows. */

@@ -1,5 +1,5 @@
 /** A relay as its users see it. */
-import type { Health, HealthSource } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, Health, HealthSource } from '@quorate/runtime';
 import type { TopicAdmin } from '../admin/paused-topics.js';
 
 /** The state of a relay. */
@@ -51,8 +51,15 @@ export interface Relay extends AsyncDisposable, HealthSource {
 
 /** A relay that reads the outbox's table, and so can tell when nothing is left. */
 export interface TableRelay extends Relay {
+  /** The drain within limits, for a function that its platform ends at a deadline. A call that still runs after `drainMs` is aborted, at no cost of an attempt. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /** Pauses and resumes single topics in all processes. This relay follows at once. */
   readonly topics: TopicAdmin;
+  /**
+   * Says that a transaction of this process has published, and will commit soon. A relay that is not notified looks again after
+   * 1, 2, 4… milliseconds. Give it to `createOutbox` as `onPublish`.
+   */
+  expect(): void;
   /**
    * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
    * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called

@@ -1,5 +1,5 @@
 /** The coordinator as its users see it: options, calls and their guarantees. */
-import type { ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
+import type { DrainOptions, DrainResult, ErrorReportOptions, Health, Runtime } from '@quorate/runtime';
 import type { Dialect, PruneOptions, SqlDatabase, SqlTransaction } from '@quorate/sql';
 import type { AnyDefinition, InputOf, OutcomeOf, SignalsOf } from '../definition/definition.js';
 import type { Instance } from '../operations/instance.js';
@@ -35,6 +35,12 @@ export interface CoordinatorOptions extends ErrorReportOptions {
    * @defaultValue 1000
    */
   readonly pollMs?: number;
+  /**
+   * Lets a serverless database sleep. After this many milliseconds without work, the coordinator sends no statement until it is
+   * called or a saga that it knows of is due. It does not notice what other processes begin or signal.
+   * @defaultValue it never sleeps
+   */
+  readonly sleepAfterMs?: number;
   /**
    * The deadline of each statement on the store, and of each wait for a connection, in milliseconds. Past it the connection is
    * dropped, the failure is reported, and the work goes on with a new one.
@@ -184,6 +190,8 @@ export interface Coordinator extends AsyncDisposable {
    * missing. The coordinator goes on trying in any case, and another start then waits for the next poll.
    */
   start(): PromiseLike<void>;
+  /** The drain within limits, for a function that its platform ends at a deadline. A saga that still runs after `drainMs` is given back. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /**
    * Works on the instances that are due, and resolves when none is due and none runs here: for tests, scheduled jobs and
    * functions. It needs no {@link Coordinator.start}. Sagas that sleep, wait for a signal or pause before another attempt stay.
