@@ -122,6 +122,20 @@ export class LimitedTopics<T extends object> {
     return [...this.#lanes.values()].some(({ hasMessages }) => hasMessages);
   }
 
+  /** The topics whose limits have no slot, and the milliseconds until one of them or a parked key may get one. */
+  waits(): { readonly closed: readonly string[]; readonly dueMs: number } {
+    const now = this.#settings.runtime.monotonic();
+    const closed: string[] = [];
+    let dueAt = Infinity;
+    for (const lane of this.#lanes.values()) {
+      if (this.#host.isPaused(lane.topic)) continue;
+      if (lane.closed !== undefined) closed.push(lane.topic);
+      for (const at of lane.closed === undefined ? lane.parked.values() : [lane.closed.until])
+        dueAt = Math.min(dueAt, at);
+    }
+    return { closed, dueMs: Math.max(0, dueAt - now) };
+  }
+
   start(): void {
     const { runtime, timeoutMs, failures, handlers } = this.#settings;
     if (handlers === undefined) return;

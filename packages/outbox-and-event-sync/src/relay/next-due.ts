@@ -4,17 +4,21 @@ import { NEVER, runPlain } from '../plain-sql.js';
 
 /**
  * The milliseconds until a message of `topics` is due, or `Infinity`; null stands for all topics. A message waits for its time, or
- * for the end of its key's pause.
+ * for the end of its key's pause. The topics of `without` do not count.
  */
 export async function nextDueMs(
   db: SqlConnection<Dialect>,
   topics: readonly string[] | null,
+  without: readonly string[],
 ): Promise<number> {
-  if (topics?.length === 0) return Infinity;
+  const names = topics?.filter((topic) => !without.includes(topic)) ?? without;
+  if (topics !== null && names.length === 0) return Infinity;
   const isPostgres = db.dialect === 'postgres';
   const msOf = (time: string): string => (isPostgres ? `date_part('epoch', ${time}) * 1000` : time);
   const isOurs = (table: string): string =>
-    topics === null ? 'true' : `${table}.topic in (${topics.map(() => '?').join(', ')})`;
+    names.length === 0
+      ? 'true'
+      : `${table}.topic ${topics === null ? 'not in' : 'in'} (${names.map(() => '?').join(', ')})`;
   const sameKey = ['partition', 'topic', 'key']
     .map((name) => (isPostgres ? name : `\`${name}\``))
     .map((name) => `b.${name} = m.${name}`)
@@ -25,7 +29,7 @@ export async function nextDueMs(
        (select 1 from outbox_message m where ${isOurs('m')} and not exists (select 1 from outbox_key_block b where ${sameKey}) limit 1) as ready,
        (select ${msOf('min(b.until)')} from outbox_key_block b where ${isOurs('b')} and exists (select 1 from outbox_message m where ${sameKey})) as blocked,
        (select ${msOf('min(s.deliver_at)')} from outbox_scheduled s where ${isOurs('s')}) as scheduled`,
-    [topics, topics, topics].flatMap((list) => list ?? []),
+    [names, names, names].flat(),
   );
   const { ready = null, blocked, scheduled, present } = rows[0] ?? {};
   if (ready !== null) return 0;

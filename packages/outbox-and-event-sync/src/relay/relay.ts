@@ -195,10 +195,9 @@ class OutboxRelay<T extends object> implements TableRelay {
   drain(): Promise<void>;
   drain(options: DrainOptions): Promise<DrainResult>;
   drain(options?: DrainOptions): Promise<unknown> {
-    const { runtime, db, topics } = this.#settings;
-    return limitedDrain(runtime, options, {
+    return limitedDrain(this.#settings.runtime, options, {
       work: (limit) => this.#drain(limit),
-      nextDueMs: () => nextDueMs(db, topics()),
+      nextDueMs: () => this.#nextDueMs(),
     });
   }
 
@@ -394,10 +393,17 @@ class OutboxRelay<T extends object> implements TableRelay {
   /** Leaves the partitions to relays that are awake, unless work is due soon. Returns the time until it must look again. */
   async #sleep(): Promise<number> {
     if (this.#inFlight.messages > 0) return 0;
-    const sleepMs = await this.#idle.sleepMs(() => nextDueMs(this.#settings.db, this.#settings.topics()));
+    const sleepMs = await this.#idle.sleepMs(() => this.#nextDueMs());
     this.#isAsleep = sleepMs > 0;
     if (this.#isAsleep) await this.#inTurn(() => this.#leave());
     return sleepMs;
+  }
+
+  /** The messages of a paused topic are never due, and those that wait for a limit are due with its next slot. */
+  async #nextDueMs(): Promise<number> {
+    const { db, topics } = this.#settings;
+    const { closed, dueMs } = this.#limited.waits();
+    return Math.min(dueMs, await nextDueMs(db, topics(), [...closed, ...this.#pauses.topics]));
   }
 
   async #rejoin(signal: AbortSignal): Promise<void> {

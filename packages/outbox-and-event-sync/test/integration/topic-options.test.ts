@@ -83,6 +83,23 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('options of topics on %s
     expect(seen).toEqual(['other', 'mäil']);
   });
 
+  it('leave no work for a drain while messages are paused or wait for a limit, and name the next slot', async () => {
+    const limits = { timeoutMs: HOUR };
+    const batches = fixture.relay({
+      publish: (messages) => Promise.resolve(messages.map(() => 'published')),
+    });
+    await batches.topics.pause('held');
+    await fixture.publish({ topic: 'held', payload: 1 });
+    expect(await batches.drain(limits)).toEqual({ workLeft: false, nextDueAt: undefined });
+    const handle = () => undefined;
+    const rateLimit = { name: 'hourly', limit: 1, perMs: HOUR };
+    const relay = fixture.relay({ publish: { held: handle, mail: { handle, rateLimit } } });
+    await fixture.publish(...of('a', 2));
+    const begunAt = Date.now();
+    const { workLeft, nextDueAt } = await relay.drain(limits);
+    expect([workLeft, Math.round((Number(nextDueAt) - begunAt) / HOUR)]).toEqual([false, 1]);
+  });
+
   it('replace messages that wait, are scheduled or have failed by the latest with their dedupe key', async () => {
     const seen: unknown[] = [];
     const handle = ({ payload }: Received) => {
