@@ -116,6 +116,20 @@ describe('limits of a topic', () => {
     expect(calls).toHaveLength(3);
   });
 
+  it('find a key that the last holder of its partition parked after the hand-over', async () => {
+    const { runtime, start, publish, calls, note, sqlite } = await stage();
+    await start({ mail: { handle: note, concurrency: { limit: 1, key: tenant } } });
+    const message = { topic: 'mail', key: 'k', payload: { tenant: 'a' } };
+    await publish([message]);
+    await runtime.advance(500);
+    await publish([message]);
+    sqlite.exec(`insert into outbox_key_block (partition, topic, key, reason, limit_id, limit_rank, limit_seq, until)
+      select partition, topic, key, 'waits for a limit', 'of a', 0, seq, ${String(runtime.now() + 30_000)} from outbox_message`);
+    expect(calls).toHaveLength(1);
+    await runtime.advance(2_000);
+    expect(calls).toHaveLength(2);
+  });
+
   it('count a handler that ignores its time limit until it has ended', async () => {
     const { runtime, start, publish, calls, note, errors } = await stage();
     const handle = (message: Received) => (note(message), sleep(runtime, 65_000));

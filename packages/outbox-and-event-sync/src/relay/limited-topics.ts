@@ -48,6 +48,8 @@ interface Lane {
   readonly parked: Map<string, number>;
   /** The partitions whose limits are all in `parked`. In a new one, another relay may have parked keys. */
   readonly known: WeakSet<Hold>;
+  /** When to list the limits again. The last holder of a partition may park keys just after it has handed the partition over. */
+  listAt: number;
   hasMessages: boolean;
   /** Whether the last page had messages to park, so that the next should be long. */
   isParking: boolean;
@@ -69,6 +71,8 @@ interface Candidate<T extends object> {
 const MOST = { permits: 64, parkedLimits: 16 };
 /** A block lasts this long, and ends at least `spacingMs` after the one before it, so that a long line is renewed slowly. */
 const PARK = { forMs: 30_000, spacingMs: 2 };
+/** The least pause between two listings of the parked limits, also as a multiple of the last one's duration. */
+const LIST = { everyMs: 1_000, pauseFactor: 20 };
 
 /** The fetching of a relay's topics with limits. Without such topics it sends no statement. */
 export class LimitedTopics<T extends object> {
@@ -260,10 +264,7 @@ export class LimitedTopics<T extends object> {
   ): Promise<Candidate<T>[]> {
     const keyed = limits.flatMap(({ key, limit }) => (key === undefined ? [] : limit));
     const partitions = holds.map(({ partition }) => partition);
-    if (!holds.every((hold) => lane.known.has(hold))) {
-      for (const id of await this.#parkedKeys.buckets(lane.topic, partitions)) lane.parked.set(id, 0);
-      for (const hold of holds) lane.known.add(hold);
-    }
+    await this.#listParked(lane, holds);
     const candidates: Candidate<T>[] = [];
     // One more than a key can have, so that the refusal tells when to ask again.
     const each = Math.min(most, Math.min(...keyed) + 1);
@@ -280,6 +281,20 @@ export class LimitedTopics<T extends object> {
       if (rows.length > 0) lane.parked.set(parkedFor, dueAt);
     }
     return candidates;
+  }
+
+  /** Finds the limits for which keys were parked without this relay's knowledge. */
+  async #listParked(lane: Lane, holds: readonly Hold[]): Promise<void> {
+    const { runtime } = this.#settings;
+    const begunAt = runtime.monotonic();
+    const hasNew = !holds.every((hold) => lane.known.has(hold));
+    if (!hasNew && begunAt < lane.listAt) return;
+    const partitions = holds.map(({ partition }) => partition);
+    for (const id of await this.#parkedKeys.buckets(lane.topic, partitions))
+      if (hasNew || !lane.parked.has(id)) lane.parked.set(id, 0);
+    for (const hold of holds) lane.known.add(hold);
+    const now = runtime.monotonic();
+    lane.listAt = now + Math.min(PARK.forMs, Math.max(LIST.everyMs, LIST.pauseFactor * (now - begunAt)));
   }
 
   async #readFresh(
@@ -416,6 +431,7 @@ function newLane(topic: string): Lane {
     topic,
     parked: new Map(),
     known: new WeakSet(),
+    listAt: 0,
     hasMessages: true,
     isParking: false,
     parkedFirst: false,
