@@ -5,7 +5,7 @@ import type { QuorumParts } from './group.js';
  * Tracks how far a store that lost writes has been refilled. An acknowledged write is on `w` owners, so `w - 1` others
  * have each lost one, and a comparison with all but `w - 2` of them finds it.
  */
-export class Refill<T> {
+export class QuorumRefill<T> {
   readonly #compared = new Set<string>();
   #progress = 0;
 
@@ -52,7 +52,7 @@ export class Refill<T> {
     if (awaitsPlacement(log.lineage)) return;
     // Where reads may be stale anyway, one member that has all keys is enough.
     const isOneEnough = layout.isStale && layout.isFull;
-    const hasOne = [...this.#compared].some((id) => membership.cardOf(id)?.lineage.behind !== true);
+    const hasOne = [...this.#compared].some((id) => membership.handshakeOf(id)?.lineage.behind !== true);
     const isFinal = this.#hasEnoughOf(layout.roster.active);
     if (!isFinal && !(isOneEnough && hasOne)) return;
     if (isFinal) this.#compared.clear();
