@@ -36,7 +36,7 @@ async function stage() {
     note: (message: Received) => void calls.push({ ...message, at: runtime.monotonic() }),
     publish: (messages: OutgoingMessage[]) => db.transaction((tx) => outbox.publish(tx, messages)),
     status: () => outbox.status(db),
-    async start(publish: RelayOptions['publish'], latencyMs = 0) {
+    start: async (publish: RelayOptions['publish'], latencyMs = 0) => {
       const line = { isCut: false, losesAnswer: false };
       const relay = createRelay({
         db: withLatency(world.client(line), runtime, () => latencyMs),

@@ -399,11 +399,12 @@ class OutboxRelay<T extends object> implements TableRelay {
     return sleepMs;
   }
 
-  /** The messages of a paused topic are never due, and those that wait for a limit are due with its next slot. */
+  /** Messages that wait for a limit are due with its next slot. */
   async #nextDueMs(): Promise<number> {
     const { db, topics } = this.#settings;
     const { closed, dueMs } = this.#limited.waits();
-    return Math.min(dueMs, await nextDueMs(db, topics(), [...closed, ...this.#pauses.topics]));
+    const open = topics()?.filter((topic) => !closed.includes(topic)) ?? null;
+    return Math.min(dueMs, await nextDueMs(db, open));
   }
 
   async #rejoin(signal: AbortSignal): Promise<void> {
