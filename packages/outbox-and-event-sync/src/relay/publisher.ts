@@ -2,10 +2,10 @@ import { abortable, deadline, type Runtime, withSpan } from '@quorate/runtime';
 import { describeValue } from '@quorate/runtime/internal';
 import type { PublishOutcome } from '../core/delivery.js';
 import { InvalidOutcomeError, NoHandlerError } from '../errors.js';
-import type { Message, Topics } from '../message.js';
+import type { Message, TopicMessage, Topics } from '../message.js';
 import { processSpan } from '../spans.js';
 import type { Admission } from './relay-store.js';
-import type { HandlerTable } from './topic-options.js';
+import type { HandlerTable, TopicSettings } from './topic-options.js';
 
 /**
  * Sends messages to their destination, and returns the outcome of each, in the same order.
@@ -79,20 +79,7 @@ export function callHandlers<T extends object>(
       if (!mayBegin()) return;
       try {
         if (topic === undefined) throw new NoHandlerError(message.topic, handlers.topics());
-        const { handle, timeoutMs } = topic;
-        using limit =
-          timeoutMs === undefined
-            ? undefined
-            : deadline(runtime, timeoutMs, {
-                signal,
-                what: `the handler of ${describeValue(message.topic)}`,
-              });
-        const call = (): unknown => handle(message, limit?.signal ?? signal);
-        const handled = withSpan(
-          () => processSpan(message),
-          () => (admission === undefined ? call() : admission.run(call)),
-        );
-        await (limit === undefined ? handled : abortable(Promise.resolve(handled), limit.signal));
+        await callHandler(runtime, topic, message, signal, admission);
       } catch (failed) {
         // The relay knows why it has ended the call, and whether that costs an attempt.
         if (signal.aborted && failed === signal.reason) throw failed;
@@ -102,6 +89,26 @@ export function callHandlers<T extends object>(
       report(index, 'published');
     }
   };
+}
+
+/** Calls the handler of one message within the time limit of its topic. */
+async function callHandler(
+  runtime: Runtime,
+  { handle, timeoutMs }: TopicSettings,
+  message: TopicMessage<string, unknown>,
+  signal: AbortSignal,
+  admission: Admission | undefined,
+): Promise<void> {
+  using limit =
+    timeoutMs === undefined
+      ? undefined
+      : deadline(runtime, timeoutMs, { signal, what: `the handler of ${describeValue(message.topic)}` });
+  const call = (): unknown => handle(message, limit?.signal ?? signal);
+  const handled = withSpan(
+    () => processSpan(message),
+    () => (admission === undefined ? call() : admission.run(call)),
+  );
+  await (limit === undefined ? handled : abortable(Promise.resolve(handled), limit.signal));
 }
 
 function isOutcome(value: unknown): value is PublishOutcome {
