@@ -51,8 +51,6 @@ export interface Relay extends AsyncDisposable, HealthSource {
 
 /** A relay that reads the outbox's table, and so can tell when nothing is left. */
 export interface TableRelay extends Relay {
-  /** The drain within limits, for a function that its platform ends at a deadline. A call that still runs after `drainMs` is aborted, at no cost of an attempt. */
-  drain(options: DrainOptions): Promise<DrainResult>;
   /** Pauses and resumes single topics in all processes. This relay follows at once. */
   readonly topics: TopicAdmin;
   /**
@@ -60,6 +58,8 @@ export interface TableRelay extends Relay {
    * 1, 2, 4… milliseconds. Give it to `createOutbox` as `onPublish`.
    */
   expect(): void;
+  /** The drain within limits, for a function that its platform ends at a deadline. A call that still runs after `drainMs` is aborted, at no cost of an attempt. */
+  drain(options: DrainOptions): Promise<DrainResult>;
   /**
    * Publishes the messages that are due, and resolves when none is due and none is in flight here: for tests, scheduled jobs and
    * functions. It needs no {@link Relay.start}, holds no partition afterwards unless the relay was started, and can be called
