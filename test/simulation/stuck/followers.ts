@@ -1,10 +1,27 @@
-// The parts that follow something else: copies, configuration, registrations and gossip.
+// The parts that follow something else: copies, a database behind a log, configuration, registrations and gossip.
+import { createLogTransactions, followLog, LogMachine } from '@quorate/atomic-commit/ordered-log';
 import { type Backend, openConfig, openNaming } from '@quorate/config-and-naming';
 import { memoryBackend } from '@quorate/config-and-naming/memory';
+import { createMemoryLog } from '@quorate/durable-log';
 import { pushSource, startSync } from '@quorate/outbox-and-event-sync/sync';
+import { createRaft, raftCodec } from '@quorate/raft-core';
+import { startNode } from '@quorate/replicated-log';
+import type { SqlDatabase } from '@quorate/sql';
+import { createMemoryNetwork, createTransport } from '@quorate/transport';
 import { type Datagrams, joinGossip } from '@quorate/transport/gossip';
 import type { Patient, Stage, StuckRow } from '../../silence/stuck-days.js';
-import { FAILURE, fails, hangs, overdue, REFUSAL, row, timeLimit, type Work } from './scenery.js';
+import {
+  database,
+  FAILURE,
+  fails,
+  fine,
+  hangs,
+  overdue,
+  REFUSAL,
+  row,
+  timeLimit,
+  type Work,
+} from './scenery.js';
 
 const atOnce: Work = () => Promise.resolve();
 const STALLS = { becomes: 'stalled' } as const;
@@ -26,6 +43,57 @@ function sync(validate: Work, store: Work) {
     defer(() => part.close({ drainMs: 0 }));
     const work = () => from.push({ key: 'key', version: undefined, row: 1 }).then(() => done++);
     return Promise.resolve({ health: () => part.health(), work, done: () => done });
+  };
+}
+
+/** A follower needs PostgreSQL or MySQL, which have no virtual time. SQLite stands in, with two clauses in its own words. */
+async function followingDatabase(stage: Stage) {
+  const { db, sqlite, refuse } = await database(stage, []);
+  sqlite.exec(`create table tx_log_position (prefix text primary key, log_index int);
+    create table tx_log_history (prefix text primary key, client text, log_index int)`);
+  const prepare = sqlite.prepare.bind(sqlite);
+  const translated = (text: string) =>
+    prepare(text.replace('on duplicate key update', 'on conflict do update set').replace(/ for update$/, ''));
+  Object.assign(sqlite, { prepare: translated });
+  const [query, transaction, session] = [db.query.bind(db), db.transaction.bind(db), db.session.bind(db)];
+  return { db: { dialect: 'mysql', query, transaction, session } as unknown as SqlDatabase, refuse };
+}
+
+function follower(apply: Work, write?: string) {
+  return async (stage: Stage): Promise<Patient> => {
+    const { runtime, tell: onError, defer } = stage;
+    const { db, refuse } = await followingDatabase(stage);
+    const transport = createTransport(createMemoryNetwork({ runtime }).link('a'), { runtime });
+    defer(() => transport.close({ drainMs: 0 }));
+    await transport.start();
+    const machine = new LogMachine();
+    const log = await startNode({
+      core: (recovered, seed) =>
+        createRaft({ id: 'a', recovered, seed, membership: { voters: ['a'], learners: [] } }),
+      codec: raftCodec({ group: 'test' }),
+      transport,
+      storage: createMemoryLog(),
+      stateMachine: machine,
+      runtime,
+    });
+    defer(() => log.close({ drainMs: 0 }));
+    const part = followLog({
+      machine,
+      db,
+      prefix: 'a/',
+      runtime,
+      onError,
+      apply: async () => void (await apply(stage)),
+    });
+    defer(() => part.close({ drainMs: 0 }));
+    const transactions = createLogTransactions({ log, runtime });
+    let done = 0;
+    async function work(): Promise<void> {
+      const { index } = await transactions.transact((tx) => Promise.resolve(tx.put('a/1', 1)));
+      await part.reached(index);
+      done++;
+    }
+    return { health: () => part.health(), work, done: () => done, ...refuse(write) };
   };
 }
 
@@ -115,6 +183,13 @@ export const rows: StuckRow[] = [
   row('Sync', 'the target refuses', { ...FAILURE, ...STALLS }, sync(atOnce, fails)),
   row('Sync', 'the target hangs', { ...timeLimit(30_000), ...STALLS }, sync(atOnce, hangs)),
   row('Sync', 'validate hangs', CALLBACK_HANGS, sync(hangs, atOnce)),
+  row('LogFollower', 'apply hangs', CALLBACK_HANGS, follower(hangs)),
+  row(
+    'LogFollower',
+    'its position cannot be stored',
+    { ...REFUSAL, ...STALLS },
+    follower(fine, 'update on tx_log_position'),
+  ),
   row('Config', 'a schema refuses the new value', FAILURE, config(fails)),
   row('Config', 'a schema hangs', { ...timeLimit(30_000), ...STALLS }, config(hangs)),
   row('Naming', 'the registry refuses writes', { ...REFUSAL, ...STALLS }, naming('refusal')),
