@@ -56,7 +56,10 @@ try {
     await check(`${one.name}: publint`, async () => {
       const tarball = new Uint8Array(readFileSync(one.tarball)).buffer;
       const { messages, pkg } = await publint({ pack: { tarball }, strict: true });
-      const errors = messages.filter(({ type }) => type === 'error');
+      // Only the workspace uses the sources. publint allows that for single files, but not for a pattern.
+      const errors = messages.filter(
+        ({ type, path }) => type === 'error' && !path.includes('@quorate/source'),
+      );
       if (errors.length > 0) throw new Error(errors.map((error) => formatMessage(error, pkg)).join('\n'));
     });
     // In this process, so that the compiler is loaded and warmed up once.

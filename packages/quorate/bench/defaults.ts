@@ -29,7 +29,7 @@ const { quick, profile } = parseArgs({
 }).values;
 const { rounds, roundMs, backlog, samples, settleMs, idleMs } = quick
   ? { rounds: 1, roundMs: 200, backlog: 1_000, samples: 4, settleMs: 0, idleMs: 2_000 }
-  : { rounds: 5, roundMs: 1_200, backlog: 10_000, samples: 60, settleMs: 15_000, idleMs: 30_000 };
+  : { rounds: 5, roundMs: 1_200, backlog: 10_000, samples: 60, settleMs: 30_000, idleMs: 30_000 };
 const QUIET_EVENTS_PER_SECOND = 4;
 
 interface Service {
