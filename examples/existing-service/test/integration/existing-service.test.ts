@@ -136,7 +136,23 @@ describe.each([
 
   it(guarded ? 'send one report for both' : 'send a report each', async () => {
     await expect.poll(() => provider.count('/reports')).toBeGreaterThanOrEqual(guarded ? 1 : 2);
-    if (guarded) expect(provider.count('/reports')).toBe(1);
+    if (!guarded) return;
+    if (program.includes('nestjs')) expect(provider.count('/reports')).toBe(1);
+    else {
+      // The job runs every second here, so there is a report for each tick that it has recorded.
+      const runs = `select 1 from invoices.outbox_job_run where job = 'report' and outcome = 'succeeded'`;
+      await expect
+        .poll(async () => (await pool.query(runs)).rowCount === provider.count('/reports'))
+        .toBe(true);
+    }
+  });
+
+  it.runIf(guarded)('send at most five mails a second between them', async () => {
+    const [before, begunAt] = [provider.count('/mails'), performance.now()];
+    const invoice = { customer: 'cy', cents: 100 };
+    await Promise.all(Array.from({ length: 11 }, (_, index) => post(index % 2, '/invoices', invoice)));
+    await expect.poll(() => provider.count('/mails'), { timeout: 60_000 }).toBe(before + 11);
+    expect(performance.now() - begunAt).toBeGreaterThanOrEqual(2_000);
   });
 
   it('end on SIGTERM', async () => {
