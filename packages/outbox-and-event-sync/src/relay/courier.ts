@@ -307,7 +307,7 @@ export class Courier<T extends object> {
         {
           before(index) {
             checkLease();
-            return limit.signal.aborted ? undefined : notes?.begin(messages[index])?.then(checkLease);
+            return limit.signal.aborted ? undefined : notes?.begin(index).then(checkLease);
           },
           mayBegin: () => this.#store.isPaused?.(topic) !== true && admission?.isValid() !== false,
           admission,

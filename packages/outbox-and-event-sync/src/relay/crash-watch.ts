@@ -30,10 +30,10 @@ export class CrashWatch<T extends object> {
     });
   }
 
-  /** The relay has taken partitions. A publisher of batches is not watched: its messages cannot run alone. */
+  /** The relay has taken partitions. */
   acquired(partitions: readonly number[], isAfterCrash: boolean): void {
-    const { shape, batchSize } = this.#settings;
-    if (!isAfterCrash || shape.callOf !== 'key') {
+    const { batchSize } = this.#settings;
+    if (!isAfterCrash) {
       this.notes.forget();
       return;
     }
@@ -64,7 +64,7 @@ export class CrashWatch<T extends object> {
   /** The notes on the messages of one call. Undefined unless one of them is watched. */
   notesOn(call: readonly Fetched<T>[]): CallNotes<T> | undefined {
     const isWatched = call.some((fetched) => this.#watched.has(fetched) || this.isSuspect(fetched));
-    return isWatched ? new CallNotes(this.notes) : undefined;
+    return isWatched ? new CallNotes(this.notes, call) : undefined;
   }
 
   isSuspect({ message }: Fetched<T>): boolean {
@@ -72,25 +72,28 @@ export class CrashWatch<T extends object> {
   }
 }
 
-/** Notes the handlers of one call, which run one after the other. */
+/** Notes the messages of one call: one after the other for handlers, and all at once for a publisher of batches. */
 class CallNotes<T extends object> {
   readonly #notes: CrashNotes;
-  #running: Fetched<T> | undefined;
+  readonly #call: readonly Fetched<T>[];
+  readonly #running = new Set<Fetched<T>>();
   /** Resolves when the last note has been taken back. */
   written: Promise<void> | undefined;
 
-  constructor(notes: CrashNotes) {
+  constructor(notes: CrashNotes, call: readonly Fetched<T>[]) {
     this.#notes = notes;
+    this.#call = call;
   }
 
-  begin(fetched: Fetched<T> | undefined): Promise<void> | undefined {
-    this.#running = fetched;
-    return fetched && this.#notes.begin(fetched.message);
+  async begin(index: number | 'all'): Promise<void> {
+    const begun = index === 'all' ? this.#call : this.#call.slice(index, index + 1);
+    for (const fetched of begun) this.#running.add(fetched);
+    await Promise.all(begun.map(({ message }) => this.#notes.begin(message)));
   }
 
   /** Takes the note back if the message has one. A handler that `hasEnded` by itself is innocent. */
   end(fetched: Fetched<T>, hasEnded: boolean): void {
-    if (fetched === this.#running) this.written = this.#notes.end(fetched.message, hasEnded);
+    if (this.#running.delete(fetched)) this.written = this.#notes.end(fetched.message, hasEnded);
   }
 }
 

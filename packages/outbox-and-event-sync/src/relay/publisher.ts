@@ -23,8 +23,8 @@ export type PublishBatch<T extends object = Topics> = (
 /** Receives the outcome of each message as soon as it is known. */
 export type Report = (index: number, outcome: PublishOutcome) => void;
 
-/** Called just before the handler of a message begins. It may abort the call's signal. */
-export type BeforeHandler = (index: number) => Promise<void> | undefined;
+/** Called just before the handler of one message begins, or the publisher of all. It may abort the call's signal. */
+export type BeforeHandler = (index: number | 'all') => Promise<void> | undefined;
 
 /** The relay's say in a call of handlers. */
 export interface CallControl {
@@ -45,7 +45,10 @@ export type PublishCall<T extends object> = (
 
 /** A batch publisher as the relay calls it. */
 export function callBatch<T extends object>(publish: PublishBatch<T>): PublishCall<T> {
-  return async (messages, signal, report) => {
+  return async (messages, signal, report, { before }) => {
+    const preparing = before('all');
+    if (preparing !== undefined) await preparing;
+    signal.throwIfAborted();
     const outcomes: unknown = await publish(messages, signal);
     if (!Array.isArray(outcomes) || outcomes.length !== messages.length)
       throw new InvalidOutcomeError(

@@ -11,7 +11,13 @@ import { Redis } from 'ioredis';
 import { connect as connectMqtt } from 'mqtt-newest';
 import pg from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type Broker, createRelay, listDead } from '@quorate/outbox-and-event-sync';
+import {
+  type Broker,
+  createRelay,
+  listDead,
+  type Message,
+  type PublishBatch,
+} from '@quorate/outbox-and-event-sync';
 import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
@@ -42,6 +48,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
   /** Runs a relay until the outbox is empty or `handle` calls `die`, and returns whether it died. */
   async function live(
     handle: (id: string, attempts: number, die: () => Promise<never>) => unknown,
+    shape: 'handlers' | 'batches' = 'handlers',
   ): Promise<boolean> {
     const { db } = fixture.database;
     const life = new AbortController();
@@ -51,12 +58,18 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
       died.open(true);
       return never;
     };
+    const t = ({ id, attempts }: Message): unknown =>
+      life.signal.aborted ? never : handle(id, attempts, die);
+    const batch: PublishBatch = async (messages) => {
+      for (const message of messages) await t(message);
+      return messages.map(() => 'published');
+    };
     const relay = createRelay({
       db: mortal(db, life.signal),
       leaseMs: LONG_LEASE_MS,
       afterDead: 'continue-key',
       onError,
-      publish: { t: ({ id, attempts }) => (life.signal.aborted ? never : handle(id, attempts, die)) },
+      publish: shape === 'handlers' ? { t } : batch,
     });
     const hasDied = await Promise.race([died.opened, relay.drain().then(() => false)]);
     await relay.close({ drainMs: 0 });
@@ -66,43 +79,46 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('a relay on %s', (dialec
     return hasDied;
   }
 
-  it('gives up exactly the messages that end their process, and charges no other an attempt', async () => {
-    const message = fc.record({ key: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'), pauseMs: fc.nat(5) });
-    const cases = fc.tuple(
-      fc.array(message, { minLength: 20, maxLength: 20 }),
-      fc.uniqueArray(fc.nat(19), { minLength: 1, maxLength: 2 }),
-    );
-    let run = 0;
-    const check = fc.asyncProperty(cases, async ([messages, guilty]) => {
-      const ids = messages.map((_, n) => `${run}-${n}`);
-      const killers = guilty.map((n) => `${run}-${n}`).sort();
-      run++;
-      await fixture.database.db.query('delete from outbox_dead');
-      await fixture.publish(
-        ...messages.map(({ key }, n) => ({ id: ids[n] ?? '', topic: 't', key, payload: 0 })),
+  it.each(['handlers', 'batches'] as const)(
+    'gives up exactly the messages that end their process, and charges no other an attempt (%s)',
+    async (shape) => {
+      const message = fc.record({ key: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'), pauseMs: fc.nat(5) });
+      const cases = fc.tuple(
+        fc.array(message, { minLength: 20, maxLength: 20 }),
+        fc.uniqueArray(fc.nat(19), { minLength: 1, maxLength: 2 }),
       );
-      const handled = new Set<string>();
-      const attempts = new Set<number>();
-      let deaths = 0;
-      const handle = async (id: string, before: number, die: () => Promise<never>): Promise<void> => {
-        attempts.add(before);
-        await sleep(systemRuntime, messages[ids.indexOf(id)]?.pauseMs ?? 0);
-        if (killers.includes(id)) await die();
-        handled.add(id);
-      };
-      while (await live(handle)) expect(++deaths).toBeLessThanOrEqual(5 * killers.length);
-      const dead = await listDead(fixture.database.db);
-      expect(dead.map(({ id }) => id).sort()).toEqual(killers);
-      for (const { reason } of dead) expect(reason).toContain('HANDLER_CRASHED');
-      expect(attempts).toEqual(new Set([0]));
-      for (const key of 'abcdef') {
-        const isInnocent = (id: string): boolean =>
-          messages[ids.indexOf(id)]?.key === key && !killers.includes(id);
-        expect([...handled].filter(isInnocent)).toEqual(ids.filter(isInnocent));
-      }
-    });
-    await fc.assert(check, { numRuns: 3, endOnFailure: true });
-  });
+      let run = 0;
+      const check = fc.asyncProperty(cases, async ([messages, guilty]) => {
+        const ids = messages.map((_, n) => `${run}-${n}`);
+        const killers = guilty.map((n) => `${run}-${n}`).sort();
+        run++;
+        await fixture.database.db.query('delete from outbox_dead');
+        await fixture.publish(
+          ...messages.map(({ key }, n) => ({ id: ids[n] ?? '', topic: 't', key, payload: 0 })),
+        );
+        const handled = new Set<string>();
+        const attempts = new Set<number>();
+        let deaths = 0;
+        const handle = async (id: string, before: number, die: () => Promise<never>): Promise<void> => {
+          attempts.add(before);
+          await sleep(systemRuntime, messages[ids.indexOf(id)]?.pauseMs ?? 0);
+          if (killers.includes(id)) await die();
+          handled.add(id);
+        };
+        while (await live(handle, shape)) expect(++deaths).toBeLessThanOrEqual(5 * killers.length);
+        const dead = await listDead(fixture.database.db);
+        expect(dead.map(({ id }) => id).sort()).toEqual(killers);
+        for (const { reason } of dead) expect(reason).toContain('HANDLER_CRASHED');
+        expect(attempts).toEqual(new Set([0]));
+        for (const key of 'abcdef') {
+          const isInnocent = (id: string): boolean =>
+            messages[ids.indexOf(id)]?.key === key && !killers.includes(id);
+          expect([...handled].filter(isInnocent)).toEqual(ids.filter(isInnocent));
+        }
+      });
+      await fc.assert(check, { numRuns: 3, endOnFailure: true });
+    },
+  );
 
   it('counts no crash for a handler that deployments interrupt', async () => {
     await fixture.publish({ topic: 't', key: 'k', payload: 0 });
