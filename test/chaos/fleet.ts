@@ -119,7 +119,7 @@ export class Fleet implements AsyncDisposable {
         replica.isResting = true;
         break;
       case 'health':
-        replica.health = note.status;
+        replica.health = note.text;
         break;
       case 'fact':
         this.facts.push({ ...note, replica: replica.name });

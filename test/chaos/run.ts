@@ -152,5 +152,9 @@ async function settle({ site, fleet }: World): Promise<void> {
     if (owed < least) [least, dueMs] = [owed, systemRuntime.monotonic() + PATIENCE_MS];
   }
   for (const replica of replicas)
-    await fleet.until(`${replica.name} is healthy`, () => replica.health === 'working');
+    await fleet
+      .until(`${replica.name} is healthy`, () => replica.health === 'working')
+      .catch((error: unknown) => {
+        throw new Error(`${describeError(error)}; it is ${replica.health}`);
+      });
 }

@@ -59,7 +59,8 @@ const OPTIONS = {
 } as const;
 
 const CHECK_TIMEOUT_MS = 30_000;
-const RETENTION_EVERY_MS = 3_600_000;
+/** Without retries, one lost connection would leave every replica `degraded` until the next hour. */
+const RETENTION_SCHEDULE = { everyMs: 3_600_000, maxAttempts: 10 };
 
 /**
  * Makes the tables, and starts locks, events, sagas and jobs on one database.
@@ -137,7 +138,7 @@ function join<Events extends object>(
   );
   const inspectors: Inspector[] = [];
   const tables = { db, coordinator, inboxes };
-  const pruning = { everyMs: RETENTION_EVERY_MS, run: (signal: AbortSignal) => prune(tables, ages, signal) };
+  const pruning = { ...RETENTION_SCHEDULE, run: (signal: AbortSignal) => prune(tables, ages, signal) };
   const jobLocks = new JobLocks(locks, runtime);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
   const jobs = createScheduler({ ...shared, db, jobs: jobLocks.around({ ...options.jobs, ...ownJobs }) });

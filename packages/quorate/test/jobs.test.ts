@@ -126,6 +126,20 @@ describe('the jobs of quorate', () => {
     },
   );
 
+  it('are healthy again soon after a short failure of the pruning', async () => {
+    const { runtime, db, replica } = stage();
+    await using q = await replica({ start: false });
+    await q.drain();
+    await runtime.advance(61 * MINUTE);
+    db.exec('alter table outbox_retained_inbox rename to away');
+    await q.drain();
+    db.exec('alter table away rename to outbox_retained_inbox');
+    await q.start();
+    expect(q.health().status).toBe('degraded');
+    await runtime.advance(10_000);
+    expect(q.health().status).toBe('working');
+  });
+
   it('prune an inbox that only another replica has used', async () => {
     const { runtime, replica } = stage();
     const retention = { inboxMs: MINUTE };

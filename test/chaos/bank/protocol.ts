@@ -48,7 +48,7 @@ export type Fact = { [Table in keyof Witnessed]: { table: Table; row: Witnessed[
 export type Note =
   | { readonly kind: 'ready' }
   | { readonly kind: 'resting' }
-  | { readonly kind: 'health'; readonly status: string }
+  | { readonly kind: 'health'; readonly text: string }
   | { readonly kind: 'warning'; readonly message: string }
   | ({ readonly kind: 'fact' } & Fact);
 

@@ -81,9 +81,10 @@ async function requests(everyMs: number, request: () => Promise<void>): Promise<
 async function reportHealth(): Promise<void> {
   let last: string | undefined;
   while (!closing.signal.aborted) {
-    const { status } = bank.q.health();
-    if (status !== last) tell({ kind: 'health', status });
-    last = status;
+    const { status, lastError } = bank.q.health();
+    const text = status === 'working' ? status : `${status}: ${lastError?.message ?? 'no error'}`;
+    if (text !== last) tell({ kind: 'health', text });
+    last = text;
     await sleep(HEALTH_EVERY_MS);
   }
 }
