@@ -14,6 +14,8 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import {
   booleanOption,
+  type DrainOptions,
+  type ErrorReporter,
   errorReporter,
   type Health,
   InvalidOptionError,
@@ -24,12 +26,19 @@ import {
   type Runtime,
   systemRuntime,
 } from '@quorate/runtime';
-import { isOutage, withDeadline, worstHealth } from '@quorate/runtime/internal';
+import {
+  isOutage,
+  LONGEST_SLEEP_MS,
+  sleepAfterOption,
+  withDeadline,
+  worstHealth,
+} from '@quorate/runtime/internal';
 import { type Dialect, inSchema, migrate, type SqlDatabase } from '@quorate/sql';
-import { whereTablesAre } from '@quorate/sql/internal';
+import { boundedDatabase, clientFlaws, flawError, whereTablesAre } from '@quorate/sql/internal';
 import { createCoordinator } from '@quorate/tcc-saga';
 import type { Quorate, QuorateOptions } from './contract.js';
 import { databaseOf } from './database.js';
+import { drainAll } from './drain.js';
 import { namingEvents, observed } from './events.js';
 import { JobLocks, lockClient } from './job-locks.js';
 import { startReminder } from './jobs.js';
@@ -49,6 +58,7 @@ const OPTIONS = {
   migrate: true,
   start: true,
   waitForDatabase: true,
+  sleepAfterMs: true,
   lockBackend: true,
   outbox: true,
   relay: true,
@@ -77,6 +87,7 @@ export async function quorate<Events extends object = Topics>(
   const { runtime = systemRuntime, onError, logger, waitForDatabase = false } = options;
   const report = errorReporter(runtime, options);
   const prepare = async (): Promise<void> => {
+    await checkClient(q.db, runtime, report);
     if (!migrates) return checkTables(q.db, runtime);
     for (const set of Object.values(tablesOf(q.db.dialect))) await migrate(q.db, { ...set, onError, logger });
   };
@@ -94,6 +105,16 @@ export async function quorate<Events extends object = Topics>(
   } catch (error) {
     await q.close();
     throw error;
+  }
+}
+
+/** Refuses a client with which nothing would work, and reports one that changes only some text. */
+async function checkClient(db: SqlDatabase<Dialect>, runtime: Runtime, report: ErrorReporter): Promise<void> {
+  const limits = { runtime, statementTimeoutMs: CHECK_TIMEOUT_MS, idleTimeoutMs: CHECK_TIMEOUT_MS };
+  const flaws = await clientFlaws(boundedDatabase(db, limits));
+  for (const flaw of flaws) {
+    if (flaw.kind === 'basics') throw flawError(flaw);
+    if (flaw.kind === 'unicode') report(flawError(flaw), 'the database client changes text');
   }
 }
 
@@ -117,6 +138,9 @@ function join<Events extends object>(
   const shared = { runtime, ...(onError && { onError }), ...(logger && { logger }) };
   const report = errorReporter(runtime, shared);
   const ages = retentionOf(retention === false ? {} : retention);
+  const sleeps = options.sleepAfterMs !== undefined && {
+    sleepAfterMs: sleepAfterOption(options.sleepAfterMs),
+  };
 
   const locks = createLocks(options.lockBackend ?? leaseRows(db, runtime), {
     ...shared,
@@ -125,10 +149,10 @@ function join<Events extends object>(
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...schema, runtime }),
+    createOutbox<Events>({ ...own, ...schema, runtime, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
-    createCoordinator({ ...own, ...shared, db, definitions: sagas }),
+    createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),
   );
   const inboxes = new RetainedInboxes(
     db,
@@ -141,7 +165,12 @@ function join<Events extends object>(
   const pruning = { ...RETENTION_SCHEDULE, run: (signal: AbortSignal) => prune(tables, ages, signal) };
   const jobLocks = new JobLocks(locks, runtime);
   const ownJobs = retention === false ? {} : { [RETENTION_JOB]: pruning };
-  const jobs = createScheduler({ ...shared, db, jobs: jobLocks.around({ ...options.jobs, ...ownJobs }) });
+  const jobs = createScheduler({
+    ...shared,
+    ...(sleeps && { pollMs: LONGEST_SLEEP_MS }),
+    db,
+    jobs: jobLocks.around({ ...options.jobs, ...ownJobs }),
+  });
   const reminder = startReminder(
     options.start === false ? Object.keys(options.jobs ?? {}) : [],
     runtime,
@@ -153,7 +182,7 @@ function join<Events extends object>(
     const publish = observed(events, () => handled++);
     if (Object.keys(publish).length === 0) return undefined;
     return part('relay', options.relay, (own) =>
-      namingEvents(() => createRelay<Events>({ ...own, ...shared, db, publish })),
+      namingEvents(() => createRelay<Events>({ ...sleeps, ...own, ...shared, db, publish })),
     );
   };
   let relay = relayOf(options.events);
@@ -238,17 +267,11 @@ function join<Events extends object>(
         report(error, 'starting the coordinator failed');
       });
     },
-    async drain() {
+    drain: (async (limits?: DrainOptions) => {
       refuseWhenClosed();
       reminder?.cancel();
-      await jobs.drain();
-      // A saga may publish an event, whose handler may begin or signal a saga.
-      for (let before = -1; before !== handled;) {
-        before = handled;
-        await coordinator.drain();
-        await relay?.drain();
-      }
-    },
+      return drainAll(runtime, { jobs, coordinator, relay, handled: () => handled }, limits);
+    }) as Quorate['drain'],
     prune: () => prune(tables, ages),
     health: () => worstHealth(locks.health(), ...[coordinator, relay, jobs].map(workerHealth)),
     close,

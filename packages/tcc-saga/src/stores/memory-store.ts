@@ -1,5 +1,6 @@
 import { type Runtime, systemRuntime } from '@quorate/runtime';
 import type { SqlTransaction } from '@quorate/sql';
+import { shareIdentity } from '@quorate/runtime/internal';
 import { chooseAdmitted } from './admission.js';
 import {
   type BeginRow,
@@ -12,6 +13,7 @@ import {
   type InstanceRecord,
   type Limits,
   MAX_MESSAGES,
+  msUntilDue,
   type OldInstance,
   type OldPosition,
   queueKeyOf,
@@ -23,6 +25,7 @@ import {
   type Stored,
   type StoredInstance,
   type StoreRow,
+  type Versioned,
 } from './store.js';
 
 interface Row {
@@ -67,6 +70,10 @@ export type StoreAccess = <T>(what: string, access: () => Promise<T>) => Promise
 
 /** Made by {@link memoryStore}. */
 export class MemoryStore implements Store {
+  static {
+    shareIdentity(this, 'tcc-saga#MemoryStore');
+  }
+
   readonly dialects = ['postgres', 'mysql', 'sqlite'] as const;
   readonly #runtime: Runtime;
   readonly #rows: Map<string, Row>;
@@ -323,6 +330,17 @@ export class MemoryStore implements Store {
         .slice(skip, skip + limit)
         .map((one) => ({ ...read(one.row), endedMs: one.endedMs })),
     );
+  }
+
+  nextDueMs(definitions: readonly Versioned[]): Promise<number> {
+    let dueAt = Infinity;
+    for (const { definition, version, endedMs, nextRunMs } of this.#rows.values())
+      if (
+        endedMs === undefined &&
+        definitions.some((one) => one.name === definition && one.version === version)
+      )
+        dueAt = Math.min(dueAt, nextRunMs);
+    return Promise.resolve(msUntilDue(dueAt, this.#runtime.now()));
   }
 
   amendEnded(id: string, record: InstanceRecord): Promise<void> {
