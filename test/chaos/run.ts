@@ -134,6 +134,15 @@ async function untilAllWorks(fleet: Fleet, isOld = false): Promise<void> {
   if (!isOld) await untilFact('the partner is called', ({ table }) => table === 'partner_call');
 }
 
+/** The latest tick that the job `fee` has begun. */
+function newestFee({ facts }: Fleet): number {
+  return facts.reduce(
+    (newest, { table, row }) =>
+      table === 'tick_run' && row.job === 'fee' ? Math.max(newest, row.tick_ms) : newest,
+    0,
+  );
+}
+
 /** Ends the requests, and waits for as long as the owed work shrinks. The audit names what is left. */
 async function settle({ site, fleet }: World): Promise<void> {
   const replicas = ROLES.map((role) => fleet.of(role));
@@ -141,9 +150,8 @@ async function settle({ site, fleet }: World): Promise<void> {
   await fleet.until('all requests are answered', () => replicas.every(({ isResting }) => isResting));
 
   const restedMs = systemRuntime.now();
-  await fleet.until('the job of every tick has caught up', () =>
-    fleet.facts.some(({ table, row }) => table === 'tick_run' && row.job === 'fee' && row.tick_ms > restedMs),
-  );
+  for (let tickMs = 0; tickMs <= restedMs; tickMs = newestFee(fleet))
+    await fleet.until('the job of every tick catches up further', () => newestFee(fleet) > tickMs);
 
   let [least, dueMs] = [Infinity, Infinity];
   while (least > 0 && systemRuntime.monotonic() < dueMs && fleet.deaths.length === 0) {
