@@ -232,7 +232,7 @@ class MqttDriver implements BrokerDriver {
     return widening(join, watchingFirst(request), this.runtime);
   };
 
-  readonly crashRecord: BrokerDriver['crashRecord'] = (group, keepMs) => {
+  readonly crashRecord = (group: string, keepMs: number): MqttNotes => {
     const topic = `${this.settings.prefix}-members/crashes/${encode(group)}/notes`;
     const open = (): Promise<Line> => this.#open({ receiveMaximum: 65_535 });
     return new MqttNotes(open, topic, `${topic}/${randomId(this.runtime)}`, keepMs);
