@@ -7,14 +7,6 @@ export interface MqttMessage {
   readonly topic: string;
   readonly payload: string | Uint8Array;
   readonly messageId?: number | undefined;
-  /** Whether the server has sent it before. */
-  readonly dup?: boolean | undefined;
-}
-
-/** Asks the server to keep a message for later subscribers, for so many seconds. */
-interface Retention {
-  readonly retain: true;
-  readonly properties: { readonly messageExpiryInterval: number };
 }
 
 /** The members of a client of `mqtt` (5) that the broker uses. */
@@ -43,7 +35,6 @@ interface Connack {
     readonly receiveMaximum?: number;
     readonly maximumPacketSize?: number;
     readonly sessionExpiryInterval?: number;
-    readonly retainAvailable?: boolean;
   };
 }
 
@@ -116,7 +107,7 @@ export class Line {
     client.on('close', () => {
       this.drop();
     });
-    this.connected = this.answer(this.#connected.promise);
+    this.connected = this.#answer(this.#connected.promise);
   }
 
   /** Ends the connection without a goodbye. */
@@ -130,7 +121,7 @@ export class Line {
   };
 
   /** Waits for an answer of the server, and drops the connection if none comes in time. */
-  async answer(answer: Promise<unknown>): Promise<void> {
+  async #answer(answer: Promise<unknown>): Promise<void> {
     const { deadlines, timeoutMs } = this.limit;
     const timer = deadlines.setTimer(timeoutMs, () => {
       this.drop(new DeadlineError(timeoutMs, 'a request'));
@@ -143,7 +134,7 @@ export class Line {
   }
 
   /** Resolves when the server has confirmed the message, with whether anybody has subscribed to it. */
-  async publish(topic: string, payload: string, retention?: Retention): Promise<boolean> {
+  async publish(topic: string, payload: string): Promise<boolean> {
     const bytes = PUBLISH_HEADER_BYTES + topic.length + Buffer.byteLength(payload);
     if (bytes > this.#maxPacketBytes)
       throw new BrokerError(
@@ -154,9 +145,9 @@ export class Line {
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       this.lost.throwIfAborted();
-      const confirmed = this.client.publishAsync(topic, payload, { qos: 1, ...retention });
+      const confirmed = this.client.publishAsync(topic, payload, { qos: 1 });
       const id = this.client.getLastMessageId();
-      await this.answer(confirmed);
+      await this.#answer(confirmed);
       return !this.#unmatched.delete(id);
     } finally {
       const next = this.#waiting.shift();
@@ -170,12 +161,12 @@ export class Line {
    * subscriber is no change to it, but any UNSUBSCRIBE is. It saves after it has answered, and before it reads on.
    */
   async save(unusedTopic: string): Promise<void> {
-    await this.answer(this.client.unsubscribeAsync(unusedTopic));
+    await this.#answer(this.client.unsubscribeAsync(unusedTopic));
     await this.publish(unusedTopic, '');
   }
 
   async subscribe(filters: string[]): Promise<void> {
-    await this.answer(this.client.subscribeAsync(filters, { qos: 1 }));
+    await this.#answer(this.client.subscribeAsync(filters, { qos: 1 }));
   }
 
   /** Subscribes to topics whose messages are acknowledged as they arrive. */
@@ -186,7 +177,7 @@ export class Line {
 
   async ignore(topic: string): Promise<void> {
     this.#listeners.delete(dotless(topic));
-    await this.answer(this.client.unsubscribeAsync(topic));
+    await this.#answer(this.client.unsubscribeAsync(topic));
   }
 
   /** Returns the function that acknowledges a message, as soon as its predecessors are acknowledged or overtaken. */
@@ -234,7 +225,7 @@ export class Line {
     // Those that wait for a predecessor would come again.
     this.#acknowledge(this.#received.splice(0).filter(({ isDone }) => isDone));
     // The client may never report its own end when the connection is lost meanwhile.
-    this.#closed ??= this.answer(this.client.endAsync(this.lost.aborted)).catch(() => undefined);
+    this.#closed ??= this.#answer(this.client.endAsync(this.lost.aborted)).catch(() => undefined);
     return this.#closed;
   }
 }

@@ -38,10 +38,9 @@ import {
 } from '@quorate/outbox-and-event-sync';
 import { fromEnvelope, toEnvelope } from './envelope.js';
 import { Line, type MqttBrokerClient, type MqttMessage } from './mqtt-line.js';
-import { MqttNotes } from './mqtt-notes.js';
 import { Presence } from './mqtt-presence.js';
 import { timeoutOption } from './timeout.js';
-import { watchingFirst, widening } from './window.js';
+import { widening } from './window.js';
 
 /** The options that the broker decides for each of its connections. Pass them on to `connect` of `mqtt`. */
 export interface MqttConnectOptions {
@@ -229,13 +228,7 @@ class MqttDriver implements BrokerDriver {
     const ordered = request.ordered || member === undefined;
     const join = (one: ConsumeRequest): Promise<GroupMember> =>
       Promise.resolve(new GroupMember(this.#port(one), { ...one, ordered }, leaseMs, this.runtime));
-    return widening(join, watchingFirst(request), this.runtime);
-  };
-
-  readonly crashRecord = (group: string, keepMs: number): MqttNotes => {
-    const topic = `${this.settings.prefix}-members/crashes/${encode(group)}/notes`;
-    const open = (): Promise<Line> => this.#open({ receiveMaximum: 65_535 });
-    return new MqttNotes(open, topic, `${topic}/${randomId(this.runtime)}`, keepMs);
+    return widening(join, request, this.runtime);
   };
 
   /** A connection without a session, which listens to the topics of the team and of the member. */
@@ -286,8 +279,7 @@ class MqttDriver implements BrokerDriver {
         const receive = (message: MqttMessage, { lost, acknowledgement }: Line): void => {
           if (open.aborted) return;
           const record = fromEnvelope(Buffer.from(message.payload), this.#nameOf(message.topic));
-          const redelivered = message.dup === true;
-          deliver({ record, signal: lost, acknowledge: acknowledgement(message), redelivered });
+          deliver({ record, signal: lost, acknowledge: acknowledgement(message) });
         };
         const line = await this.#open({ session: session.id, receiveMaximum: maxInFlight }, receive);
         receiving = line;

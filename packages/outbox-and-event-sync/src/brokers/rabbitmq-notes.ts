@@ -1,7 +1,7 @@
 // A group's notes on crashes are the only message of a queue. A member that has got the message has it alone, until it gives it
 // back or replaces it. The server gives it back for a member that dies.
 import { type Runtime, sleep, type Timer } from '@quorate/runtime';
-import { BrokerError, type CrashRecord } from '@quorate/outbox-and-event-sync';
+import { BrokerError, type ConsumeRequest, type CrashRecord } from '@quorate/outbox-and-event-sync';
 import { type AmqpMessage, failureOf, type Line } from './rabbitmq-line.js';
 
 /** A queue that stays empty for so many polls is new, or has lost its message. */
@@ -9,6 +9,23 @@ const POLLS = 10;
 const POLL_MS = 20;
 /** Redeliveries come in bursts, so the connection stays open for a moment. */
 const LINGER_MS = 1_000;
+
+const WATCHED = 1_000;
+
+/**
+ * Lets only a member's first messages count as redelivered. A wider window brings a whole backlog again, and noting it would
+ * be slow. A message that ends each member is soon among the first, because those before it get done.
+ */
+export function watchingFirst(request: ConsumeRequest): ConsumeRequest {
+  let left = WATCHED;
+  return {
+    ...request,
+    deliver(delivery) {
+      const isPassedOver = delivery.redelivered === true && left-- <= 0;
+      request.deliver(isPassedOver ? { ...delivery, redelivered: false } : delivery);
+    },
+  };
+}
 
 /** The record of a group's notes. Its calls must not overlap. */
 export class RabbitmqNotes implements CrashRecord {

@@ -42,11 +42,11 @@ import {
   openLine,
   replyCodeOf,
 } from './rabbitmq-line.js';
-import { RabbitmqNotes } from './rabbitmq-notes.js';
+import { RabbitmqNotes, watchingFirst } from './rabbitmq-notes.js';
 import { Queues } from './rabbitmq-queues.js';
 import { propertiesOf } from './rabbitmq-records.js';
 import { timeoutOption } from './timeout.js';
-import { watchingFirst, widening } from './window.js';
+import { widening } from './window.js';
 
 export type { AmqpBrokerChannel, AmqpBrokerConnection, AmqpConfirmChannel, AmqpMessage };
 

@@ -56,23 +56,6 @@ export function widening(
     : consume(request);
 }
 
-const WATCHED = 1_000;
-
-/**
- * Lets only a member's first messages count as redelivered. A wider window brings a whole backlog again, and noting it would
- * be slow. A message that ends each member is soon among the first, because those before it get done.
- */
-export function watchingFirst(request: ConsumeRequest): ConsumeRequest {
-  let left = WATCHED;
-  return {
-    ...request,
-    deliver(delivery) {
-      const isPassedOver = delivery.redelivered === true && left-- <= 0;
-      request.deliver(isPassedOver ? { ...delivery, redelivered: false } : delivery);
-    },
-  };
-}
-
 class WideningConsumer implements DriverConsumer {
   readonly #joins: HealthTracker;
   #loop: Loop | undefined;

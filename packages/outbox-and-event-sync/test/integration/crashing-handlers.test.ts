@@ -8,7 +8,6 @@ import { cuttingRelay, freshDatabase, service } from '@quorate/testing';
 import { connect as connectAmqp } from 'amqplib';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
-import { connect as connectMqtt } from 'mqtt-newest';
 import pg from 'pg';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
@@ -18,7 +17,6 @@ import {
   type Message,
   type PublishBatch,
 } from '@quorate/outbox-and-event-sync';
-import { mqttBroker } from '@quorate/outbox-and-event-sync/mqtt';
 import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
@@ -224,49 +222,11 @@ async function rabbitmq(): Promise<Server> {
   };
 }
 
-async function mqtt(): Promise<Server> {
-  const prefix = `crashes-${randomId(systemRuntime)}`;
-  let opened: string | undefined;
-  return {
-    url: await service('mqtt'),
-    group: 'g',
-    open(url) {
-      const isAdmin = opened === undefined;
-      opened = url;
-      const connect: Parameters<typeof mqttBroker>[0] = (options) => {
-        if (!isAdmin && opened !== url) throw new Error('dead');
-        return connectMqtt(url, options);
-      };
-      return mqttBroker(connect, { prefix, ...SHORT });
-    },
-    expire(line) {
-      opened = '';
-      return line.close();
-    },
-  };
-}
-
-/** The ids of a group's dead letters, once it has finished everything. MQTT can neither count nor list, so there it is the first. */
-async function deadLetters(broker: Broker, group: string): Promise<string[]> {
-  if (broker.name === 'MQTT') {
-    const first = gate<string>();
-    await broker.subscribe([`${group}.dead`], `${group}.dead`, ({ id }) => {
-      first.open(id);
-    });
-    return [await first.opened];
-  }
-  await vi.waitFor(async () => {
-    expect(await broker.group(group).lag(['t'])).toBe(0);
-  }, WAIT);
-  return (await broker.group(group).listDead()).map(({ id }) => id);
-}
-
 describe.each([
   ['postgres', postgres],
   ['redis', redis],
   ['nats', nats],
   ['rabbitmq', rabbitmq],
-  ['mqtt', mqtt],
 ] as const)('a group on %s', (_name, start) => {
   it.each([true, false])(
     'gives up the message that ends its members, and no other (partitioned: %s)',
@@ -310,10 +270,11 @@ describe.each([
         expect(++deaths).toBeLessThanOrEqual(4);
         await server.expire(line);
       }
-      await vi.waitFor(() => {
-        expect([...handled].sort()).toEqual(['a', 'b', 'c']);
+      await vi.waitFor(async () => {
+        expect(await admin.group(server.group).lag(['t'])).toBe(0);
       }, WAIT);
-      expect(await deadLetters(admin, server.group)).toEqual(['huge']);
+      expect((await admin.group(server.group).listDead()).map(({ id }) => id)).toEqual(['huge']);
+      expect([...handled].sort()).toEqual(['a', 'b', 'c']);
     },
   );
 });
