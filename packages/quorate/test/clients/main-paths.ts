@@ -19,6 +19,7 @@ import { fenceGuard, sessionLockBackend, transactionLock } from 'quorate/distrib
 import { createSqlLog, sqlLogSchema } from 'quorate/durable-log/sql';
 import { createBatchInbox, createRelay, listDead, redrive } from 'quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from 'quorate/outbox-and-event-sync/postgres';
+import { reconcile, sqlTable } from 'quorate/outbox-and-event-sync/sync';
 import { replicationSchema, sqlStore } from 'quorate/replication-adapters/sql';
 import { deferred } from 'quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
@@ -67,6 +68,24 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
     await redrive(q.db, [dead[0]?.id ?? '']);
     await q.drain();
     expect(handled).toEqual([VALUE, '7', 'last'].map((payload) => [key, payload]));
+  },
+
+  async 'limits, pauses and dedupe keys'(stack) {
+    const topic = `t_${randomUUID()}`;
+    const handled: unknown[] = [];
+    const handle = ({ payload }: { readonly payload: unknown }): unknown => handled.push(payload);
+    await using q = await open(stack, {
+      events: { [topic]: { handle, rateLimit: { limit: 2, perMs: 3_600_000 } } },
+    });
+    await q.topics.pause(topic);
+    for (const [payload, dedupeKey] of ['a', 'a', 'b', 'c'].entries())
+      await stack.transaction((tx) => q.outbox.publish(tx, { topic, key: 'one', payload, dedupeKey }));
+    expect([(await q.drain({})).workLeft, handled]).toEqual([false, []]);
+    await q.topics.resume(topic);
+    expect([(await q.drain({})).workLeft, handled]).toEqual([true, [1, 2]]);
+    await using unlimited = await open(stack, { events: { [topic]: handle } });
+    await unlimited.drain();
+    expect(handled).toEqual([1, 2, 3]);
   },
 
   async inbox(stack) {
@@ -225,6 +244,31 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     });
     await manager.close();
     expect((await db.query(`select n from ${table}`)).rows).toHaveLength(2);
+  },
+
+  async 'the copy of a table'(stack) {
+    const db = stack.db as SqlDatabase;
+    const [original, copy] = ['original', 'copy'].map((name) => `${db.quorateSchema ?? ''}_${name}`) as [
+      string,
+      string,
+    ];
+    const time = db.dialect === 'postgres' ? 'timestamp(6)' : 'datetime(6)';
+    const columns = `row_id int primary key, big_number bigint, unit_price decimal(30, 10), is_paid boolean, paid_at ${time}, extra_data json`;
+    for (const table of [original, copy]) await db.query(`create table ${table} (${columns})`);
+    const [big, price, at] = [
+      '9007199254740993',
+      '12345678901234567890.0123456789',
+      `'2026-01-02 03:04:05.123456'`,
+    ];
+    await db.query(`insert into ${original} values (1, ${big}, ${price}, false, ${at}, '{"snake_key": 1}')`);
+    await db.query(`insert into ${copy} (row_id) values (2)`);
+    const tables = { from: sqlTable({ db, table: original }), to: sqlTable({ db, table: copy }) };
+    expect(await reconcile(tables)).toMatchObject({ repaired: 1, removed: 1 });
+    const { rows } = await db.query(
+      `select 1 from ${copy} where row_id = 1 and big_number = ${big} and unit_price = ${price} and not is_paid
+         and paid_at = ${at} and concat(extra_data, '') = '{"snake_key": 1}'`,
+    );
+    expect(rows).toHaveLength(1);
   },
 
   async configuration(stack) {
