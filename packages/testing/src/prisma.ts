@@ -21,6 +21,8 @@ export function installPrisma(models: string): InstalledPrisma {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-prisma-'));
   // The settings of the npm that started this script are those of the workspace.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('npm_')));
+  // No telemetry, and no download of the engine for migrations, which generating a client does not use.
+  Object.assign(env, { CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath });
   const run = (command: string, ...parameters: string[]): void => {
     execFileSync(command, parameters, { cwd: folder, env, stdio: 'inherit' });
   };
