@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { freshDatabase, isolated } from '@quorate/testing';
 import pg from 'pg';
 import { freshFolder, inProject, installExample } from './project.mjs';
@@ -42,16 +42,16 @@ try {
   // A call that ran out of time on a slow machine may have left leases behind, which the next ones wait for.
   for (
     let dueAt;
-    (dueAt = Date.parse(results.at(-1).nextDueAt)) < Date.now() + 60_000 && results.length < 200;
+    (dueAt = Date.parse(results.at(-1).nextDueAt)) < systemRuntime.now() + 60_000 && results.length < 200;
   ) {
-    await setTimeout(Math.max(0, dueAt - Date.now()));
+    await sleep(systemRuntime, Math.max(0, dueAt - systemRuntime.now()), { keepAlive: true });
     results.push(await invoke('await work({}, within(60_000))'));
   }
   const { rows } = await pool.query(`select count(*)::int as mails, count(distinct order_id)::int as orders,
     (select count(*)::int from orders where status = 'shipped') as shipped from mail`);
   assert.deepEqual(rows, [{ mails: ORDERS, orders: ORDERS, shipped: ORDERS }]);
   console.log(`ok    ${results.length} calls gave each of ${ORDERS} orders one mail and shipped it`);
-  assert.ok(Date.parse(results.at(-1).nextDueAt) <= Date.now() + 600_000);
+  assert.ok(Date.parse(results.at(-1).nextDueAt) <= systemRuntime.now() + 600_000);
   console.log(`ok    the next work is due at ${results.at(-1).nextDueAt}`);
 } finally {
   await pool.end();

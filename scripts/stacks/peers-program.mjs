@@ -1,6 +1,5 @@
 // Uses the peers of which the suite runs only one major version.
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Redis } from 'ioredis';
@@ -8,6 +7,7 @@ import { defineSaga, quorate } from 'quorate';
 import { serviceInterceptor } from 'quorate/config-and-naming/undici';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { redisStore } from 'quorate/replication-adapters/redis';
+import { randomId, systemRuntime } from 'quorate/runtime';
 import { Agent, fetch } from 'undici';
 
 if (process.argv.includes('--sqlite')) {
@@ -33,7 +33,7 @@ if (process.argv.includes('--sqlite')) {
 }
 
 const redis = new Redis(process.env.REDIS_URL, { socketTimeout: 5_000 });
-const store = redisStore(redis, { name: randomUUID() });
+const store = redisStore(redis, { name: randomId(systemRuntime) });
 const entry = { seq: 1, epoch: 1, atMs: 2 ** 40, hash: 'ab', key: 'ü', value: Buffer.from([0, 255]) };
 await store.load();
 await store.append({ epoch: 1, notes: '' }, 0, [entry]);

@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
+import { sleep, systemRuntime } from '@quorate/runtime';
 import { root, run } from '../packed.mjs';
 
 /** The environment of a user's shell: without the settings of the npm that started this script, and without telemetry. */
@@ -56,11 +56,15 @@ export async function installExample(name) {
 
 /** Repeats `check` until it no longer throws, for at most five minutes. */
 export async function eventually(check) {
-  for (const giveUpAt = performance.now() + 300_000; ; await setTimeout(500)) {
+  for (
+    const giveUpAt = systemRuntime.monotonic() + 300_000;
+    ;
+    await sleep(systemRuntime, 500, { keepAlive: true })
+  ) {
     try {
       return await check();
     } catch (error) {
-      if (performance.now() > giveUpAt) throw error;
+      if (systemRuntime.monotonic() > giveUpAt) throw error;
     }
   }
 }

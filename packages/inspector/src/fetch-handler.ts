@@ -10,7 +10,7 @@ export function fetchHandler(
   return ({ method, url, headers, signal }) => {
     const response = new StreamedResponse();
     const incoming = { method, url, headers: Object.fromEntries(headers) };
-    handler(incoming as IncomingMessage, response as unknown as ServerResponse);
+    handler(incoming as unknown as IncomingMessage, response as unknown as ServerResponse);
     const detach = onAbort(signal, () => {
       response.end();
     });

@@ -2,7 +2,6 @@
  * The main path of each package that speaks SQL, with values that a client's parsers tend to change. Every path takes the
  * transactions of the client under test, and states its result.
  */
-import { randomUUID } from 'node:crypto';
 import { barrier, BranchRefused, defineSaga, quorate, type QuorateOptions } from 'quorate';
 import {
   createTransactionManager,
@@ -21,7 +20,7 @@ import { createBatchInbox, createRelay, listDead, redrive } from 'quorate/outbox
 import { postgresBroker, queueSchema } from 'quorate/outbox-and-event-sync/postgres';
 import { reconcile, sqlTable } from 'quorate/outbox-and-event-sync/sync';
 import { replicationSchema, sqlStore } from 'quorate/replication-adapters/sql';
-import { deferred } from 'quorate/runtime';
+import { deferred, randomId, systemRuntime } from 'quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
 import { expect } from 'vitest';
 
@@ -37,7 +36,7 @@ type Path = (stack: Stack) => Promise<void>;
 const VALUE = { snake_key: 'ünï 🎉 "q" \\ ? :a $1', camelKey: [1, null, '2026-01-02T03:04:05Z'], n: 2 ** 40 };
 const BYTES = Buffer.from([0, 255, 128, 92, 39]);
 /** A new name that is not ASCII. */
-const unique = (): string => `ü🎉_${randomUUID()}`;
+const unique = (): string => `ü🎉_${randomId(systemRuntime)}`;
 
 function open({ db }: Stack, options: Omit<QuorateOptions, 'db'> = {}): ReturnType<typeof quorate> {
   const locks = db.dialect === 'sqlite' && { lockBackend: memoryBackend() };
@@ -47,7 +46,7 @@ function open({ db }: Stack, options: Omit<QuorateOptions, 'db'> = {}): ReturnTy
 /** The paths that run in a transaction of the user. */
 export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
   async events(stack) {
-    const [topic, key] = [`t_${randomUUID()}`, unique()];
+    const [topic, key] = [`t_${randomId(systemRuntime)}`, unique()];
     const handled: unknown[] = [];
     let refuses = true;
     const handle = (message: { readonly key?: string | undefined; readonly payload: unknown }): void => {
@@ -71,7 +70,7 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
   },
 
   async 'limits, pauses and dedupe keys'(stack) {
-    const topic = `t_${randomUUID()}`;
+    const topic = `t_${randomId(systemRuntime)}`;
     const handled: unknown[] = [];
     const handle = ({ payload }: { readonly payload: unknown }): unknown => handled.push(payload);
     await using q = await open(stack, {
@@ -105,7 +104,7 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
 
   async sagas(stack) {
     const undone: unknown[] = [];
-    const trip = defineSaga(`trip_${randomUUID()}`, async (s, input: unknown) => {
+    const trip = defineSaga(`trip_${randomId(systemRuntime)}`, async (s, input: unknown) => {
       const booked = await s.step('book', {
         run: () => input,
         compensate: ({ output }) => undone.push(output),
@@ -216,7 +215,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     const database = stack.db as SqlDatabase;
     await migrate(database, sqlLogSchema);
     const entry = { index: 1, term: 3, kind: 'command' as const, data: BYTES };
-    const name = randomUUID();
+    const name = randomId(systemRuntime);
     const first = createSqlLog({ database, name });
     await first.load();
     await first.write({ entries: [entry] }, { sync: true });
@@ -233,7 +232,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     const table = `${db.quorateSchema ?? ''}_sold`;
     await db.query(`create table ${table} (n int)`);
     const [a, b] = [sqlParticipant('a', db), sqlParticipant('b', db)];
-    const name = `m${randomUUID().slice(0, 8)}`;
+    const name = `m${randomId(systemRuntime).slice(0, 8)}`;
     await using manager = createTransactionManager({
       name,
       participants: [a, b],

@@ -1,5 +1,4 @@
 // Each driver and ORM, with the settings by which teams rename columns and parse values. docs/sql/drivers.md has the table.
-import { randomUUID } from 'node:crypto';
 import { PGlite } from '@electric-sql/pglite';
 import { MikroORM } from '@mikro-orm/postgresql';
 import { freshDatabase } from '@quorate/testing';
@@ -22,7 +21,7 @@ import postgres from 'postgres';
 import postgres3 from 'postgres-3';
 import { quorate } from 'quorate';
 import { createBatchInbox } from 'quorate/outbox-and-event-sync';
-import { describeError } from 'quorate/runtime';
+import { describeError, randomId, systemRuntime } from 'quorate/runtime';
 import { adoptTransaction, type Dialect, inSchema, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
 import { conformance } from 'quorate/sql/conformance';
 import { drizzleTransaction } from 'quorate/sql/drizzle';
@@ -189,9 +188,7 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
   [
     'Kysely on mysql2, with plugins and values as strings',
     'mysql',
-    onKysely(
-      new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(MYSQL_STRINGS).pool as never }), plugins }),
-    ),
+    onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(MYSQL_STRINGS).pool }), plugins })),
   ],
   [
     'Knex on pg, with hooks and parsers',
@@ -203,7 +200,7 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
     'mysql',
     onKnex({
       client: 'mysql2',
-      connection: { uri: servers.mysql.url, rowsAsArray: true, typeCast: booleans } as never,
+      connection: { uri: servers.mysql.url, rowsAsArray: true, typeCast: booleans },
     }),
   ],
   [
@@ -220,7 +217,7 @@ const ORMS: readonly (readonly [name: string, dialect: 'postgres' | 'mysql', tra
   [
     'postgres 3, with postgres.camel',
     'postgres',
-    (work) => camel.begin((sql) => work(postgresTransaction(sql))) as never,
+    (work) => camel.begin((sql) => work(postgresTransaction(sql))),
   ],
   [
     'TypeORM on pg, with parseInt8',
@@ -253,7 +250,7 @@ describe.each(ORMS)('a transaction of %s', (_, dialect, transaction) => {
 
 describe('a client that cannot be used as it is', () => {
   const onMysql = (options: mysql.PoolOptions): Transaction =>
-    onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(options).pool as never }) }));
+    onKysely(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool(options).pool }) }));
   const renaming: Transaction = (work) =>
     plainDatabases.postgres.transaction((tx) => {
       const run = async (_: unknown, text: string, values?: readonly unknown[]) => {
@@ -278,7 +275,7 @@ describe('a client that cannot be used as it is', () => {
       await expect(IN_TRANSACTIONS[path]?.(stack)).rejects.toThrow(/UNEXPECTED_ROW/);
     });
     it('marks no message that it does not hand over', async () => {
-      const batches = createBatchInbox({ consumer: randomUUID() });
+      const batches = createBatchInbox({ consumer: randomId(systemRuntime) });
       await using q = await quorate({ db: stack.db, start: false });
       const handled: string[] = [];
       const work = (tx: SqlTransaction<Dialect>) =>

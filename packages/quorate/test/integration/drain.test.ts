@@ -4,7 +4,7 @@ import { createPool } from 'mysql2/promise';
 import pg from 'pg';
 import { defineSaga, quorate, type QuorateOptions } from 'quorate';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
-import { deferred } from 'quorate/runtime';
+import { deferred, systemRuntime } from 'quorate/runtime';
 import { afterAll, describe, expect, it } from 'vitest';
 
 const [postgres, mysql] = await Promise.all([freshDatabase('postgres'), freshDatabase('mysql')]);
@@ -18,7 +18,8 @@ afterAll(async () => {
 });
 
 const HOUR = 3_600_000;
-const hoursUntil = (time: Date | undefined) => time && Math.round((time.getTime() - Date.now()) / HOUR);
+const hoursUntil = (time: Date | undefined) =>
+  time && Math.round((time.getTime() - systemRuntime.now()) / HOUR);
 const aborted = (signal: AbortSignal) =>
   new Promise((_, reject) => {
     signal.addEventListener('abort', () => {
@@ -59,7 +60,7 @@ describe.each([...Object.entries(pools), ['sqlite', new Database(':memory:')] as
       expect(await next()).toEqual([false, undefined]);
       await q.coordinator.begin(nap, { input: 5 });
       expect(await next()).toEqual([false, 5]);
-      await publish({ topic: 'later', deliverAt: Date.now() + 3 * HOUR });
+      await publish({ topic: 'later', deliverAt: systemRuntime.now() + 3 * HOUR });
       expect(await next()).toEqual([false, 3]);
       await publish({ topic: 'failing' });
       expect(await next()).toEqual([false, 1]);

@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { compiled } from '@quorate/testing';
@@ -9,7 +8,7 @@ import { createLocks } from 'quorate/distributed-lock';
 import { stopJobs } from 'quorate/distributed-lock/cron';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
 import { createMemoryLog } from 'quorate/durable-log';
-import { deferred } from 'quorate/runtime';
+import { deferred, randomId, systemRuntime } from 'quorate/runtime';
 import { adoptTransaction } from 'quorate/sql';
 import { pgDatabase } from 'quorate/sql/pg';
 import { sqliteDatabase } from 'quorate/sql/sqlite';
@@ -95,7 +94,7 @@ describe('a second copy of a module', () => {
 describe('sharedQuorate', () => {
   /** A service whose module can be evaluated many times. */
   function service() {
-    const [name, options, handled] = [randomUUID(), onSqlite(), [] as string[]];
+    const [name, options, handled] = [randomId(systemRuntime), onSqlite(), [] as string[]];
     const evaluate = (code: string, more: Parameters<typeof sharedQuorate>[2] = {}, share = sharedQuorate) =>
       share(name, () => ({ ...options, events: { paid: () => handled.push(code) } }), more);
     onTestFinished(async () => (await evaluate('last', { replace: false }).get()).close());
@@ -108,7 +107,7 @@ describe('sharedQuorate', () => {
 
   it('starts nothing until it is asked, and once for all copies in production', async () => {
     const setup = vi.fn(onSqlite);
-    const name = randomUUID();
+    const name = randomId(systemRuntime);
     vi.stubEnv('NODE_ENV', 'production');
     onTestFinished(() => void vi.unstubAllEnvs());
     const first = sharedQuorate(name, setup);
@@ -145,7 +144,7 @@ describe('sharedQuorate', () => {
 
   it('is alive but not ready while its start fails, and tries again', async () => {
     let isDown = true;
-    const shared = sharedQuorate(randomUUID(), () =>
+    const shared = sharedQuorate(randomId(systemRuntime), () =>
       isDown ? Promise.reject(new Error('down')) : onSqlite(),
     );
     const probe = async (path: string) =>

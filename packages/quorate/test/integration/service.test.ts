@@ -151,7 +151,9 @@ it('finds each privilege that a role of MySQL lacks', async () => {
   const user = name.slice(-16);
   const accounts = ['127.0.0.1', 'localhost', '%'].map((host) => `'${user}'@'${host}'`).join();
   await run(`create user ${accounts}`);
-  onTestFinished(async () => void (await run(`drop user ${accounts}`)));
+  onTestFinished(async () => {
+    await run(`drop user ${accounts}`);
+  });
   const asUser = Object.assign(new URL(url), { username: user, password: '' }).href;
   const grants = async () =>
     /^(\w+) +grants/m.exec((await cli('doctor', '--database', asUser, '--part', 'inbox')).text)?.[1];

@@ -165,7 +165,9 @@ function session(
   let cancelling: Promise<void> | undefined;
   const connection = sqlConnection(
     'postgres',
-    runOn(reserved, (query) => (sent = query)),
+    runOn(reserved, (query) => {
+      sent = query;
+    }),
   );
   return {
     query: (text, values) => connection.query(text, values),
