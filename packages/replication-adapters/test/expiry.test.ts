@@ -191,7 +191,7 @@ it.each([8_000, -8_000])(
   async (skewMs) => {
     const { at, settled, runtime, skews, members, dataOf } = await dataGroup('consensus');
     const log = dataOf('a');
-    const leader = ('status' in log && log.status().leader) || '';
+    const leader = ('status' in log ? log.status().leader : undefined) ?? '';
     const follower = members.find((id) => id !== leader) ?? '';
     skews.set(follower, skewMs);
     await runtime.advance(10_000);

@@ -59,8 +59,9 @@ describe.each(Object.entries(MODES))('a group of the mode %s', (mode, options) =
       await group.runtime.advance(5_000);
       await group.write('a', 'later', 1);
       expect(await group.readAll('owner')).toEqual(['production', 'production', 'STORE_DIVERGED']);
-      // Where one node acknowledges a write alone, a missing member may have writes that the others lack.
-      const others = mode === 'primary' || mode === 'quorum' ? 'working' : 'degraded';
+      // Where each node acknowledges writes alone, a node is degraded once it knows that a member is missing.
+      const isAlone = mode === 'multi-primary' || mode === 'causal';
+      const others = isAlone && when !== 'while it runs' ? 'degraded' : 'working';
       expect(group.members.map((id) => group.at(id).health().status)).toEqual([others, others, 'stalled']);
       expect(await foreign.load()).toEqual(before);
 
