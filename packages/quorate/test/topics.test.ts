@@ -131,7 +131,10 @@ describe('the payload of an event', () => {
     await q.publish({ topic: 'invoice', payload });
     await q.drain();
     expect(seen).toEqual(['1970-01-01T00:00:00.000Z']);
-    type Tree = { at: Date; children: Tree[] };
+    interface Tree {
+      at: Date;
+      children: Tree[];
+    }
     expectTypeOf<AsJson<Tree>['children'][number]['at']>().toEqualTypeOf<string>();
     expectTypeOf<AsJson<unknown>>().toEqualTypeOf<unknown>();
     expectTypeOf<AsJson<{ tags: Set<string>; total(): number }>>().toEqualTypeOf<{ tags: never }>();

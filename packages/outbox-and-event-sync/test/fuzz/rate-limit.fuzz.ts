@@ -63,8 +63,10 @@ async function measure(): Promise<void> {
   );
   async function medianLatencyMs(seconds: number): Promise<number> {
     latencies.length = 0;
-    for (const endsAt = nowMs() + 1_000 * seconds; nowMs() < endsAt; await sleep(systemRuntime, 130))
+    for (const endsAt = nowMs() + 1_000 * seconds; nowMs() < endsAt;) {
       await publish([{ topic: 'other', payload: nowMs() }]);
+      await sleep(systemRuntime, 130);
+    }
     return Math.round(latencies.toSorted((a, b) => a - b)[latencies.length >> 1] ?? NaN);
   }
   try {
