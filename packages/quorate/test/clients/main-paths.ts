@@ -2,7 +2,6 @@
  * The main path of each package that speaks SQL, with values that a client's parsers tend to change. Every path takes the
  * transactions of the client under test, and states its result.
  */
-import { randomUUID } from 'node:crypto';
 import { barrier, BranchRefused, defineSaga, quorate, type QuorateOptions } from 'quorate';
 import {
   createTransactionManager,
@@ -19,8 +18,9 @@ import { fenceGuard, sessionLockBackend, transactionLock } from 'quorate/distrib
 import { createSqlLog, sqlLogSchema } from 'quorate/durable-log/sql';
 import { createBatchInbox, createRelay, listDead, redrive } from 'quorate/outbox-and-event-sync';
 import { postgresBroker, queueSchema } from 'quorate/outbox-and-event-sync/postgres';
+import { reconcile, sqlTable } from 'quorate/outbox-and-event-sync/sync';
 import { replicationSchema, sqlStore } from 'quorate/replication-adapters/sql';
-import { deferred } from 'quorate/runtime';
+import { deferred, randomId, systemRuntime } from 'quorate/runtime';
 import { type Dialect, migrate, type SqlDatabase, type SqlTransaction } from 'quorate/sql';
 import { expect } from 'vitest';
 
@@ -36,7 +36,7 @@ type Path = (stack: Stack) => Promise<void>;
 const VALUE = { snake_key: 'ünï 🎉 "q" \\ ? :a $1', camelKey: [1, null, '2026-01-02T03:04:05Z'], n: 2 ** 40 };
 const BYTES = Buffer.from([0, 255, 128, 92, 39]);
 /** A new name that is not ASCII. */
-const unique = (): string => `ü🎉_${randomUUID()}`;
+const unique = (): string => `ü🎉_${randomId(systemRuntime)}`;
 
 function open({ db }: Stack, options: Omit<QuorateOptions, 'db'> = {}): ReturnType<typeof quorate> {
   const locks = db.dialect === 'sqlite' && { lockBackend: memoryBackend() };
@@ -46,7 +46,7 @@ function open({ db }: Stack, options: Omit<QuorateOptions, 'db'> = {}): ReturnTy
 /** The paths that run in a transaction of the user. */
 export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
   async events(stack) {
-    const [topic, key] = [`t_${randomUUID()}`, unique()];
+    const [topic, key] = [`t_${randomId(systemRuntime)}`, unique()];
     const handled: unknown[] = [];
     let refuses = true;
     const handle = (message: { readonly key?: string | undefined; readonly payload: unknown }): void => {
@@ -69,6 +69,24 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
     expect(handled).toEqual([VALUE, '7', 'last'].map((payload) => [key, payload]));
   },
 
+  async 'limits, pauses and dedupe keys'(stack) {
+    const topic = `t_${randomId(systemRuntime)}`;
+    const handled: unknown[] = [];
+    const handle = ({ payload }: { readonly payload: unknown }): unknown => handled.push(payload);
+    await using q = await open(stack, {
+      events: { [topic]: { handle, rateLimit: { limit: 2, perMs: 3_600_000 } } },
+    });
+    await q.topics.pause(topic);
+    for (const [payload, dedupeKey] of ['a', 'a', 'b', 'c'].entries())
+      await stack.transaction((tx) => q.outbox.publish(tx, { topic, key: 'one', payload, dedupeKey }));
+    expect([(await q.drain({})).workLeft, handled]).toEqual([false, []]);
+    await q.topics.resume(topic);
+    expect([(await q.drain({})).workLeft, handled]).toEqual([true, [1, 2]]);
+    await using unlimited = await open(stack, { events: { [topic]: handle } });
+    await unlimited.drain();
+    expect(handled).toEqual([1, 2, 3]);
+  },
+
   async inbox(stack) {
     await using q = await open(stack);
     const [inbox, batches] = [q.inbox('one'), createBatchInbox({ consumer: 'many' })];
@@ -86,7 +104,7 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
 
   async sagas(stack) {
     const undone: unknown[] = [];
-    const trip = defineSaga(`trip_${randomUUID()}`, async (s, input: unknown) => {
+    const trip = defineSaga(`trip_${randomId(systemRuntime)}`, async (s, input: unknown) => {
       const booked = await s.step('book', {
         run: () => input,
         compensate: ({ output }) => undone.push(output),
@@ -197,7 +215,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     const database = stack.db as SqlDatabase;
     await migrate(database, sqlLogSchema);
     const entry = { index: 1, term: 3, kind: 'command' as const, data: BYTES };
-    const name = randomUUID();
+    const name = randomId(systemRuntime);
     const first = createSqlLog({ database, name });
     await first.load();
     await first.write({ entries: [entry] }, { sync: true });
@@ -214,7 +232,7 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     const table = `${db.quorateSchema ?? ''}_sold`;
     await db.query(`create table ${table} (n int)`);
     const [a, b] = [sqlParticipant('a', db), sqlParticipant('b', db)];
-    const name = `m${randomUUID().slice(0, 8)}`;
+    const name = `m${randomId(systemRuntime).slice(0, 8)}`;
     await using manager = createTransactionManager({
       name,
       participants: [a, b],
@@ -225,6 +243,31 @@ export const ON_SERVER_DATABASES: Readonly<Record<string, Path>> = {
     });
     await manager.close();
     expect((await db.query(`select n from ${table}`)).rows).toHaveLength(2);
+  },
+
+  async 'the copy of a table'(stack) {
+    const db = stack.db as SqlDatabase;
+    const [original, copy] = ['original', 'copy'].map((name) => `${db.quorateSchema ?? ''}_${name}`) as [
+      string,
+      string,
+    ];
+    const time = db.dialect === 'postgres' ? 'timestamp(6)' : 'datetime(6)';
+    const columns = `row_id int primary key, big_number bigint, unit_price decimal(30, 10), is_paid boolean, paid_at ${time}, extra_data json`;
+    for (const table of [original, copy]) await db.query(`create table ${table} (${columns})`);
+    const [big, price, at] = [
+      '9007199254740993',
+      '12345678901234567890.0123456789',
+      `'2026-01-02 03:04:05.123456'`,
+    ];
+    await db.query(`insert into ${original} values (1, ${big}, ${price}, false, ${at}, '{"snake_key": 1}')`);
+    await db.query(`insert into ${copy} (row_id) values (2)`);
+    const tables = { from: sqlTable({ db, table: original }), to: sqlTable({ db, table: copy }) };
+    expect(await reconcile(tables)).toMatchObject({ repaired: 1, removed: 1 });
+    const { rows } = await db.query(
+      `select 1 from ${copy} where row_id = 1 and big_number = ${big} and unit_price = ${price} and not is_paid
+         and paid_at = ${at} and concat(extra_data, '') = '{"snake_key": 1}'`,
+    );
+    expect(rows).toHaveLength(1);
   },
 
   async configuration(stack) {
