@@ -111,7 +111,7 @@ export async function throughRefusals(row: Row, server: keyof typeof ACCOUNTS): 
     await allow(false);
     const isDone = await part.work();
     const admits = () => told.length > 0 && !isWorking();
-    const isSettled = async () => admits() || isDone();
+    const isSettled = () => admits() || isDone();
     await expect(`told of refused ${what}`, toldWithinMs, isSettled).catch(() => undefined);
     // A success of another kind, such as a poll, gets its chance to hide the refusal.
     let ticks = 0;

@@ -121,7 +121,10 @@ async function openScene(row: StuckRow) {
     );
   };
   async function keepWorking(): Promise<never> {
-    for (; ; await sleep(runtime, WORK_MS, { signal: over.signal })) patient.work().catch(() => undefined);
+    for (;;) {
+      patient.work().catch(() => undefined);
+      await sleep(runtime, WORK_MS, { signal: over.signal });
+    }
   }
   return {
     runtime,

@@ -83,7 +83,9 @@ async function threePhase(stage: Stage): Promise<Patient> {
   const member = (transport: Transport) =>
     threePhaseDecisions({ transport, members: ['a', 'b'], storage: createMemoryLog(), onError: stage.tell });
   const [part, other] = [member(a), member(b)];
-  stage.defer(() => [part.close(), other.close()]);
+  stage.defer(() => {
+    for (const one of [part, other]) one.close();
+  });
   return {
     ...manager(stage, participant('left', never), part),
     health: () => part.health(),

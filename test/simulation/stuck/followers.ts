@@ -83,13 +83,16 @@ function follower(apply: Work, write?: string) {
       prefix: 'a/',
       runtime,
       onError,
-      apply: async () => void (await apply(stage)),
+      apply: () => apply(stage).then(() => undefined),
     });
     defer(() => part.close({ drainMs: 0 }));
     const transactions = createLogTransactions({ log, runtime });
     let done = 0;
     async function work(): Promise<void> {
-      const { index } = await transactions.transact((tx) => Promise.resolve(tx.put('a/1', 1)));
+      const { index } = await transactions.transact((tx) => {
+        tx.put('a/1', 1);
+        return Promise.resolve();
+      });
       await part.reached(index);
       done++;
     }
@@ -112,7 +115,7 @@ function config(check: Work) {
     const [part, publisher] = [await open(check, tell), await open(atOnce, () => undefined)];
     let sent = 0;
     const work = () => publisher.publish({ count: ++sent });
-    return { health: () => part.health(), work, done: () => Number(part.get('count')) };
+    return { health: () => part.health(), work, done: () => part.get('count') };
   };
 }
 

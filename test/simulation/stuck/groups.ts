@@ -35,7 +35,7 @@ function world(stage: Stage, fault: DiskFault | undefined) {
   return {
     faults: { spoil: others('sever'), cure: others('restore') },
     /** The options that every node has. */
-    async of(id: string) {
+    of: async (id: string) => {
       const transport = createTransport(network.link(id), { runtime });
       defer(() => transport.close({ drainMs: 0 }));
       await transport.start();
@@ -91,7 +91,7 @@ const consensus = (fault?: DiskFault) => async (stage: Stage) => {
 };
 
 const group =
-  (mode: (typeof MODES)[number], fault?: DiskFault, more = (_id: string) => ({})) =>
+  (mode: (typeof MODES)[number], fault?: DiskFault, more: (id: string) => object = () => ({})) =>
   async (stage: Stage) => {
     const { faults, of, disk } = world(stage, fault);
     const start = async (id: string): Promise<Replicated<number>> => {

@@ -46,7 +46,9 @@ function coordinator(
     const { runtime, tell: onError, defer } = stage;
     const { db, refuse } = await database(stage, SCHEMAS);
     let done = 0;
-    const definition = define(stage, () => void done++);
+    const definition = define(stage, () => {
+      done++;
+    });
     const part = createCoordinator({ db, runtime, onError, definitions: [definition, rare] });
     defer(() => part.close({ drainMs: 0 }));
     await part.start();
@@ -115,7 +117,11 @@ function subscription(handle: Work) {
 }
 
 /** Two callers at a time, so that one always waits. A candidate waits all day for an election that another process has won. */
-function locks(hold: Work, waitMs: number, through = (backend: LockBackend, _stage: Stage) => backend) {
+function locks(
+  hold: Work,
+  waitMs: number,
+  through: (backend: LockBackend, stage: Stage) => LockBackend = (backend) => backend,
+) {
   return async (stage: Stage): Promise<Patient> => {
     const { runtime, tell: onError, defer } = stage;
     const part = createLocks(through(memoryBackend({ runtime }), stage), { runtime, onError });
