@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { systemRuntime } from '@quorate/runtime';
 import { claimPorts, type FreshDatabase, freshDatabase, isolated } from '@quorate/testing';
 import { Pool } from 'pg';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -149,11 +148,11 @@ describe.each([
   });
 
   it.runIf(guarded)('send at most five mails a second between them', async () => {
-    const [before, begunAt] = [provider.count('/mails'), systemRuntime.monotonic()];
+    const [before, begunAt] = [provider.count('/mails'), process.uptime()];
     const invoice = { customer: 'cy', cents: 100 };
     await Promise.all(Array.from({ length: 11 }, (_, index) => post(index % 2, '/invoices', invoice)));
     await expect.poll(() => provider.count('/mails'), { timeout: 60_000 }).toBe(before + 11);
-    expect(systemRuntime.monotonic() - begunAt).toBeGreaterThanOrEqual(2_000);
+    expect(process.uptime() - begunAt).toBeGreaterThanOrEqual(2);
   });
 
   it('end on SIGTERM', async () => {
