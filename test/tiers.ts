@@ -19,7 +19,7 @@ const SLOW: readonly RegExp[] = [
   // Further clients and servers, beside the run of a conformance kit on each backend.
   /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target|tcp-members)\./,
   // Large amounts of data, and waits in real time.
-  /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|published-messages|relay-drain|relay-failures|scarce-connections)\./,
+  /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,
   /\/topic-options\./,
   // Minutes of virtual time for each part.

@@ -35,7 +35,8 @@ export const postgres: Engine = {
   urlAt,
   sql,
   async startPrimary() {
-    const server = await isolated('postgres');
+    // With PostgreSQL's own default, relays are notified of commits.
+    const server = await isolated('postgres', { settings: { max_prepared_transactions: '0' } });
     await query(server.url, ['create role bank login', 'create database bank owner bank']);
     await set(server, 'wal_retrieve_retry_interval', '200ms');
     return server;

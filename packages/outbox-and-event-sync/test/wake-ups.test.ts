@@ -7,7 +7,10 @@ import { WakeUps } from '../src/relay/wake-ups.js';
 async function stage() {
   const runtime = createVirtualRuntime();
   const sent: string[] = [];
-  const query = (text: string) => Promise.resolve(sent.push(text.includes('-infinity') ? 'off' : 'ask'));
+  const query = (text: string) => {
+    sent.push(text.includes('-infinity') ? 'off' : 'ask');
+    return Promise.resolve({ rows: [{ allowed: 1 }] });
+  };
   const link = { hear: (_: string): unknown => undefined, lose: () => undefined as unknown };
   const wakeUps = new WakeUps(
     {

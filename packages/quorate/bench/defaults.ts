@@ -47,6 +47,7 @@ const server = await isolated('postgres', {
     fsync: 'on',
     full_page_writes: 'on',
     wal_level: 'replica',
+    max_prepared_transactions: '0',
     // No checkpoint falls into one contender's turn.
     max_wal_size: '4GB',
     shared_buffers: '512MB',

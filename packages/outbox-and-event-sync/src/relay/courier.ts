@@ -335,7 +335,8 @@ export class Courier<T extends object> {
             checkLease();
             return limit.signal.aborted ? undefined : notes?.begin(index).then(checkLease);
           },
-          mayBegin: () => this.#store.isPaused?.(topic) !== true && admission?.isValid() !== false,
+          mayBegin: () =>
+            !this.#isWindingDown && this.#store.isPaused?.(topic) !== true && admission?.isValid() !== false,
           admission,
         },
       );

@@ -28,8 +28,13 @@ const REST_MS = 2_000;
 /** The payload by which a relay tells the others that publishers no longer notify. */
 const OFF = 'off';
 
-const ASK = `update outbox_settings set notify_until = clock_timestamp() + 2 * $1::float8 * interval '1 millisecond'
-  where notify_until < clock_timestamp() + $1::float8 * interval '1 millisecond'`;
+/** Returns a row unless the server allows two-phase commit, because a transaction that has notified cannot be prepared. */
+const ASK = `with allowed as (select where current_setting('max_prepared_transactions') = '0'),
+  asked as (
+    update outbox_settings set notify_until = clock_timestamp() + 2 * $1::float8 * interval '1 millisecond'
+    from allowed where notify_until < clock_timestamp() + $1::float8 * interval '1 millisecond'
+  )
+  select 1 as allowed from allowed`;
 const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where notify_until > clock_timestamp()
   returning pg_notify('quorate_outbox', '${OFF}')::text as sent`;
 
@@ -155,12 +160,10 @@ export class WakeUps {
     const { db, runtime, leaseMs } = this.#settings;
     this.#state = 'asking';
     this.#askAt = runtime.monotonic() + REST_MS;
-    const isGranted = await db.query(ASK, [leaseMs]).then(
-      () => true,
-      () => false,
-    );
+    const answer = await db.query(ASK, [leaseMs]).catch(() => undefined);
     if ((this.#state as string) !== 'asking') return;
-    this.#state = isGranted ? 'notified' : 'polling';
+    if (answer?.rows.length === 0) return this.close();
+    this.#state = answer === undefined ? 'polling' : 'notified';
     this.stayAlert(0);
   }
 }

@@ -1,18 +1,21 @@
 import { createOutbox, createRelay, type Message, outboxSchema } from '@quorate/outbox-and-event-sync';
 import { inSchema, migrate } from '@quorate/sql';
-import { pgDatabase } from '@quorate/sql/pg';
-import { freshDatabase, isolated, service } from '@quorate/testing';
+import { pgDatabase, pgEvents } from '@quorate/sql/pg';
+import { freshDatabase, isolated } from '@quorate/testing';
 import pg from 'pg';
-import { expect, it, vi } from 'vitest';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { Collector } from './support.js';
 
 const PATIENT = { timeout: 40_000, interval: 20 };
 
-/** A relay with default options on a pool of one connection. `via` gives the address that it uses. */
-async function stage(via: (url: string) => string = (url) => url) {
-  const database = await freshDatabase('postgres');
-  const admin = new pg.Pool({ connectionString: database.url });
-  const pool = new pg.Pool({ connectionString: via(database.url), max: 1 });
+// PostgreSQL's own default. The shared server allows two-phase commit.
+const server = await isolated('postgres', { settings: { max_prepared_transactions: '0' } });
+afterAll(() => server.stop());
+
+/** A relay with default options on a pool of one connection. `relayUrl` may lead through a pooler. */
+async function stage(url = server.url, relayUrl = url) {
+  const admin = new pg.Pool({ connectionString: url });
+  const pool = new pg.Pool({ connectionString: relayUrl, max: 1 });
   await migrate(inSchema(pgDatabase(admin), 'shop'), outboxSchema);
   const db = inSchema(pgDatabase(pool), 'shop');
   const arrived = new Collector<Message>();
@@ -37,8 +40,8 @@ async function stage(via: (url: string) => string = (url) => url) {
       ),
     async [Symbol.asyncDispose]() {
       await relay.close();
+      await admin.query('drop schema shop cascade');
       await Promise.all([pool.end(), admin.end()]);
-      await database.drop();
     },
   };
 }
@@ -72,13 +75,26 @@ it('turns notifications off while many come, and tells the other relays', async 
 });
 
 it('polls without a word behind a pooler that swallows notifications', async () => {
-  await using pooler = await isolated('pgbouncer', { settings: { upstream: await service('postgres') } });
-  await using on = await stage(
-    (url) => Object.assign(new URL(pooler.url), { pathname: new URL(url).pathname }).href,
-  );
+  await using pooler = await isolated('pgbouncer', { settings: { upstream: server.url } });
+  await using on = await stage(server.url, pooler.url);
   for (let count = 1; count <= 3; count++) {
     await on.publish();
     await vi.waitUntil(() => on.arrived.items.length === count, PATIENT);
   }
   expect([await on.notifies(), on.errors]).toEqual([false, []]);
+});
+
+it('asks for no notifications where a transaction that publishes may be prepared', async () => {
+  await using database = await freshDatabase('postgres');
+  const listening = new Collector<unknown>();
+  onTestFinished(pgEvents.listener.subscribe((event) => listening.add(event)));
+  await using on = await stage(database.url);
+  await vi.waitUntil(() => listening.items.length > 0, PATIENT);
+  await vi.waitUntil(async () => (await on.listeners()) === 0, PATIENT);
+  const name = `'${new URL(database.url).pathname}'`;
+  await on.admin.query(
+    `begin; select shop.outbox_publish('placed', 'key', '1'); prepare transaction ${name}`,
+  );
+  await on.admin.query(`commit prepared ${name}`);
+  await vi.waitUntil(() => on.arrived.items.length === 1, PATIENT);
 });

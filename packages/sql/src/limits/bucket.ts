@@ -74,6 +74,7 @@ export class BucketVisit {
     const step = Math.ceil(perMs / STEPS);
     // The database's time is rounded to a millisecond, here and when it is compared.
     const until = Math.ceil((this.#visitor.now - ageMs + perMs + 2) / step) * step;
+    if (until <= this.#visitor.now) return;
     const same = this.state.starts.find((start) => start.until === until);
     if (same !== undefined) same.count++;
     else this.state.starts = [...this.state.starts, { count: 1, until }].sort((a, b) => a.until - b.until);

@@ -265,6 +265,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     let sent: { readonly row: StoreRow; readonly takeBack: () => void } | undefined;
     const rolledBack = (): void => {
       sent?.takeBack();
+      if (sent !== undefined && this.untilDeadlineMs() <= 0) this.onLate();
       [sent, this.#isKnown] = [undefined, true];
     };
     const result = await this.saveAfter(async (tx) => {
@@ -275,8 +276,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
       // Until the commit is confirmed, only the database knows whether the step happened. A hand-over must not guess.
       this.#isKnown = false;
       this.point('deciding');
-      sent = { row: this.row('decision', this.#changes(), 0), takeBack };
-      return sent.row;
+      return (sent = { row: this.row('decision', this.#changes(), 0), takeBack }).row;
     }).catch((error: unknown) => {
       rolledBack();
       throw error;

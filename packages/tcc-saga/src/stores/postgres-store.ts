@@ -81,11 +81,18 @@ export class PostgresStore implements Store {
     this.#db = db;
     this.begin = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows), BATCHES);
     const atOnce = coalesce((rows: readonly BeginRow[]) => this.#insert(db, rows, BEGIN_AT_ONCE), BATCHES);
-    this.beginNamed = (row) =>
-      atOnce(row).catch((error: unknown) => {
+    // The answer to a batch names only ids, so it cannot say which of two rows with one id went in.
+    const batched = new Set<string>();
+    this.beginNamed = async (row) => {
+      if (batched.has(row.id)) return this.beginIn(undefined, row);
+      batched.add(row.id);
+      try {
+        return await atOnce(row).finally(() => batched.delete(row.id));
+      } catch (error) {
         if (!isLockTimeout(error)) throw error;
         return this.beginIn(undefined, row);
-      });
+      }
+    };
     // A write renews the lease.
     const urgent: SqlConnection = {
       dialect: db.dialect,
@@ -301,12 +308,7 @@ async function insertRows(
   const [first] = rowsWith(result, 'id', 'now_ms', 'server');
   if (first !== undefined) onServer(first.server);
   const inserted = new Map(result.rows.map((row) => [row.id, Number(row.now_ms)]));
-  return rows.map(({ id }) => {
-    const nowMs = inserted.get(id);
-    // Of two rows with one id in a batch, the first went in.
-    inserted.delete(id);
-    return nowMs;
-  });
+  return rows.map(({ id }) => inserted.get(id));
 }
 
 /** Stands for a state that the server has already, so that it is not sent again. */

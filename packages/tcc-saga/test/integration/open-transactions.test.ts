@@ -68,8 +68,15 @@ describe.each(['postgres', 'mysql'] as const)('on %s', (kind) => {
       await using coordinator = createCoordinator({ db, definitions: [order], timeoutMs: 600_000 });
       const begin = async (id: string) =>
         (await coordinator.begin(order, { id, input: null, delayMs: 600_000 })).created;
-      expect(await Promise.all(['a', 'b', 'a', 'c'].map(begin))).toEqual([true, true, false, true]);
+      expect(await Promise.all(['a', 'b', 'c'].map(begin))).toEqual([true, true, true]);
       expect(db.statements.filter((text) => text.startsWith('insert'))).toHaveLength(1);
+      expect((await Promise.all(['f', 'f'].map(begin))).sort()).toEqual([false, true]);
+
+      const later = { input: null, delayMs: 600_000 };
+      await coordinator.begin(order, { ...later, dedupeKey: 'taken' });
+      const withOneId = [{ id: 'g', dedupeKey: 'taken' }, { id: 'g' }];
+      const begun = await Promise.all(withOneId.map((one) => coordinator.begin(order, { ...later, ...one })));
+      expect(begun.map(({ created }) => created)).toEqual([false, true]);
 
       let twin: Promise<boolean> | undefined;
       await using outside = await openDatabase(server.url);

@@ -18,6 +18,10 @@ beforeAll(async () => {
       'begin insert into audit values (new.saga, current_user); return null; end';
     create constraint trigger noted after insert on tenant.orders initially deferred
       for each row when (new.saga like 'audited%') execute function tenant.note();
+    create function tenant.refuse() returns trigger language plpgsql as
+      'begin perform pg_sleep(0.8); raise ''too slow''; end';
+    create constraint trigger refused after insert on tenant.orders initially deferred
+      for each row when (new.saga = 'late') execute function tenant.refuse();
     grant usage on schema tenant to pg_monitor;
     grant all on tenant.orders, tenant.audit to pg_monitor`);
 });
@@ -101,4 +105,23 @@ it.each<[string, (tx: SqlTransaction, id: string) => Promise<unknown>]>([
   expect(ended).toMatchObject({ status: 'compensated', steps: { beside: { state: 'compensated' } } });
   expect(ended?.error).toMatch(new RegExp(`kept: .*${cause}`));
   expect(await rowsOf('orders', id)).toEqual([]);
+});
+
+it('turns back at a deadline that passes during a commit that is refused', async () => {
+  const definition = defineSaga(
+    'late',
+    async (s) => {
+      await s.transaction('save', { retry: once, run: (tx) => order(tx, s.id) }).catch(() => undefined);
+      await s.step('ship', { pivot: true, run: () => 1 });
+    },
+    { deadlineMs: 500 },
+  );
+  await using worker = createCoordinator({
+    db: database.db,
+    definitions: [definition],
+    onError: () => undefined,
+  });
+  await worker.begin(definition, { id: 'late', input: null });
+  await worker.drain();
+  expect(await worker.status('late')).toMatchObject({ status: 'compensated', reason: 'deadline' });
 });
