@@ -10,6 +10,8 @@ import { manifestOf, published, root, run, versionOf } from '../packed.mjs';
 import { freshFolder, inProject, install, tarball } from './project.mjs';
 
 const RUN = ['better-sqlite3', 'ioredis', 'undici'];
+/** It needs a newer `@openfeature/core` than the oldest SDK does, so the two cannot share a project. */
+const APART = '@openfeature/flagd-core';
 
 const ranges = new Map();
 for (const [name, range] of published().flatMap((one) =>
@@ -59,7 +61,13 @@ for (const age of ['oldest', 'newest']) {
     ['quorate', [bundle]],
     ['the single packages', singles],
   ]) {
-    await install(newProject(), '--package-lock-only', ...peers.values(), ...tarballs);
+    for (const group of [[...peers.keys()].filter((name) => name !== APART), [APART]])
+      await install(
+        newProject(),
+        '--package-lock-only',
+        ...group.map((name) => peers.get(name)),
+        ...tarballs,
+      );
     console.log(`ok    npm installs ${what} beside them`);
   }
 
