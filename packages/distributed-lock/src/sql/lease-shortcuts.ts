@@ -108,13 +108,9 @@ async function takeAll(db: SqlConnection, claims: readonly Take[]): Promise<Take
   });
 }
 
-/**
- * Does not wait for the disk. If a crash takes the release back, the lock ends with its lease. The next grant waits for the disk,
- * and so makes the release before it last.
- */
 async function freeAll(db: SqlConnection, held: readonly Free[]): Promise<boolean[]> {
   const { rows } = await db.query<{ n: unknown }>(
-    `select quorate_lock_free($1, $2, $3) as n, set_config('synchronous_commit', 'off', true) as lazily`,
+    'select quorate_lock_free($1, $2, $3) as n',
     [
       held.map(({ key }) => hexOf(key)),
       held.map(({ row }) => row.fence),

@@ -46,7 +46,7 @@ export async function writeRow(
     const values = postgres ? [bytes, before, fence, state] : [bytes, fence, state, before];
     return (await db.query(sql[`lease-insert.${db.dialect}`], values)).rowCount > 0;
   }
-  // A crash can take back the release that freed a row, and another write can then give the row the same fence.
+  // A fail-over can take back the release that freed a row, and another write can then give the row the same fence.
   const wasFree = row.state === '';
   if (postgres && told.length > 0) {
     const payloads = told.map(({ owner, grant }) => JSON.stringify([key, owner, grant.fence, grant.validMs]));

@@ -170,7 +170,7 @@ describe('a claim that waits without a listener', () => {
   });
 });
 
-describe('a release that a crash has taken back', () => {
+describe('a release that a fail-over has taken back', () => {
   it('does not let a client that had read the free row overwrite a later holder', async () => {
     const backend = leaseRowBackend(db, SLOW);
     await claim(backend, 'k');

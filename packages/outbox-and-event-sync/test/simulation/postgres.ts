@@ -193,6 +193,8 @@ class Connection {
       this.#snapshot = { position: (disk.end += RECORD_BYTES), rows: [...disk.rows] };
       return [{ consistent_point: lsn(disk.end) }];
     }
+    // Its table has no blocks, so a load reads it through a cursor.
+    if (sql.includes('as blocks')) return [];
     if (sql.startsWith('fetch'))
       return this.#snapshot.rows.splice(0, Number(sql.split(' ')[1])).map(([id, value]) => ({ id, value }));
     if (sql.includes('pg_copy_logical'))
