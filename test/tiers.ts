@@ -26,6 +26,10 @@ const SLOW: readonly RegExp[] = [
   /^test\/simulation\/stuck\./,
   // The backup fuzzer.
   /^packages\/replication-adapters\/test\/simulation\/backup\./,
+  /\/integration\/(fail-over|ways-out|refusals|recover|handler-starts|relay-isolation|key-gaps)\./,
+  // Commands, the inspector, and what follows PostgreSQL's log.
+  /\/integration\/(cli|group-commands|inspect|inspector|inspector-databases|orms-on-a-branch)\./,
+  /\/integration\/(pg-changes|follow-postgres|database-target|sync-values)\./,
   // Searches for faults that were planted to test the checkers.
   /\/simulation\/(planted-bugs|register|simulate)\./,
 ];

@@ -9,7 +9,7 @@ const stateOf = (holder: string, ...queue: string[]): string =>
 function watching(state: string) {
   const runtime = createVirtualRuntime();
   const row = { state, reads: 0, told: 0, isDown: false };
-  const watches = new Map([['me', { changed: () => void row.told++, lost: () => undefined }]]);
+  const watches = new Map([['me', { changed: () => (row.told += 1), lost: () => undefined }]]);
   const watch = new QueueWatch('key', watches, runtime, () => {
     row.reads++;
     return row.isDown ? Promise.reject(new Error('down')) : Promise.resolve(row.state);

@@ -10,7 +10,7 @@ const [args] = (await once(process, 'message')) as [string[]];
 const code = await main(args, {
   out() {},
   error: (line) => {
-    if (!/ rows so far$/.test(line)) console.error(line);
+    if (!line.endsWith(' rows so far')) console.error(line);
   },
 });
 process.send?.(process.resourceUsage().maxRSS / 1_024, () => process.exit(code));

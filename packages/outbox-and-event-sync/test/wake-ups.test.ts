@@ -11,7 +11,7 @@ async function stage() {
     sent.push(text.includes('-infinity') ? 'off' : 'ask');
     return Promise.resolve({ rows: [{ allowed: 1 }] });
   };
-  const link = { hear: (_: string): unknown => undefined, lose: () => undefined as unknown };
+  const link: { hear?: (payload: string) => void; lose?: () => void } = {};
   const wakeUps = new WakeUps(
     {
       db: { query } as unknown as SqlDatabase,
@@ -30,8 +30,10 @@ async function stage() {
   await wakeUps.listen();
   const idleFor = async (ms: number) => {
     const pauses: number[] = [];
-    for (const end = runtime.now() + ms; runtime.now() < end; await runtime.advance(pauses.at(-1) ?? 0))
+    for (const end = runtime.now() + ms; runtime.now() < end;) {
       pauses.push(wakeUps.pauseAfter(0));
+      await runtime.advance(pauses.at(-1) ?? 0);
+    }
     return pauses;
   };
   return { runtime, wakeUps, sent, link, idleFor };
@@ -55,7 +57,7 @@ describe('the wake-ups of a relay', () => {
   it('turn notifications off when many come, and ask again after a rest', async () => {
     const { wakeUps, sent, link, idleFor } = await stage();
     await idleFor(1_000);
-    for (let n = 0; n < 100; n++) link.hear('');
+    for (let n = 0; n < 100; n++) link.hear?.('');
     expect([sent, wakeUps.wantsNotifications]).toEqual([['ask', 'off'], false]);
     await idleFor(1_500);
     expect(sent).toEqual(['ask', 'off']);
@@ -68,8 +70,8 @@ describe('the wake-ups of a relay', () => {
     async (what) => {
       const { wakeUps, link, idleFor } = await stage();
       await idleFor(60_000);
-      if (what.includes('off')) link.hear('off');
-      else if (what.includes('lost')) link.lose();
+      if (what.includes('off')) link.hear?.('off');
+      else if (what.includes('lost')) link.lose?.();
       else wakeUps.stayAlert(2_000);
       expect(Math.max(...(await idleFor(2_000)))).toBe(200);
     },

@@ -11,7 +11,6 @@ import { migrate } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { type AnySaga, createCoordinator, defineSaga, saga, tccSagaSchema } from '@quorate/tcc-saga';
 import { delayingRelay, isolated } from '@quorate/testing';
-import { reportNote } from '@quorate/testing/bench';
 import { Absurd } from 'absurd-sdk';
 import { OpenWorkflow } from 'openworkflow';
 import { BackendPostgres } from 'openworkflow/postgres';

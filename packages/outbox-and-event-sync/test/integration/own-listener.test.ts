@@ -23,7 +23,11 @@ async function stage(url = server.url, relayUrl = url) {
   const relay = createRelay({
     db,
     onError: (error) => errors.push(error),
-    publish: { placed: (message) => void arrived.add(message) },
+    publish: {
+      placed: (message) => {
+        arrived.add(message);
+      },
+    },
   });
   await relay.start();
   const rowsOf = async (text: string) => (await admin.query(text)).rowCount;
