@@ -81,7 +81,9 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
       await stack.transaction((tx) => q.outbox.publish(tx, { topic, key: 'one', payload, dedupeKey }));
     expect([(await q.drain({})).workLeft, handled]).toEqual([false, []]);
     await q.topics.resume(topic);
-    expect([(await q.drain({})).workLeft, handled]).toEqual([true, [1, 2]]);
+    const { workLeft, nextDueAt } = await q.drain({});
+    expect([workLeft, handled]).toEqual([false, [1, 2]]);
+    expect(Number(nextDueAt) - Date.now()).toBeGreaterThan(3_000_000);
     await using unlimited = await open(stack, { events: { [topic]: handle } });
     await unlimited.drain();
     expect(handled).toEqual([1, 2, 3]);

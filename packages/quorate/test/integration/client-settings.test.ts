@@ -341,8 +341,11 @@ describe('a pool of postgres 3 with one connection', () => {
     const killed = db.transaction((tx) => tx.query('select pg_terminate_backend(pg_backend_pid())'));
     await expect(killed).rejects.toThrow();
     expect(await db.transaction(pidOf)).toBeTypeOf('number');
-    await expect(db.query('select pg_sleep(600)', [], { timeoutMs: 100 })).rejects.toThrow(/DEADLINE/);
-    expect(await db.transaction(pidOf)).toBeTypeOf('number');
+    // Each connection has a random key for cancelling, and half of these keys need all 32 bits.
+    for (let round = 0; round < 8; round++) {
+      await expect(db.query('select pg_sleep(600)', [], { timeoutMs: 100 })).rejects.toThrow(/DEADLINE/);
+      expect(await db.transaction(pidOf)).toBeTypeOf('number');
+    }
   });
 });
 

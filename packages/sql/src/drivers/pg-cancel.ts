@@ -29,8 +29,9 @@ export async function cancelStatement(client: object, runtime: Runtime): Promise
   const request = Buffer.alloc(16);
   request.writeInt32BE(request.length, 0);
   request.writeInt32BE(CANCEL_REQUEST_CODE, 4);
-  request.writeInt32BE(processID, 8);
-  request.writeInt32BE(secretKey, 12);
+  // Some drivers read these numbers with a sign, and some without.
+  request.writeInt32BE(processID | 0, 8);
+  request.writeInt32BE(secretKey | 0, 12);
   const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${String(port)}`) : connect(port, host);
   const give = (): void => {
     socket.destroy();
