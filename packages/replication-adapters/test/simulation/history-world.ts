@@ -318,7 +318,9 @@ export class World {
 
   /** Does what the error of a refused store says. */
   async #repair(): Promise<readonly [string, string] | undefined> {
-    for (const id of IDS) {
+    // The changed store comes first, because the others are degraded while it is refused.
+    const isChanged = (id: string): number => Number(id === this.faults[0]?.store);
+    for (const id of IDS.toSorted((a, b) => isChanged(b) - isChanged(a))) {
       const health = this.#nodes.get(id)?.node.health();
       const isForeign = this.#disk(id).content === this.#foreign;
       if (health?.status === 'working' && !isForeign) continue;
