@@ -12,6 +12,7 @@ const TYPE = /^export (?:abstract )?(?:type|interface|class) (\w+)[^\n]*\{\n((?:
 const EXEMPT = {
   'the parts that use them have the rows: a spare pool serves renewals, and the lease keeper is that of locks on a log':
     ['LeaseKeeper', 'SparePool'],
+  'it is a piece of a broker driver, and the subscriptions that use it have rows': ['CrashRecord'],
   'they wait for no other process': [
     'CausalReceiver',
     'FileHandle',
