@@ -83,7 +83,7 @@ export const IN_TRANSACTIONS: Readonly<Record<string, Path>> = {
     await q.topics.resume(topic);
     const { workLeft, nextDueAt } = await q.drain({});
     expect([workLeft, handled]).toEqual([false, [1, 2]]);
-    expect(Number(nextDueAt) - Date.now()).toBeGreaterThan(3_000_000);
+    expect(Number(nextDueAt) - systemRuntime.now()).toBeGreaterThan(3_000_000);
     await using unlimited = await open(stack, { events: { [topic]: handle } });
     await unlimited.drain();
     expect(handled).toEqual([1, 2, 3]);
