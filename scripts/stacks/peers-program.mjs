@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { Redis } from 'ioredis';
+import Redis from 'ioredis';
 import { defineSaga, quorate } from 'quorate';
 import { serviceInterceptor } from 'quorate/config-and-naming/undici';
 import { memoryBackend } from 'quorate/distributed-lock/memory';
