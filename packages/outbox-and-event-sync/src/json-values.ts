@@ -1,4 +1,4 @@
-/** What JSON makes of a payload: its type on arrival, and the values that would be lost. */
+/** The type of a payload after its trip as JSON, and the check for values that JSON would lose. */
 import { types } from 'node:util';
 
 /**

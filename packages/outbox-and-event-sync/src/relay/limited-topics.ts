@@ -39,7 +39,7 @@ export interface LimitedTopicsHost<T extends object> {
   handOver(messages: readonly Fetched<T>[], holds: readonly Hold[]): Promise<readonly Fetched<T>[]>;
 }
 
-/** What the relay remembers of a topic. Times are monotonic. */
+/** The relay's state for a topic with limits. Times are monotonic. */
 interface Lane {
   readonly topic: string;
   /** Set while a limit of the whole topic has no slot. */

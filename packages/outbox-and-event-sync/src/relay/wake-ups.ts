@@ -38,7 +38,7 @@ const ASK = `with allowed as (select where current_setting('max_prepared_transac
 const TURN_OFF = `update outbox_settings set notify_until = '-infinity' where notify_until > clock_timestamp()
   returning pg_notify('quorate_outbox', '${OFF}')::text as sent`;
 
-/** What of a relay's settings decides about its wake-ups. */
+/** The settings of a relay that its wake-ups depend on. */
 export interface WakeUpSettings {
   readonly db: SqlDatabase<Dialect>;
   readonly runtime: Runtime;

@@ -3,7 +3,7 @@ import { errorCode, type Health, QuorateError, type Runtime } from '@quorate/run
 import { HealthTracker, worstHealth } from '@quorate/runtime/internal';
 import type { FailureReporter } from '../support/failures.js';
 
-/** What a node of one mode knows of its own condition. `away` are the members that it cannot reach, or does not trust. */
+/** The condition of a node, as its mode reports it. `away` are the members that it cannot reach, or does not trust. */
 export interface NodeCondition {
   /** The reason why it cannot serve calls at the moment. */
   trouble?(away: readonly string[]): Error | undefined;

@@ -23,7 +23,7 @@ const FAILED: Readonly<Record<CoordinatorErrorEvent['during'], string>> = {
 const isOrdinary = (error: unknown): boolean =>
   error instanceof TccSagaError && ['BRANCH_REFUSED', 'STEP_FAILED'].includes(error.code);
 
-/** What is stored of an error that left the function of a saga. */
+/** The stored form of an error that the function of a saga threw. */
 export function thrownOf(error: unknown): { readonly thrown: string; readonly thrownStack?: string } {
   const thrownStack = isOrdinary(error) ? undefined : stackTraceOf(error);
   return { thrown: describeError(error), ...(thrownStack !== undefined && { thrownStack }) };
