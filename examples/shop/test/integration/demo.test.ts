@@ -1,4 +1,4 @@
-import { claimPorts, service } from '@quorate/testing';
+import { claimPorts, freePorts, service } from '@quorate/testing';
 import pg from 'pg';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { SERVICES } from '../../src/lib/names.js';
@@ -8,6 +8,8 @@ import { demo, type Run } from './demo-process.js';
 beforeAll(async () => {
   process.env['SHOP_PORTS_FROM'] = String((await claimPorts(4_100, [10]))[0]);
 });
+
+const [closedPort] = await freePorts(1);
 
 /** Whether somebody answers at this address. */
 async function answers(url: string): Promise<boolean> {
@@ -81,7 +83,7 @@ describe('the demo', () => {
   it.each([
     [['--orders', 'x'], 2, /--orders must be an integer/],
     [['--help'], 0, /--kill-every S/],
-    [['--postgres', 'postgres://127.0.0.1:1/x', '--orders', '1'], 1, /ECONNREFUSED/],
+    [['--postgres', `postgres://127.0.0.1:${String(closedPort)}/x`, '--orders', '1'], 1, /ECONNREFUSED/],
   ])('ends %j with exit code %i', async (args, code, message) => {
     const run = demo(...args);
     expect(await run.exit, run.lines.join('\n')).toBe(code);

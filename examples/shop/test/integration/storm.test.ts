@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { replay } from '@quorate/flight-recorder';
-import { freshDatabase, service } from '@quorate/testing';
+import { freePorts, freshDatabase, service } from '@quorate/testing';
 import { launchChromium } from '@quorate/testing/chromium';
 import { connect } from 'amqplib';
 import { Redis } from 'ioredis';
@@ -187,7 +187,10 @@ it('runs on PostgreSQL, MariaDB, Redis and RabbitMQ while services are killed, a
 });
 
 it('says which server is missing, without its password', async () => {
-  const failure = await realServers({ REDIS_URL: 'redis://:hunter2@127.0.0.1:1' }).catch(String);
+  const [port] = await freePorts(1);
+  const failure = await realServers({ REDIS_URL: `redis://:hunter2@127.0.0.1:${String(port)}` }).catch(
+    String,
+  );
   expect(failure).toMatch(/REDIS_URL.*ECONNREFUSED.*docker compose up/s);
   expect(failure).not.toContain('hunter2');
 });

@@ -457,9 +457,9 @@ describe('locks in an etcd that fails', () => {
     await line.close();
   });
 
-  it('refuses an invalid client or prefix', () => {
+  it('refuses an invalid client or prefix', async () => {
     expect(() => etcdBackend({ client: undefined as never })).toThrow(/client must be an Etcd3/);
-    const client = new Etcd3({ hosts: 'http://127.0.0.1:1' });
+    const client = new Etcd3({ hosts: await service('etcd') });
     expect(() => etcdBackend({ client, prefix: '' })).toThrow(/prefix must be a string/);
     client.close();
   });

@@ -4,7 +4,7 @@ import type { ReceivedMessage } from '@quorate/outbox-and-event-sync';
 import { conformance } from '@quorate/outbox-and-event-sync/conformance';
 import { kafkaBroker, type KafkaClient, kafkajsClient } from '@quorate/outbox-and-event-sync/kafka';
 import { abortable, deferred, type Runtime, systemRuntime } from '@quorate/runtime';
-import { service } from '@quorate/testing';
+import { freePorts, service } from '@quorate/testing';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { describe, expect, it, vi } from 'vitest';
 import { keyHash } from '../../src/brokers/kafka/client.js';
@@ -197,7 +197,8 @@ it('splits a call into batches that a server takes, and refuses only the topic w
 });
 
 it('says that Kafka is away, and names the adapter that a bare client needs', async () => {
-  const away = new Kafka({ brokers: ['127.0.0.1:1'], logLevel: logLevel.NOTHING, retry: { retries: 0 } });
+  const brokers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`);
+  const away = new Kafka({ brokers, logLevel: logLevel.NOTHING, retry: { retries: 0 } });
   await using broker = kafkaBroker(kafkajsClient(away));
   const unavailable = { code: 'BROKER_UNAVAILABLE' };
   expect(await broker.publish([message('orders', 'a', 1)], NEVER)).toMatchObject([{ failed: unavailable }]);
