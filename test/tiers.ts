@@ -17,7 +17,7 @@ const SLOW: readonly RegExp[] = [
   // Kills, outages and clusters.
   /\/integration\/.*(crash|kill|chaos|faults|outage|bad-days|silent|cuts|switch-over|cluster|sentinel|topologies|galera)/,
   // Further clients and servers, beside the run of a conformance kit on each backend.
-  /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|redis-target|tcp-members)\./,
+  /\/integration\/(client-settings|loaded-twice|drain|redis-clients|rabbitmq|rabbitmq-limits|nats|mqtt-servers|kafka-retention|s3|sqs|sqs-conformance|redis-target|tcp-members)\./,
   // Large amounts of data, and waits in real time.
   /\/integration\/(.*costs|.*backlog|relay-fairness|relay-topics|queue-start|migrate-limits|open-transactions?|cron|follower|key-locks|own-listener|published-messages|relay-drain|relay-failures|scarce-connections)\./,
   /\/integration\/sync-(schemas|unlogged-changes|steps|histories|reloads|loads)\./,

@@ -46,3 +46,9 @@ services:
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
       KAFKA_NUM_PARTITIONS: 4
     ports: ['127.0.0.1:${QUORATE_PORT}:9092']
+  sqs:
+    image: motoserver/moto:5.1.22
+    entrypoint: [python3, /moto-server.py, 0.0.0.0, '5000']
+    environment: { AWS_EC2_METADATA_DISABLED: 'true' }
+    volumes: ['./src/moto-server.py:/moto-server.py:ro']
+    ports: ['127.0.0.1:${QUORATE_PORT}:5000']

@@ -5,7 +5,7 @@ import type { Row } from './row.js';
 
 const REPORTS = join(import.meta.dirname, '../../api');
 const SERVER =
-  /^\/\/ ---- @quorate\/[\w-]+\/(postgres|mysql|redis|redlock|etcd|nats|mqtt|rabbitmq|kafka|tcp|websocket|zeromq)$/gm;
+  /^\/\/ ---- @quorate\/[\w-]+\/(postgres|mysql|redis|redlock|etcd|nats|mqtt|rabbitmq|kafka|sqs|tcp|websocket|zeromq)$/gm;
 const TYPE = /^export (?:abstract )?(?:type|interface|class) (\w+)[^\n]*\{\n((?: [^\n]*\n)*)/gm;
 
 /** Types that need no row, by the reason. */

@@ -11,6 +11,7 @@ import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
 import { migrate } from '@quorate/sql';
 import { pgDatabase, pgListener } from '@quorate/sql/pg';
 import type { ServiceName } from '@quorate/testing';
+import { awsSettings } from '@quorate/testing/aws';
 import pg from 'pg';
 import type { ProductEvents } from './product.js';
 
@@ -69,6 +70,17 @@ export const brokers: Readonly<Record<string, Choice>> = {
       const { Kafka, logLevel } = await import('kafkajs');
       const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING, connectionTimeout: 10_000 });
       return kafkaBroker<ProductEvents>(kafkajsClient(kafka), { sessionTimeoutMs: 6_000 });
+    },
+  },
+  sqs: {
+    server: 'sqs',
+    isShared: true,
+    async open(url, run) {
+      const { SNSClient } = await import('@aws-sdk/client-sns');
+      const { SQSClient } = await import('@aws-sdk/client-sqs');
+      const { sqsBroker } = await import('@quorate/outbox-and-event-sync/sqs');
+      const clients = { sqs: new SQSClient(awsSettings(url, 'sqs')), sns: new SNSClient(awsSettings(url, 'sns')) };
+      return sqsBroker<ProductEvents>(clients, { prefix: `quorate-test-${run}`, leaseMs: 3_000 });
     },
   },
   bullmq: {

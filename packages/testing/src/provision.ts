@@ -12,7 +12,7 @@ import { installCommand, installMissing, ServiceUnavailableError, sourceOf } fro
 export async function provisionFor(files: readonly string[]): Promise<void> {
   const wanted = serversIn(files)
     .map((name) => DESCRIPTORS[name])
-    .filter(({ variable }) => (process.env[variable] ?? '') === '');
+    .filter(({ variable, debianPackage }) => debianPackage !== undefined && (process.env[variable] ?? '') === '');
   await installMissing(wanted);
   const missing: ServiceDescriptor[] = [];
   for (const descriptor of wanted) {

@@ -10,6 +10,7 @@ import { pgbouncer } from './services/pgbouncer.js';
 import { postgres } from './services/postgres.js';
 import { rabbitmq } from './services/rabbitmq.js';
 import { redis } from './services/redis.js';
+import { sqs } from './services/sqs.js';
 import { sourceOf } from './source.js';
 
 /** Every kind of server there is. */
@@ -23,6 +24,7 @@ export const DESCRIPTORS: Readonly<Record<ServiceName, ServiceDescriptor>> = {
   kafka,
   etcd,
   pgbouncer,
+  sqs,
 };
 
 /** The descriptor of a kind of server; an unknown name is an error that lists those there are. */

@@ -26,9 +26,16 @@ export class ServiceUnavailableError extends QuorateError {
 
 /** The command that installs servers on this machine. */
 export function installCommand(descriptors: readonly ServiceDescriptor[]): string {
-  return process.platform === 'darwin' || which('brew') !== undefined
-    ? `brew install ${descriptors.map(({ brewFormula }) => brewFormula).join(' ')}`
-    : `sudo apt-get install ${descriptors.map(({ debianPackage }) => debianPackage).join(' ')}`;
+  if (process.platform === 'darwin' || which('brew') !== undefined)
+    return `brew install ${descriptors.map(({ brewFormula }) => brewFormula).join(' ')}`;
+  const packages = debianPackages(descriptors);
+  return packages.length > 0
+    ? `sudo apt-get install ${packages.join(' ')}`
+    : `conda install -c conda-forge ${descriptors.map(({ condaPackage }) => condaPackage).join(' ')}`;
+}
+
+function debianPackages(descriptors: readonly ServiceDescriptor[]): string[] {
+  return descriptors.flatMap(({ debianPackage }) => debianPackage ?? []);
 }
 
 /** Whether `npm run test:newest` wants conda-forge's build of this server, and no other. */
@@ -60,11 +67,11 @@ export async function installMissing(descriptors: readonly ServiceDescriptor[]):
       (one) => (process.env[one.variable] ?? '') === '' && !wantsNewest(one) && one.locate() === undefined,
     );
   const wanted = missing();
-  if (wanted.length === 0 || !canInstall()) return;
+  if (debianPackages(wanted).length === 0 || !canInstall()) return;
   for (const { name } of wanted) tried.add(name);
-  await aptInstall(wanted.map(({ debianPackage }) => debianPackage));
+  await aptInstall(debianPackages(wanted));
   // If one package is not available, apt-get installs none of them.
-  for (const { debianPackage } of missing()) await aptInstall([debianPackage], { refresh: false });
+  for (const one of debianPackages(missing())) await aptInstall([one], { refresh: false });
 }
 
 async function find(descriptor: ServiceDescriptor): Promise<Source> {

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { DESCRIPTORS } from '../src/registry.js';
+import { descriptorOf, DESCRIPTORS } from '../src/registry.js';
 import { installations } from '../src/services/postgres.js';
 
 /** A machine whose PATH is `path`, and whose Homebrew is in `brew`. Returns the full path of a file on it. */
@@ -33,6 +33,12 @@ test.each([
 ] as const)('%s is found as %s', (name, file) => {
   const at = machine(file);
   expect(DESCRIPTORS[name].locate()).toBe(at(file));
+});
+
+test('moto is run by the Python of its own installation', () => {
+  const at = machine('path/python3', 'own/bin/python3', 'own/bin/moto_server');
+  symlinkSync(at('own/bin/moto_server'), at('path/moto_server'));
+  expect(descriptorOf('sqs').locate()).toBe(at('own/bin/python3'));
 });
 
 test('PostgreSQL is found behind a link on the PATH, and then in the newest keg of Homebrew', () => {

@@ -1,4 +1,6 @@
 import { connect as connectSocket } from 'node:net';
+import { SNSClient } from '@aws-sdk/client-sns';
+import { SQSClient } from '@aws-sdk/client-sqs';
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
 import type { Broker, BrokerOptions, Message } from '@quorate/outbox-and-event-sync';
@@ -8,15 +10,21 @@ import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
+import { sqsBroker } from '@quorate/outbox-and-event-sync/sqs';
 import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
+import { service } from '@quorate/testing';
+import { awsAddress, awsSettings } from '@quorate/testing/aws';
 import { connect as connectAmqp } from 'amqplib';
 import { Redis } from 'ioredis';
 import kafkajs from 'kafkajs';
 import { connect as connectMqtt } from 'mqtt';
 import type { Row, Site } from '../../silence/row.js';
 
-type Open = (site: Site, url: string, options: BrokerOptions) => Broker | Promise<Broker>;
+type Side = 'publisher' | 'subscriber';
+type Open = (site: Site, url: string, options: BrokerOptions, side: Side) => Broker | Promise<Broker>;
+
+const AWS_SERVICE = { publisher: 'sns', subscriber: 'sqs' } as const;
 
 /** The clients have the settings of the manual. */
 const BROKERS = {
@@ -52,22 +60,32 @@ const BROKERS = {
     });
     return kafkaBroker(kafkajsClient(kafka), { ...options, sessionTimeoutMs: leaseMs });
   },
+  async sqs({ directUrl, leaseMs, defer }, url, options, side) {
+    // AWS has a host for each service, and the relay leads to the one that this side works with.
+    const address = await service('sqs');
+    const settings = (name: 'sqs' | 'sns') =>
+      awsSettings(address, name, url !== directUrl && name === AWS_SERVICE[side] ? url : undefined);
+    const clients = { sqs: new SQSClient(settings('sqs')), sns: new SNSClient(settings('sns')) };
+    for (const client of Object.values(clients)) defer(() => client.destroy());
+    return sqsBroker(clients, { ...options, prefix: 'quorate-test', leaseMs });
+  },
 } satisfies Record<string, Open>;
 
 /** One side is behind the relay, and the other on the server itself. */
-function row(server: keyof typeof BROKERS, side: 'publisher' | 'subscriber', partitioned = false): Row {
+function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row {
   return {
     parts:
       side === 'publisher' ? ['Broker', 'BrokerDriver'] : ['Subscription', 'DriverConsumer', 'GroupMember'],
     backend: server,
-    server,
+    server: server === 'sqs' ? async () => awsAddress(await service('sqs'), AWS_SERVICE[side]) : server,
     ...(side === 'subscriber' && { takeover: {} }),
     // Each rebalance takes a session, and the client has its own time-outs.
     ...(server === 'kafka' && { slow: true, toldWithinMs: 10_000, backWithinMs: 40_000 }),
     async start(site) {
       const { name, copy, timeoutMs, tell, defer } = site;
-      const near = await BROKERS[server](site, site.url, { timeoutMs, onError: tell });
-      const far = await BROKERS[server](site, site.directUrl, { onError() {} });
+      const open: Open = BROKERS[server];
+      const near = await open(site, site.url, { timeoutMs, onError: tell }, side);
+      const far = await open(site, site.directUrl, { onError() {} }, side);
       const ended = new AbortController();
       defer(() => (ended.abort(), far.close({ drainMs: 0 })));
       const [publisher, subscriber] = side === 'publisher' ? [near, far] : [far, near];

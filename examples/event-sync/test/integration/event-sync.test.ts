@@ -7,7 +7,7 @@ import { it, vi } from 'vitest';
 // A run mostly waits for the leases of killed services, longest on Kafka, so two go side by side.
 vi.setConfig({ maxConcurrency: 2 });
 
-it.concurrent.for(variants(['rabbitmq', 'postgres'], ['kafka', 'nats', 'redis', 'mqtt', 'bullmq']))(
+it.concurrent.for(variants(['rabbitmq', 'postgres'], ['kafka', 'nats', 'redis', 'mqtt', 'bullmq', 'sqs']))(
   'keeps two databases in step over %s, with services added and killed',
   async (broker, { expect, signal }) => {
     // The mock cluster fails a member that syncs after the leader, so three can rebalance for minutes on a busy machine.

@@ -1,0 +1,171 @@
+/**
+ * Amazon SNS and SQS as a broker: a FIFO topic for each topic, and a FIFO queue for each group.
+ *
+ * @packageDocumentation
+ */
+import type { SNSClient } from '@aws-sdk/client-sns';
+import type { SQSClient } from '@aws-sdk/client-sqs';
+import {
+  type Broker,
+  type BrokerDriver,
+  BrokerError,
+  type BrokerOptions,
+  createBroker,
+  type Topics,
+} from '@quorate/outbox-and-event-sync';
+import {
+  deferred,
+  errorReporter,
+  InvalidOptionError,
+  numberOption,
+  optionNames,
+  systemRuntime,
+} from '@quorate/runtime';
+import { SqsConsumer, type SqsTimes } from './sqs/consumer.js';
+import { MAX_BODY_BYTES, toOutgoing } from './sqs/messages.js';
+import { naming, type SqsNames } from './sqs/names.js';
+import { SqsNotes } from './sqs/notes.js';
+import { SnsPublisher } from './sqs/publisher.js';
+import { Receipts } from './sqs/receipts.js';
+import { Requests } from './sqs/requests.js';
+import { type Queue, Topology, unsafeSettings } from './sqs/topology.js';
+import { waitingIn } from './sqs/waiting.js';
+import { timeoutOption } from './timeout.js';
+
+export type { SqsNames };
+
+/** Your clients of the AWS SDK, for one account and region. They stay yours to destroy. */
+export interface SqsClients {
+  readonly sqs: SQSClient;
+  readonly sns: SNSClient;
+}
+
+/** Options of {@link sqsBroker}. */
+export interface SqsBrokerOptions extends BrokerOptions {
+  /**
+   * The start of the names of topics and queues: `order.placed` is `quorate-order_placed.fifo`.
+   * @defaultValue 'quorate'
+   */
+  readonly prefix?: string;
+  /** Other names for topics and queues, such as those that Terraform has made. */
+  readonly names?: SqsNames;
+  /**
+   * The visibility timeout, which a member extends for as long as it holds a message. The messages of a member that dies come
+   * again after this many milliseconds. Rounded up to seconds.
+   * @defaultValue 30_000
+   */
+  readonly leaseMs?: number;
+  /**
+   * The time for which SQS may hold a receive while the queue is empty, in milliseconds; rounded up to seconds, at most 20. A
+   * longer one costs fewer requests. A close does not wait for it, so a message that arrives then can be late by `leaseMs`.
+   * @defaultValue 1_000
+   */
+  readonly longPollMs?: number;
+}
+
+/** Room in the body for the topic, the id and the key. */
+const ENVELOPE_BYTES = 4_096;
+
+/**
+ * A broker over SNS and SQS. A confirmed message reaches each group at least once, within the retention of the group's queue.
+ * All members of a group work, and the messages of a key stay in order between them. Topics, queues and subscriptions are
+ * created only where they are missing. It is tested on an emulator, and has not met AWS itself.
+ */
+export function sqsBroker<T extends object = Topics>(clients: SqsClients, options: SqsBrokerOptions = {}): Broker<T> {
+  optionNames('clients', clients, { sqs: true, sns: true });
+  for (const name of ['sqs', 'sns'] as const)
+    if (typeof (clients[name] as Partial<SQSClient> | undefined)?.send !== 'function')
+      throw new InvalidOptionError(`clients.${name}`, clients[name], `a client of @aws-sdk/client-${name}`);
+  optionNames('options', options, {
+    prefix: true,
+    names: true,
+    leaseMs: true,
+    longPollMs: true,
+    timeoutMs: true,
+    runtime: true,
+    onError: true,
+    logger: true,
+  });
+  const { runtime = systemRuntime, leaseMs = 30_000, longPollMs = 1_000 } = options;
+  const requests = new Requests(runtime, timeoutOption(options));
+  const topology = new Topology(clients.sqs, clients.sns, requests, naming(options.prefix, options.names));
+  const times = {
+    leaseMs: wholeSeconds(numberOption('leaseMs', leaseMs, { min: 1, max: 3_600_000 })),
+    longPollMs: wholeSeconds(numberOption('longPollMs', longPollMs, { min: 1, max: 20_000 })),
+  };
+  const report = errorReporter(runtime, options);
+  const reported = new Set<string>();
+  const warn = (error: Error): void => {
+    if (!reported.has(error.message)) report(error, 'a queue of SQS can lose messages');
+    reported.add(error.message);
+  };
+  return createBroker<T>(sqsDriver(topology, times, warn), options);
+}
+
+function sqsDriver(topology: Topology, times: SqsTimes, warn: (error: Error) => void): BrokerDriver {
+  const { sqs, requests } = topology;
+  const publisher = new SnsPublisher(topology);
+  const queues = new Map<string, Queue>();
+  /** The end of the last listing of each queue. Two at a time would each see a part of it. */
+  const listings = new Map<string, Promise<void>>();
+  const queueOf = async (group: string): Promise<Queue> => {
+    const queue = queues.get(group) ?? (await topology.findQueue(group));
+    if (queue === undefined)
+      throw new BrokerError(
+        'GROUP_NOT_FOUND',
+        `SQS has no queue ${topology.names.queue(group)} for group ${JSON.stringify(group)}; declare the group`,
+      );
+    queues.set(group, queue);
+    return queue;
+  };
+  return {
+    name: 'SQS',
+    capabilities: {
+      order: 'group',
+      maxBytes: MAX_BODY_BYTES - ENVELOPE_BYTES,
+      mixedTopics: false,
+      partitioned: 'always',
+      passesFailingKeys: 'always',
+    },
+    publish: (records, signal) => publisher.publish(records, signal),
+    async declare(topics, group) {
+      const queue = await topology.declare(topics, group);
+      queues.set(group, queue);
+      for (const error of unsafeSettings(queue)) warn(error);
+    },
+    consume: async (request) => new SqsConsumer(topology, await queueOf(request.group), request, times).start(),
+    missing: (topics, group) => topology.missing(topics, group),
+    crashRecord: (group) => new SqsNotes(topology, `${group}.crashes`),
+    async lag(_topics, group) {
+      const counts = (await topology.findQueue(group))?.attributes ?? {};
+      return (
+        Number(counts.ApproximateNumberOfMessages ?? 0) +
+        Number(counts.ApproximateNumberOfMessagesNotVisible ?? 0) +
+        Number(counts.ApproximateNumberOfMessagesDelayed ?? 0)
+      );
+    },
+    async *waiting(topic, group) {
+      const [earlier, ended] = [listings.get(group), deferred()];
+      listings.set(group, ended.promise);
+      try {
+        await earlier;
+        const queue = await topology.findQueue(group);
+        if (queue === undefined) return;
+        const options = { sqs, requests, leaseMs: times.leaseMs, failed: (): void => undefined };
+        yield* waitingIn(new Receipts(queue, options), topic);
+      } finally {
+        ended.resolve();
+      }
+    },
+    waitingEnds: true,
+    redrive: async (record, group) => topology.sendTo(await queueOf(group), toOutgoing(record, requests.runtime)),
+    close() {
+      requests.close();
+      return Promise.resolve();
+    },
+  };
+}
+
+function wholeSeconds(ms: number): number {
+  return Math.ceil(ms / 1_000) * 1_000;
+}

@@ -1,0 +1,121 @@
+// Requests to SQS and SNS: each with a deadline, which the SDK does not have by default, and in batches.
+import { BrokerError } from '@quorate/outbox-and-event-sync';
+import { type Deferred, deferred, describeError, linkSignals, type Runtime } from '@quorate/runtime';
+import { withDeadline } from '@quorate/runtime/internal';
+import { unavailable } from '../unavailable.js';
+
+/** The most entries of a batch, and the most messages of one receive. */
+export const BATCH_ENTRIES = 10;
+
+/** Answers with a status below 500 that pass by themselves. */
+const PASSING = /Throttl|RequestLimit|OverLimit|RequestTimeout|QueueDeletedRecently/;
+const NOT_FOUND = /^(?:QueueDoesNotExist|AWS\.SimpleQueueService\.NonExistentQueue|NotFound(?:Exception)?)$/;
+
+/** The requests of one broker. */
+export class Requests {
+  readonly #closed = new AbortController();
+
+  constructor(
+    readonly runtime: Runtime,
+    readonly timeoutMs: number,
+  ) {}
+
+  /** Rejects with `BROKER_REFUSED` or `BROKER_UNAVAILABLE`, whose message begins with `what`. */
+  async send<T>(
+    what: string,
+    request: (options: { abortSignal: AbortSignal }) => Promise<T>,
+    { signal, timeoutMs = this.timeoutMs }: { signal?: AbortSignal; timeoutMs?: number } = {},
+  ): Promise<T> {
+    using open = linkSignals(this.#closed.signal, signal);
+    try {
+      const limit = { timeoutMs, what: 'the request', signal: open.signal };
+      return await withDeadline(this.runtime, limit, (abortSignal) => request({ abortSignal }));
+    } catch (cause) {
+      const { name = '', $metadata } = cause as { name?: string; $metadata?: { httpStatusCode?: number } };
+      const status = $metadata?.httpStatusCode ?? 0;
+      if (status < 400 || status >= 500 || PASSING.test(name)) throw unavailable(`${what} failed`, cause);
+      throw new BrokerError('BROKER_REFUSED', `${what} was refused: ${describeError(cause)}`, { cause });
+    }
+  }
+
+  /** Aborts all requests, now and later. */
+  close(): void {
+    this.#closed.abort(new BrokerError('BROKER_CLOSED', 'the connection to SQS was closed'));
+  }
+}
+
+/** The name of the SDK's error behind a failure of {@link Requests.send}. */
+export function causeName(error: unknown): string {
+  return error instanceof Error && error.cause instanceof Error ? error.cause.name : '';
+}
+
+/** Turns the failure of a request for a queue or topic that does not exist into `undefined`. */
+export function ifFound<T>(request: Promise<T>): Promise<T | undefined> {
+  return request.catch((error: unknown) => {
+    if (NOT_FOUND.test(causeName(error))) return undefined;
+    throw error;
+  });
+}
+
+/** The answer to a batch, whose entries have their positions as ids. It has status 200 even if all of them failed. */
+export interface BatchAnswer {
+  readonly Successful?: readonly { Id?: string | undefined }[] | undefined;
+  readonly Failed?:
+    | readonly {
+        Id?: string | undefined;
+        Code?: string | undefined;
+        Message?: string | undefined;
+        SenderFault?: boolean | undefined;
+      }[]
+    | undefined;
+}
+
+/** The failure of one entry of a batch, unless the answer confirms it. */
+export function entryFailure(what: string, answer: BatchAnswer, index: number): BrokerError | undefined {
+  const id = String(index);
+  if (answer.Successful?.some(({ Id }) => Id === id) === true) return undefined;
+  const { Code = 'no answer', Message = '', SenderFault } = answer.Failed?.find(({ Id }) => Id === id) ?? {};
+  return SenderFault === true && !PASSING.test(Code)
+    ? new BrokerError('BROKER_REFUSED', `${what} was refused: ${Code} ${Message}`)
+    : new BrokerError('BROKER_UNAVAILABLE', `${what} failed: ${Code} ${Message}`);
+}
+
+/** Cuts a list into batches of at most ten entries and `maxBytes`. */
+export function batchesOf<T>(items: readonly T[], bytesOf?: (item: T) => number, maxBytes = Infinity): T[][] {
+  const batches: T[][] = [];
+  let bytes = 0;
+  for (const item of items) {
+    const own = bytesOf?.(item) ?? 0;
+    const last = batches.at(-1);
+    if (last !== undefined && last.length < BATCH_ENTRIES && bytes + own <= maxBytes) {
+      last.push(item);
+      bytes += own;
+    } else {
+      batches.push([item]);
+      bytes = own;
+    }
+  }
+  return batches;
+}
+
+/** A call that waits for its batch. */
+export interface Gathered<T> {
+  readonly item: T;
+  readonly done: Deferred<void>;
+}
+
+/**
+ * Gathers the calls of one turn of the event loop for `send`, which must settle each of them. Unlike with `coalesce`, a later
+ * call never waits for an earlier request.
+ */
+export function gathering<T>(send: (calls: readonly Gathered<T>[]) => void): (item: T) => Promise<void> {
+  const calls: Gathered<T>[] = [];
+  return (item) => {
+    const done = deferred();
+    if (calls.push({ item, done }) === 1)
+      setImmediate(() => {
+        send(calls.splice(0));
+      });
+    return done.promise;
+  };
+}
