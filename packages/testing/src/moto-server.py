@@ -11,6 +11,7 @@ Developer Guide:
 - Connections are kept alive, so that they can fall silent.
 """
 
+import functools
 import io
 import re
 import sys
@@ -19,6 +20,9 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import moto
+import moto.backends
+import moto.core.responses
+import moto.sqs.models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
 from moto.sns.exceptions import InvalidParameterValue
 from moto.sns.models import SNSBackend
@@ -27,7 +31,7 @@ from moto.sqs.models import Queue, SQSBackend
 
 FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 DEDUPLICATION_SECONDS = 300
-POLL_SECONDS = 0.1
+POLL_SECONDS = 0.25
 
 turn = threading.Condition()
 sent_at = {}
@@ -89,6 +93,12 @@ def publish(original, self, message, *rest, **named):
         raise InvalidParameterValue("Invalid parameter: Message contains invalid characters")
     return original(self, message, *rest, **named)
 
+
+# These pure functions take more than half of the time of a request.
+MODULES = list(moto.backends.list_of_moto_modules())
+moto.backends.list_of_moto_modules = lambda: MODULES
+moto.sqs.models.camelcase_to_underscores = functools.cache(moto.sqs.models.camelcase_to_underscores)
+moto.core.responses.method_names_from_class = functools.cache(moto.core.responses.method_names_from_class)
 
 application = DomainDispatcherApplication(create_backend_app)
 

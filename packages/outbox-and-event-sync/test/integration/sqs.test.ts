@@ -204,6 +204,23 @@ it.concurrent('lists more than ten dead letters of a key, and redrives them twic
   await expect.poll(payloads).toEqual(range(12));
 });
 
+it.concurrent('ends a listing while more dead letters keep coming', async (context) => {
+  const { topic, group, open, message, publish } = await scene(context);
+  const dead = `${group}.dead`;
+  const publisher = open();
+  const bury = () =>
+    publish(publisher, { ...message('a', 1, { 'dead-letter-topic': topic, 'dead-letter-group': group }), topic: dead });
+  await publisher.declare([dead], dead);
+  await bury();
+  let receives = 0;
+  const operator = open({}, async (action, _, send) => {
+    if (action === 'ReceiveMessage' && ++receives < 100) await bury();
+    return await send();
+  });
+  context.expect(await operator.group(group).listDead()).not.toEqual([]);
+  context.expect(receives).toBeLessThan(100);
+});
+
 it.concurrent('hides a message for as long as its handler runs', async (context) => {
   const { topic, group, open, message, publish } = await scene(context);
   const runs: AbortSignal[] = [];

@@ -12,6 +12,7 @@ const WAIT_MS = 1_000;
 /** The messages of a topic in a queue. One that was removed and has come back is not shown again. */
 export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenerator<WaitingRecord> {
   const removed = new Set<string>();
+  const begunAtMs = receipts.options.requests.runtime.now();
   try {
     for (let isLast = false; !isLast; ) {
       const page: Receipt[] = [];
@@ -19,7 +20,8 @@ export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenera
         const more = await receipts.receive(BATCH_ENTRIES, WAIT_MS);
         for (const { message } of more) characters += message.Body?.length ?? 0;
         page.push(...more);
-        isLast = more.length === 0;
+        // While messages keep coming, no poll is empty.
+        isLast = more.length < BATCH_ENTRIES && more.every((one) => sentAt(one) > begunAtMs);
       }
       const removedBefore = new Set(removed);
       for (const { message, signal, remove } of page.sort((a, b) => sentAt(a) - sentAt(b))) {
