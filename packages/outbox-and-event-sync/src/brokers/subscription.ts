@@ -22,10 +22,10 @@ import {
   HealthTracker,
   type Slot,
   worstHealth,
+  Quarantine,
 } from '@quorate/runtime/internal';
 import { NOT_BEGUN_PAUSE_MS } from '../core/delivery.js';
 import { CrashNotes } from '../crashes/crash-notes.js';
-import { Quarantine } from '../crashes/quarantine.js';
 import { neverBegan } from '../inbox/work-not-begun.js';
 import { historyOf, setHistory } from '../history.js';
 import { type ParsedPayload, parsePayload } from '../payload-json.js';

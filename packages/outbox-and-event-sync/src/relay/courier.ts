@@ -15,6 +15,8 @@ import {
   OVERDUE_MS,
   type Slot,
   worstHealth,
+  describeValue,
+  Quarantine,
 } from '@quorate/runtime/internal';
 import {
   attemptsAfter,
@@ -24,7 +26,6 @@ import {
   type RetryPolicy,
 } from '../core/delivery.js';
 import { isRetried, Lanes } from '../core/lanes.js';
-import { Quarantine } from '../crashes/quarantine.js';
 import type { CrashWatch } from './crash-watch.js';
 import { LeaseLostError, RelayClosedError } from '../errors.js';
 import { outboxEvents } from '../events.js';
@@ -45,7 +46,7 @@ export interface MessageSource<T extends object> {
   /** Drops the calls whose lease has run out by the clock. */
   checkLease?(): void;
   isPaused?(topic: string): boolean;
-  readonly crashes?: CrashWatch<T>;
+  readonly crashes?: CrashWatch<T> | undefined;
 }
 
 /** The size of a page, and the topics that it leaves out. */
@@ -298,7 +299,8 @@ export class Courier<T extends object> {
     // A topic's own time limit holds for each of its messages, and the call must not end before that.
     const ownMs = (handlers?.get(topic)?.timeoutMs ?? 0) * messages.length;
     const publishTimeoutMs = Math.min(MAX_TIMER_MS, this.#settings.publishTimeoutMs + ownMs);
-    const limit = deadline(runtime, publishTimeoutMs, { what: 'publish' });
+    const what = handlers === undefined ? 'publish' : `the handler of ${describeValue(topic)}`;
+    const limit = deadline(runtime, publishTimeoutMs, { what });
     const unwatch = onAbort(admission?.signal, () => {
       limit.abort(new LeaseLostError([partition]));
     });

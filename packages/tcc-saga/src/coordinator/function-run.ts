@@ -38,7 +38,7 @@ const QUEUED_MS = 3_600_000;
 /** A function saga in the hands of one coordinator. */
 export class FunctionRun extends StepRun<FunctionSaga> {
   #record: SagaRecord = { status: 'running', steps: {} };
-  #table = new StepTable(this.#record, 0);
+  #table = new StepTable(this.#record);
   /** Whether `#table` holds all that is durable, so that it may be written. */
   #isKnown = false;
   #replay = new Replay({ id: '', input: undefined, seed: '', startedMs: 0 });
@@ -64,7 +64,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   }
 
   #load(record: SagaRecord, claim: SagaClaim): void {
-    this.#table = new StepTable(record, claim.deaths);
+    this.#table = new StepTable(record);
     this.#isKnown = true;
     const { seed = '', reseeds, startedMs = 0 } = this.#record;
     const start = { id: this.id, input: inputOf(this.instance), seed, reseeds, startedMs };
@@ -98,7 +98,7 @@ export class FunctionRun extends StepRun<FunctionSaga> {
     this.#wake();
   }
 
-  protected override handOverRow(): StoreRow | undefined {
+  protected override handOverSteps(): StoreRow | undefined {
     if (!this.#isKnown) return undefined;
     this.#table.handOver(this.#inFlight.keys());
     return this.row('retry', this.#changes(), 0);
@@ -142,12 +142,9 @@ export class FunctionRun extends StepRun<FunctionSaga> {
   async #catchUp(stored: SagaRecord, claim: SagaClaim): Promise<string | undefined> {
     let difference = await this.#replay.catchUp(this.definition, new Map(this.#table.steps));
     // Nothing has run: its only steps are the intents with which it was begun, perhaps by older code.
-    if (
-      difference !== undefined &&
-      stored.startedMs === undefined &&
-      claim.deaths === 0 &&
-      !this.isStopped()
-    ) {
+    const isUntouched = (): boolean =>
+      Object.values(stored.steps).every(({ handOvers }) => handOvers === undefined);
+    if (difference !== undefined && stored.startedMs === undefined && isUntouched() && !this.isStopped()) {
       this.forgetSteps();
       this.#load({ ...stored, steps: {} }, claim);
       difference = await this.#replay.catchUp(this.definition, new Map());

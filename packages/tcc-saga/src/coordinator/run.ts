@@ -9,7 +9,7 @@ import {
   type Timer,
   withSpan,
 } from '@quorate/runtime';
-import { backoffDelayMs, type Debt, Lease } from '@quorate/runtime/internal';
+import { backoffDelayMs, type Debt, Lease, type Quarantine } from '@quorate/runtime/internal';
 import type { SqlTransaction } from '@quorate/sql';
 import type { BarrierOp } from '../core/barrier.js';
 import type { AnyDefinition, Outcome } from '../definition/definition.js';
@@ -20,6 +20,7 @@ import type { Failures } from './failures.js';
 import type { RateLimits } from './rate-limits.js';
 import { History } from './history.js';
 import type { PoolQueue } from './pool-queue.js';
+import type { Survivors } from './survivors.js';
 import { RolledBack } from '../stores/step-transaction.js';
 import type {
   BeginRow,
@@ -41,6 +42,8 @@ export interface RunHost {
   readonly failures: Failures;
   readonly rateLimits: RateLimits;
   readonly poolQueue: PoolQueue;
+  readonly quarantine: Quarantine;
+  readonly survivors: Survivors;
   readonly owner: string;
   readonly leaseMs: number;
   readonly stuckAfter: number;
@@ -87,6 +90,10 @@ export abstract class Run {
   protected instanceError: string | undefined;
   /** The write that is under way, or was last. */
   protected writing: Promise<unknown> | undefined;
+  /** Whether it has called the user's code. */
+  protected hasInvoked = false;
+  /** Whether it counts among the runs that a suspect of a crash waits for. */
+  #isAmongOthers = true;
   readonly #claimedAt: number;
   readonly #history: History;
   #storing = false;
@@ -112,6 +119,7 @@ export abstract class Run {
     this.#lease = this.#hold(claimedAt);
     this.#progress = host.failures.runs.owesProgress(instance.definition, instance.id);
     this.finished = this.#outcome.promise;
+    host.quarantine.enter();
   }
 
   abstract start(): void;
@@ -277,10 +285,16 @@ export abstract class Run {
 
   protected end(end: RunEnd): void {
     this.#hasEnded = true;
+    this.leaveOthers();
     this.#progress.settled();
     this.#lease.release();
     this.#deadlineTimer?.cancel();
     this.#outcome.resolve(end);
+  }
+
+  protected leaveOthers(): void {
+    if (this.#isAmongOthers) this.host.quarantine.leave();
+    this.#isAmongOthers = false;
   }
 
   protected endDeadline(): void {
@@ -323,6 +337,7 @@ export abstract class Run {
     };
     this.#attempts.set(controller, abandon);
     this.#progress.settled();
+    this.hasInvoked = true;
     this.point('invoking', branch, op);
     try {
       this.#traced(op, branch, () => call(controller.signal, progress)).then(answer.resolve, answer.reject);

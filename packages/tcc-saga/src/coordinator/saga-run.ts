@@ -46,7 +46,7 @@ export class SagaRun extends StepRun<AnySaga> {
     super.end(end);
   }
 
-  protected override handOverRow(): StoreRow | undefined {
+  protected override handOverSteps(): StoreRow | undefined {
     return this.#machine === undefined ? undefined : this.row('retry', handOverSaga(this.#machine), 0);
   }
 

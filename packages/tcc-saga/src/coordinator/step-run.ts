@@ -1,5 +1,6 @@
-import { describeError, retry } from '@quorate/runtime';
+import { deferred, type Deferred, describeError, retry } from '@quorate/runtime';
 import { stackTraceOf, UnstorableValueError } from '@quorate/runtime/internal';
+import { afterLostLeases, hasNoteOf, type Verdict, withNoteOf, withoutNoteOf } from '../core/lost-leases.js';
 import {
   isSagaOver,
   type SagaClaim,
@@ -33,6 +34,12 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   protected readonly definition: Definition;
   protected readonly mail: StoredMessage[];
   #pager: Pager | undefined;
+  /** The record of a saga whose watched steps wait for their turn, or for their note to be stored. */
+  #waiting: SagaRecord | undefined;
+  /** Resolves when the steps that this run has noted have returned. */
+  #returned: Deferred<void> | undefined;
+  /** The last row that was made after they had returned. */
+  #rowWithoutNotes: StoreRow | undefined;
 
   constructor(host: RunHost, instance: ClaimedInstance, definition: Definition, claimedAt: number) {
     super(host, instance, claimedAt);
@@ -47,6 +54,9 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   protected abstract onMail(orders: readonly SagaOrder[]): void;
 
   protected abstract onLate(): void;
+
+  /** The row for a hand-over after `resume`; undefined if this run has learned nothing. */
+  protected abstract handOverSteps(): StoreRow | undefined;
 
   override get mailCount(): number {
     return this.mail.length;
@@ -64,6 +74,10 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     if (news.length === 0) return;
     this.mail.push(...news);
     this.onMail(news.flatMap((message) => message.order ?? []));
+  }
+
+  protected override handOverRow(): StoreRow | undefined {
+    return this.#waiting === undefined ? this.handOverSteps() : this.row('retry', this.#waiting, 0);
   }
 
   protected override lastMessage(): string {
@@ -124,6 +138,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     const result = await this.save(row, hook);
     if (this.isStopped()) return 'stopped';
     if (typeof result === 'string') return result;
+    if (why !== 'decision') this.#returned?.resolve();
     if (why === 'decision') {
       this.decided(row, result.mail);
     } else if (why === 'retry') {
@@ -140,6 +155,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   /** A decision is durable. */
   protected decided(row: StoreRow, mail: string | undefined): void {
     this.#pager?.stored(row);
+    if (row === this.#rowWithoutNotes) this.#returned?.resolve();
     this.point('decided');
     // The mail comes first: the saga may pause next, and its row then says that all mail is known.
     if (mail !== undefined) this.receive(mail);
@@ -156,8 +172,11 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     };
     const pack = (whole: SagaRecord): Pick<StoreRow, 'record' | 'page'> =>
       this.#pager?.pack(whole) ?? { record: whole };
-    if (why !== 'retry')
-      return { ...common, ...pack(record), attempts: 1, delayMs: why === 'end' ? 0 : this.host.leaseMs };
+    if (why !== 'retry') {
+      const row = { ...common, ...pack(record), attempts: 1, delayMs: why === 'end' ? 0 : this.host.leaseMs };
+      if (this.#returned !== undefined && !hasNoteOf(this.fence, record)) this.#rowWithoutNotes = row;
+      return row;
+    }
     const { attempts } = this.instance;
     // Sagas that wait are as good as new; those that failed let others go first while places are scarce.
     const claims = this.instanceError === undefined ? failuresIn(record) : (record.claims ?? attempts);
@@ -168,7 +187,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
         : untilMs;
     return {
       ...common,
-      ...pack({ ...record, claims }),
+      ...pack({ ...(this.#returned === undefined ? record : withoutNoteOf(this.fence, record)), claims }),
       attempts: this.instanceError === undefined ? claims : attempts,
       delayMs: Math.max(0, dueMs - this.nowMs()),
     };
@@ -206,7 +225,7 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
   }
 
   #start(whole: SagaRecord): void {
-    const { record: stored, remainingMs, attempts } = this.instance;
+    const { record: stored, attempts } = this.instance;
     if (isPaged(stored)) this.#pager = new Pager(stored, whole);
     const { name, version, shape } = this.definition;
     const { record: found, sparedDeaths } = afterReopening(whole);
@@ -215,11 +234,44 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
       const error = new DefinitionMismatchError(this.id, name, version, this.instance.shape);
       this.report('load', error);
       this.instanceError = describeError(error);
-      // Deaths that were not dealt with are left to the right definition.
+      // Lost leases that were not dealt with are left to the right definition.
       const unchanged = { ...record, claims: claims + 1 + sparedDeaths };
       this.writing = this.write(this.row('retry', unchanged, this.retryAtMs()), unchanged);
       return;
     }
+    const verdict = afterLostLeases(record, {
+      count: Math.max(0, attempts - 1 - claims - sparedDeaths),
+      survivors: this.mail.flatMap(({ survivor }) => survivor ?? []),
+    });
+    if (verdict.watched.length === 0) {
+      this.#resume(verdict.record);
+      return;
+    }
+    this.#waiting = verdict.record;
+    if (verdict.runsAlone) this.leaveOthers();
+    const watch = (): Promise<void> => this.#watch(verdict);
+    (verdict.runsAlone ? this.host.quarantine.alone(watch) : watch()).catch((error: unknown) => {
+      this.report('load', error);
+      this.lose();
+    });
+  }
+
+  /** Notes this run in the watched steps, runs them, and waits until they have returned; see `core/lost-leases.ts`. */
+  async #watch({ record, watched }: Verdict): Promise<void> {
+    if (this.isStopped()) return;
+    const returned = (this.#returned = deferred());
+    const noted = withNoteOf(this.fence, record, watched);
+    await (this.writing = this.write(this.row('decision', noted, 0), noted));
+    if (!this.isStopped()) {
+      this.#waiting = undefined;
+      this.#resume(noted);
+    }
+    const isLost = await Promise.race([returned.promise.then(() => false), this.finished.then(() => true)]);
+    if (isLost) this.host.survivors.add(this.id, { fence: this.fence, hadBegun: this.hasInvoked });
+  }
+
+  #resume(record: SagaRecord): void {
+    const { remainingMs } = this.instance;
     if (record.reason === undefined && remainingMs > 0) {
       this.onDeadline(() => {
         this.onLate();
@@ -227,7 +279,6 @@ export abstract class StepRun<Definition extends AnySaga> extends Run {
     }
     this.resume(record, {
       nowMs: this.nowMs(),
-      deaths: Math.max(0, attempts - 1 - claims - sparedDeaths),
       late: remainingMs <= 0,
       orders: this.mail.slice(record.read ?? 0).flatMap((message) => message.order ?? []),
       read: this.mail.length,

@@ -6,6 +6,7 @@ import {
   HealthTracker,
   IdleClock,
   type Loop,
+  Quarantine,
   renewalSchedule,
   settleWithin,
   startLoop,
@@ -21,10 +22,11 @@ import { FunctionRun } from './function-run.js';
 import type { Run, RunHost } from './run.js';
 import { SagaRun } from './saga-run.js';
 import type { ClaimedInstance } from '../stores/store.js';
+import { Survivors } from './survivors.js';
 import { TccRun } from './tcc-run.js';
 
 /** The parts and settings of a worker, all checked. */
-export interface WorkerOptions extends RunHost {
+export interface WorkerOptions extends Omit<RunHost, 'quarantine' | 'survivors'> {
   readonly pollMs: number;
   readonly sleepAfterMs: number;
   readonly timeoutMs: number;
@@ -42,7 +44,7 @@ const EXPECT_MS = 10;
  * is woken: an instance may be due. Another loop renews all leases with one request.
  */
 export class Worker {
-  readonly #options: WorkerOptions;
+  readonly #options: WorkerOptions & RunHost;
   readonly #runs = new Map<string, Run>();
   readonly #slots: FairShare;
   readonly #claims: FairClaims;
@@ -66,7 +68,10 @@ export class Worker {
 
   constructor(options: WorkerOptions) {
     const { runtime, concurrency } = options;
-    this.#options = options;
+    const quarantine = new Quarantine(runtime, () => {
+      this.#roomMade();
+    });
+    this.#options = { ...options, quarantine, survivors: new Survivors(options.store, runtime) };
     this.#slots = new FairShare(runtime, { limit: concurrency }, () => {
       this.#roomMade();
     });
@@ -231,6 +236,7 @@ export class Worker {
   }
 
   #room(name: string): number {
+    if (!this.#options.quarantine.isOpen) return 0;
     const inPool = this.#slots.congested(name) ? this.#options.poolQueue.room : Infinity;
     return this.isWorking() ? Math.min(this.#slots.freeFor(name), inPool) - this.#reserved : 0;
   }
@@ -256,6 +262,7 @@ export class Worker {
     const definitions = this.#options.definitions();
     const names = [...new Set(definitions.map(({ name }) => name))];
     let count = 0;
+    void this.#options.survivors.post();
     if (definitions.some(isLimited)) await this.#admit(definitions.filter(isLimited), turn);
     this.#full = await this.#claims.claimDue(names, async (group, limit, retries) => {
       const wanted = definitions.filter(({ name }) => group.includes(name));

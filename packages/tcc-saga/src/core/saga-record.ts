@@ -52,8 +52,10 @@ export interface StepRecord {
   readonly inherited?: true;
   /** Failed attempts at the present operation. */
   readonly attempts?: number;
-  /** Attempts at the run that a coordinator cut short to hand the saga over. They count against no limit. */
+  /** Attempts at the run that were cut short by a hand-over or a lost lease. They count against no limit. */
   readonly handOvers?: number;
+  /** The fences of the runs that took it up after a lost lease, and got no answer from it. */
+  readonly watchedBy?: readonly number[];
   /** The time of the next attempt, in the database's clock. */
   readonly dueMs?: number;
   /** For a step that waits: the time at which the wait ends by itself. */
@@ -108,7 +110,7 @@ export interface SagaRecord {
   readonly reason?: SagaReason;
   /** The steps that have begun, in that order. */
   readonly steps: Readonly<Record<string, StepRecord>>;
-  /** The value of the instance's counter of claims at its last pause. A higher one at a claim tells of deaths since. */
+  /** The value of the instance's counter of claims at its last pause. A higher one at a claim tells of lost leases since. */
   readonly claims?: number;
   /** The number of messages from outside that were dealt with. */
   readonly read?: number;

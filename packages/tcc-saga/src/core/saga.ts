@@ -76,8 +76,6 @@ export function isSagaOver(status: string): status is 'completed' | 'compensated
 /** The facts that a claim adds to the durable state. */
 export interface SagaClaim {
   readonly nowMs: number;
-  /** The number of owners that died or stalled since the last write. */
-  readonly deaths: number;
   /** Whether the deadline has passed. */
   readonly late: boolean;
   /** Orders that came in since the last write, and the number of all messages. */
@@ -85,16 +83,11 @@ export interface SagaClaim {
   readonly read: number;
 }
 
-/** Takes a saga up from its durable state, after a claim. */
+/** Takes a saga up from its durable state, after a claim and `afterLostLeases`. */
 export function resumeSaga(plan: readonly StepPlan[], stored: SagaRecord, claim: SagaClaim): SagaTransition {
-  const { nowMs, deaths, late, orders, read } = claim;
-  const record = mapSteps(stored, (step) => {
-    if (step.state !== 'running') return step;
-    // A step that waits has no effect, and looks again at what it waits for.
-    if (step.untilMs !== undefined) return without(step, 'dueMs');
-    if (deaths === 0 || step.unstorable === true) return step;
-    return { ...step, unsure: true, attempts: (step.attempts ?? 0) + deaths, error: 'its process died' };
-  });
+  const { nowMs, late, orders, read } = claim;
+  // A step that waits has no effect, and looks again at what it waits for.
+  const record = mapSteps(stored, askAgain);
   const machine: SagaMachine = {
     plan,
     record: { ...record, read },
@@ -219,7 +212,7 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
         result.stack,
       );
       return {
-        ...known,
+        ...without(known, 'watchedBy'),
         unsure: true,
         attempts,
         failures,
@@ -230,7 +223,7 @@ export function afterRun(known: StepRecord, result: StepResult, nowMs: number): 
     case 'throttled':
       return { ...known, dueMs: nowMs + result.retryMs };
     case 'later':
-      return { ...known, untilMs: result.untilMs, dueMs: result.untilMs };
+      return { ...without(known, 'watchedBy'), untilMs: result.untilMs, dueMs: result.untilMs };
   }
 }
 
@@ -407,7 +400,7 @@ function withIntents(plan: readonly StepPlan[], record: SagaRecord, nowMs: numbe
 /** The record of a saga that begins to go back. */
 function turned(record: SagaRecord): SagaRecord {
   return {
-    ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'handOvers', 'unstorable')),
+    ...mapSteps(record, (step) => without(step, 'attempts', 'dueMs', 'handOvers', 'watchedBy', 'unstorable')),
     status: 'compensating',
   };
 }

@@ -42,20 +42,12 @@ export class StepTable {
   /** After the turn: the steps that may still have to be undone, the next one last. */
   #undo: string[] | undefined;
 
-  /** `deaths` is the number of owners that died or stalled since the last write. */
-  constructor(record: SagaRecord, deaths: number) {
+  constructor(record: SagaRecord) {
     this.reason = record.reason;
     this.turned = record.turned === true;
     for (const [name, step] of Object.entries(record.steps)) {
       if (step.seq !== undefined) this.settled[step.seq] = name;
       this.#index(name, step);
-    }
-    if (deaths === 0) return;
-    for (const [name, step] of this.openSteps()) {
-      if (step.state !== 'running' || isWait(step) || step.via === 'child' || step.unstorable === true)
-        continue;
-      const attempts = (step.attempts ?? 0) + deaths;
-      this.set(name, { ...step, ...doubtOf(step), attempts, error: 'its process died' });
     }
   }
 
@@ -191,7 +183,7 @@ export class StepTable {
   turn(): void {
     this.turned = true;
     for (const [name, known] of this.openSteps()) {
-      const step = without(known, 'attempts', 'dueMs', 'handOvers', 'unstorable');
+      const step = without(known, 'attempts', 'dueMs', 'handOvers', 'watchedBy', 'unstorable');
       if (step.state !== 'running') this.set(name, step);
       else if (step.unsure === true || step.error !== undefined) this.set(name, { ...step, state: 'failed' });
       else this.drop(name);

@@ -107,7 +107,9 @@ export function instanceOf(found: StoredInstance): Instance {
     steps: withOutputs(steps),
     dedupeKey,
     rerun,
-    messages: mail.filter(({ earlierKeys }) => earlierKeys === undefined).map(messageOf),
+    messages: mail
+      .filter(({ earlierKeys, survivor }) => (earlierKeys ?? survivor) === undefined)
+      .map(messageOf),
     ...(forced && { forced }),
     error,
     attempts,

@@ -1,3 +1,4 @@
+import type { Survivor } from '../core/lost-leases.js';
 import { type SagaOrder, without } from '../core/saga.js';
 import { codec, MAX_JSON_BYTES } from '../values.js';
 
@@ -28,6 +29,8 @@ export interface StoredMessage extends SagaMessage {
   readonly key?: string;
   /** In a message of its own: the keys of the signals that earlier runs of the loop have taken. */
   readonly earlierKeys?: readonly string[];
+  /** In a message of its own: a run that has lost its lease is still alive. */
+  readonly survivor?: Survivor;
 }
 
 /** Messages as stored: one line of JSON each. */

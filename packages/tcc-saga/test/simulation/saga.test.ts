@@ -1,6 +1,7 @@
 import { seededRandom } from '@quorate/runtime';
 import { expect, it } from 'vitest';
 import { barrierRows, barrierVerdict, isSuspended } from '../../src/core/barrier.js';
+import { afterLostLeases } from '../../src/core/lost-leases.js';
 import {
   advanceSaga,
   initialSaga,
@@ -145,12 +146,12 @@ class World {
     };
     const claim = {
       nowMs: this.#now,
-      deaths: this.#attempts - 1,
       late: this.#late,
       orders: this.#orders.slice(this.record.read ?? 0),
       read: this.#orders.length,
     };
-    apply(resumeSaga(this.plan, this.record, claim));
+    const { record } = afterLostLeases(this.record, { count: this.#attempts - 1, survivors: [] });
+    apply(resumeSaga(this.plan, record, claim));
     if (this.#fault(0.05)) {
       this.#later(() => {
         tell({ type: 'deadline' });

@@ -1,11 +1,12 @@
-import { type Deferred, deferred, type Runtime } from '@quorate/runtime';
-import { settleWithin } from '@quorate/runtime/internal';
+import type { Runtime } from '../runtime.js';
+import { settleWithin } from './bounded-waits.js';
+import { type Deferred, deferred } from './deferred.js';
 
 /** The longest wait of a suspect for other handlers to end, and of other handlers for a suspect. */
 const PATIENCE_MS = 10_000;
 
 /**
- * Runs the suspects of a crash alone, so that the next crash tells which one is guilty; see `crash-notes.ts`. Two suspects never
+ * Runs the suspects of a crash alone, so that the next crash tells which one is guilty. Two suspects never
  * run together. Other handlers stay apart from a suspect as long as neither takes more than ten seconds.
  */
 export class Quarantine {
