@@ -187,6 +187,52 @@ describe('scheduled jobs', () => {
     expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed', attempts: 3 }]);
   });
 
+  it.each([1, 2])('count no outage as a crash, with %i replicas', async (count) => {
+    const { replica, advance, ticks, line, runtime, records } = await stage();
+    const run = () => {
+      if (ticks.length > 6) return undefined;
+      line.isCut = true;
+      runtime.setTimer(40_000, () => (line.isCut = false));
+      return never();
+    };
+    for (let made = 0; made < count; made++) await replica({ everyMs: HOUR, run }).start();
+    await advance(HOUR + 10 * MINUTE);
+    expect([ticks.length, await records()]).toEqual([7, ['succeeded']]);
+  });
+
+  it('take a crash back when its process returns, but give up a run that stalls every time', async () => {
+    const { replica, advance, ticks, runtime, admin } = await stage();
+    for (const line of [1, 2].map(() => ({ isCut: false, losesAnswer: false }))) {
+      const run = () => {
+        line.isCut = true;
+        runtime.setTimer(40_000, () => (line.isCut = false));
+        return never();
+      };
+      await replica({ everyMs: HOUR, run }, line).start();
+    }
+    await advance(HOUR + 20 * MINUTE);
+    expect(ticks.length).toBeGreaterThanOrEqual(20);
+    expect(await admin.runs('report')).toMatchObject([{ outcome: 'failed' }]);
+  });
+
+  it('spare the neighbour of a job that kills its process', async () => {
+    const { replicaOf, advance, runtime, admin } = await stage();
+    for (let life = 0; life < 4; life++) {
+      const line = { isCut: false, losesAnswer: false };
+      const killer = () => sleep(runtime, 1_000).then(() => ((line.isCut = true), never()));
+      const jobs = {
+        killer: { everyMs: HOUR, run: killer },
+        report: { everyMs: HOUR, run: () => sleep(runtime, 5_000) },
+      };
+      await replicaOf(jobs, line).start();
+      await advance(life === 0 ? HOUR + MINUTE : MINUTE);
+    }
+    expect([await admin.runs('killer'), await admin.runs('report')]).toMatchObject([
+      [{ outcome: 'failed' }],
+      [{ outcome: 'succeeded' }],
+    ]);
+  });
+
   it('hand a run that a close cuts off to the next process', async () => {
     const { replica, advance, minutes, records } = await stage();
     const old = replica({ run: never });

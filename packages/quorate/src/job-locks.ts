@@ -7,7 +7,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Lease, type Locks, LockUnsupportedError, type Work } from '@quorate/distributed-lock';
 import { RetryAfterError, type ScheduledJob, SkipTickError, type Tick } from '@quorate/outbox-and-event-sync';
-import { linkSignals, onAbort, randomId, type Runtime } from '@quorate/runtime';
+import { linkSignals, onAbort, QuorateError, randomId, type Runtime } from '@quorate/runtime';
 import type { Job } from './jobs.js';
 
 /** The beginning of the owners of our locks. Releases without rows for jobs have none. */
@@ -65,8 +65,9 @@ export class JobLocks {
       await this.#current.run(lease, () => job.run(stop.signal, lease, tick));
       lease.signal.throwIfAborted();
     } catch (cause) {
-      const repeats = lease.signal.aborted && job.interrupted !== 'fail';
-      throw repeats ? new RetryAfterError(RETRY_MS, { cause, usesAttempt: !signal.aborted }) : cause;
+      if (!lease.signal.aborted || job.interrupted === 'fail') throw cause;
+      // The scheduler repeats such a run without using an attempt.
+      throw new QuorateError('JOB_INTERRUPTED', `${tick.id} has lost the lock of its job`, { cause });
     } finally {
       ignore();
       this.#running.delete(lease);

@@ -79,7 +79,7 @@ describe('the jobs of quorate', () => {
       const q = await replica({
         lockBackend,
         jobs: {
-          report: { everyMs: 10 * MINUTE, maxAttempts: interrupted === 'fail' ? 1 : 2, interrupted, run },
+          report: { everyMs: 10 * MINUTE, interrupted, run },
         },
       });
       await runtime.advance(13 * MINUTE);

@@ -3,6 +3,7 @@ import {
   abortable,
   deadline,
   describeError,
+  errorCode,
   type ErrorReporter,
   linkSignals,
   type Runtime,
@@ -86,16 +87,18 @@ export async function attempt(context: AttemptContext, job: JobSettings, claimed
   }
   if (isLost) {
     report(lease.signal.reason, `${what} was interrupted`);
-    return { is: 'crashed', reason: reasonOf(lease.signal.reason) };
+    return { is: 'lost', reason: reasonOf(lease.signal.reason) };
   }
   const outcome = outcomeOf(thrown.error);
   if (outcome.is === 'failed') report(thrown.error, `${what} failed`);
+  if (outcome.is === 'lost') report(thrown.error, `${what} was interrupted`);
   return outcome;
 }
 
 function outcomeOf(error: unknown): Outcome {
   if (error instanceof SkipTickError) return { is: 'skipped', reason: reasonOf(error.reason) };
   const reason = reasonOf(error);
+  if (errorCode(error) === 'JOB_INTERRUPTED') return { is: 'lost', reason };
   if (error instanceof NonRetryableError) return { is: 'failed', reason, delayMs: Infinity };
   if (!(error instanceof RetryAfterError)) return { is: 'failed', reason };
   return { is: error.usesAttempt ? 'failed' : 'postponed', reason, delayMs: error.retryAfterMs };

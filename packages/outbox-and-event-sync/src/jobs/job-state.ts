@@ -53,7 +53,12 @@ export interface OpenRun {
   dueAt: number;
   starts: number;
   failures: number;
+  /** Attempts whose process fell silent, and has not come back. */
   crashes: number;
+  /** The tokens of their claims. */
+  silent?: string[];
+  /** Attempts that were cut short although their process lived on, as in an outage. */
+  losses?: number;
   claim: Claim | null;
   /** Why it waits without having failed. */
   waitsFor: string | null;
@@ -91,10 +96,10 @@ export interface JobRules {
   readonly delayMs: (failures: number) => number;
 }
 
-/** The end of an attempt. */
+/** The end of an attempt. `lost`: its process is alive, but its lease or its server is gone. */
 export type Outcome =
   | { readonly is: 'succeeded' | 'unstarted' }
-  | { readonly is: 'skipped' | 'crashed' | 'closed'; readonly reason: string }
+  | { readonly is: 'skipped' | 'crashed' | 'lost' | 'closed'; readonly reason: string }
   | { readonly is: 'postponed'; readonly reason: string; readonly delayMs: number }
   /** A delay of `Infinity` ends the run. */
   | { readonly is: 'failed'; readonly reason: string; readonly delayMs?: number };
@@ -109,6 +114,8 @@ export interface JobRow {
 
 const MAX_OVERLAP = 16;
 const MAX_CRASHES = 3;
+/** A job that blocks its process for longer than the lease looks like a pause each time. This many are no accident. */
+const MAX_LOSSES = 20;
 /** A run without a time limit hangs once it has held up a tick and taken the first of these, or has taken the second. */
 const HANGS_AFTER_MS = { min: 30_000, max: 3_600_000 };
 
@@ -225,6 +232,7 @@ export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: 
   const fail = (error: string): void => {
     state.failure = { since: state.failure?.since ?? now, error };
   };
+  if (outcome.is === 'crashed' && run.claim !== null) (run.silent ??= []).push(run.claim.token);
   run.claim = null;
   run.waitsFor = null;
   switch (outcome.is) {
@@ -249,14 +257,30 @@ export function endAttempt(row: JobRow, rules: JobRules, run: OpenRun, outcome: 
       else run.dueAt = now + Math.ceil(outcome.delayMs ?? Math.max(1, rules.delayMs(run.failures)));
       return;
     case 'crashed':
+    case 'lost':
     case 'closed':
       // The ticks that came while no process ran are missed ticks. The job was not busy.
       run.busySince = now;
       if (outcome.is === 'crashed') run.crashes++;
-      if (rules.interrupted === 'repeat' && run.crashes < MAX_CRASHES) return;
+      if (outcome.is === 'lost') run.losses = (run.losses ?? 0) + 1;
+      if (rules.interrupted === 'repeat' && run.crashes < MAX_CRASHES && (run.losses ?? 0) < MAX_LOSSES)
+        return;
       fail(outcome.reason);
       end('failed', outcome.reason);
   }
+}
+
+/** The process with this claim has come back, so its silence was no crash. */
+export function cameBack(run: OpenRun, token: string): void {
+  if (run.silent?.includes(token) !== true) return;
+  run.silent = run.silent.filter((other) => other !== token);
+  run.crashes--;
+  run.losses = (run.losses ?? 0) + 1;
+}
+
+/** Whether one more crash ends the run. */
+export function isSuspect({ crashes }: OpenRun): boolean {
+  return crashes >= MAX_CRASHES - 1;
 }
 
 /** Notes when the row next needs a scheduler. Call it after the changes. */

@@ -45,7 +45,9 @@ import { adminOf, type JobAdmin } from './job-admin.js';
 import { type JobSettings, jobSettings, type ScheduledJob } from './job-options.js';
 import {
   adoptCalendar,
+  cameBack,
   claimRun,
+  isSuspect,
   endAttempt,
   type JobRow,
   type JobState,
@@ -139,8 +141,8 @@ interface Known {
   trouble: Trouble | undefined;
 }
 
-/** The pause before another visit to a job whose visit failed, so that the other jobs come first. */
-const FAILED_VISIT_PAUSE_MS = 1_000;
+/** The pause before another visit to a job whose visit failed or whose run must wait, so that the other jobs come first. */
+const VISIT_PAUSE_MS = 1_000;
 
 class JobScheduler {
   readonly admin: JobAdmin;
@@ -164,6 +166,8 @@ class JobScheduler {
   #clockOffset = 0;
   #loop: Loop | undefined;
   #isPrepared = false;
+  /** The job with a suspect of crashes at work here. Other suspects wait, so that its crash does not end them too. */
+  #suspect: Known | undefined;
   #closed: Promise<void> | undefined;
 
   constructor(options: SchedulerOptions) {
@@ -400,15 +404,16 @@ class JobScheduler {
         adoptCalendar(row, job.calendar, this.#surveys?.first ?? row.now);
         const takesWork = this.#closed === undefined && stop?.aborted !== true;
         if (takesWork) takeTicks(row, job.name, job);
-        const run = takesWork ? claimRun(row, job, token, leaseMs) : undefined;
+        const waits = (this.#suspect ?? known) !== known && row.state.runs.some(isSuspect);
+        const run = takesWork && !waits ? claimRun(row, job, token, leaseMs) : undefined;
         mayHaveClaimed ||= run !== undefined;
         planWake(row.state, job);
-        return { ...row, interruptions, run };
+        return { ...row, interruptions, run, waits };
       })
       .catch((error: unknown) => {
         // The transaction may have committed. A claim whose answer is lost costs no attempt.
         if (mayHaveClaimed) known.owed.set(token, UNSTARTED);
-        known.wakeAt = this.#now() + FAILED_VISIT_PAUSE_MS;
+        known.wakeAt = this.#now() + VISIT_PAUSE_MS;
         this.#visits.lacks(job.name, error, { lapsesAfterMs: OVERDUE_MS });
         throw error;
       });
@@ -416,11 +421,13 @@ class JobScheduler {
     for (const written of owed.keys()) known.owed.delete(written);
     if (visited !== undefined) this.#clockOffset = visited.now - runtime.monotonic();
     this.#saw(known, visited?.state, this.#now());
+    if (visited?.waits === true && known.owed.size === 0) known.wakeAt = this.#now() + VISIT_PAUSE_MS;
     for (const error of visited?.interruptions ?? [])
       report(error, `the job ${JSON.stringify(job.name)} was interrupted`);
     if (!visited?.run?.claim) return {};
     const { id, tickAt, starts, manual, claim } = visited.run;
     const tick = { job: job.name, at: tickAt, id, attempt: starts, manual };
+    if (isSuspect(visited.run)) this.#suspect = known;
     const ended = this.#attempt(known, { tick, claim, sentAtMs }, cutOff);
     this.#attempts.add(ended);
     void ended.then(() => this.#attempts.delete(ended));
@@ -433,6 +440,7 @@ class JobScheduler {
         ? await attempt({ ...this.#context, cutOff }, known.job, claimed)
         : UNSTARTED;
     known.owed.set(claimed.claim.token, outcome);
+    if (this.#suspect === known) this.#suspect = undefined;
     if (this.#closed === undefined) this.#visitSoon(known);
     else await this.#writeOwed(known);
   }
@@ -443,17 +451,19 @@ const UNSTARTED: Outcome = { is: 'unstarted' };
 /** Ends the attempts whose outcomes are known or whose leases are over, and returns the errors of those that were interrupted. */
 function endAttempts(row: JobRow, job: JobSettings, outcomes: ReadonlyMap<string, Outcome>): Error[] {
   const errors: Error[] = [];
-  const crashed = (why: string): Outcome => {
+  const interrupted = (is: 'crashed' | 'lost', why: string): Outcome => {
     errors.push(new OutboxError('JOB_INTERRUPTED', why));
-    return { is: 'crashed', reason: reasonOf(errors.at(-1)) };
+    return { is, reason: reasonOf(errors.at(-1)) };
   };
   for (const run of [...row.state.runs]) {
+    for (const token of outcomes.keys()) cameBack(run, token);
     if (run.claim === null) continue;
     let outcome = outcomes.get(run.claim.token);
     if (outcome === undefined && run.claim.leaseUntil <= row.now)
-      outcome = crashed(`the process that ran ${run.id} ended or fell silent`);
+      outcome = interrupted('crashed', `the process that ran ${run.id} ended or fell silent`);
     else if (outcome?.is === 'succeeded' && run.claim.server !== row.server)
-      outcome = crashed(
+      outcome = interrupted(
+        'lost',
         `the database restarted or failed over during ${run.id}, and may lack what the run wrote`,
       );
     if (outcome !== undefined) endAttempt(row, job, run, outcome);
