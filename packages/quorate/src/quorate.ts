@@ -149,7 +149,7 @@ function join<Events extends object>(
   // Transactions of an ORM do not know the schema.
   const schema = db.quorateSchema === undefined ? {} : { schema: db.quorateSchema };
   const outbox = part('outbox', options.outbox, (own) =>
-    createOutbox<Events>({ ...own, ...schema, runtime, onPublish: () => relay?.expect() }),
+    createOutbox<Events>({ ...own, ...schema, ...shared, onPublish: () => relay?.expect() }),
   );
   const coordinator = part('coordinator', options.coordinator, (own) =>
     createCoordinator({ ...sleeps, ...own, ...shared, db, definitions: sagas }),

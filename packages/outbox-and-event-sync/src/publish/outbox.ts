@@ -1,6 +1,8 @@
 import {
   booleanOption,
   choiceOption,
+  errorReporter,
+  type ErrorReportOptions,
   functionOption,
   integerOption,
   InvalidOptionError,
@@ -20,11 +22,12 @@ import { slotOption } from '../log/slot.js';
 import { idSource, type MessageRow, type OutgoingMessage, type Topics, toRow } from '../message.js';
 import { DIALECTS } from '../plain-sql.js';
 import { checkPayload, type PayloadSchema } from './payload-schema.js';
+import { unknownFieldCheck } from './unknown-fields.js';
 import { sendSpan } from '../spans.js';
 import { type OutboxStatus, readStatus } from '../admin/status.js';
 
-/** Options of {@link createOutbox}. */
-export interface OutboxOptions<T extends object = Topics> {
+/** Options of {@link createOutbox}. `onError` or `logger` is told once of each field of a message that `publish` does not know. */
+export interface OutboxOptions<T extends object = Topics> extends ErrorReportOptions {
   /** @defaultValue systemRuntime */
   readonly runtime?: Runtime;
   /**
@@ -117,10 +120,13 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
     slot: true,
     schema: true,
     onPublish: true,
+    onError: true,
+    logger: true,
   });
   const { schemas, headers, onPublish } = options;
   if (onPublish !== undefined) functionOption('onPublish', onPublish);
   const runtime = options.runtime ?? systemRuntime;
+  const checkFields = unknownFieldCheck(errorReporter(runtime, options));
   const schema = schemaOption(options.schema);
   const ids = idSource(runtime);
   const order = choiceOption('order', options.order ?? 'commit', ['commit', 'insert']);
@@ -158,6 +164,7 @@ export function createOutbox<T extends object = Topics>(options: OutboxOptions<T
           for (const [index, message] of list.entries()) {
             const at = many ? `messages[${String(index)}]` : 'message';
             const row = toRow(message, at, ids, bounds, common);
+            checkFields(message);
             if (slot !== undefined) checkLoggable(row, at);
             rows.push(row);
             if (schemas !== undefined) await checkPayload(schemas, message, at);

@@ -225,6 +225,7 @@ describe.each(['postgres', 'mysql', 'sqlite'] as const)('failures on %s', (diale
     await one.start();
     await failed.count(1);
     expect(signalled?.reason).toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    expect(String(signalled?.reason)).toContain('the handler of "t" did not finish');
     expect(arrived.items.map(({ key }) => key)).toContain('runs');
     expect(failed.items[0]).toMatchObject({ key: 'hangs', attempts: 1 });
   });
