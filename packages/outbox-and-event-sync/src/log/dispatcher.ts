@@ -14,6 +14,7 @@ import type { PgChangeBatch } from '@quorate/sql/pg-changes';
 import { Backlog } from '../core/backlog.js';
 import { InFlight } from '../core/delivery.js';
 import { Courier } from '../relay/courier.js';
+import type { CrashWatch } from '../relay/crash-watch.js';
 import type { Message } from '../message.js';
 import type { RelaySettings } from '../relay/relay-options.js';
 import {
@@ -24,6 +25,7 @@ import {
   sortVerdicts,
 } from '../relay/relay-store.js';
 import { decodeRecord, type TextReader } from './record.js';
+import type { ReplayWatch } from './replay-watch.js';
 
 /** The settings of a log relay. */
 export interface LogSettings<T extends object> extends RelaySettings<T> {
@@ -33,6 +35,8 @@ export interface LogSettings<T extends object> extends RelaySettings<T> {
 
 /** Hands the messages of the log to the publisher, keys side by side. */
 export class LogDispatcher<T extends object> {
+  readonly crashes: CrashWatch<T> | undefined;
+  readonly #watch: ReplayWatch<T> | undefined;
   readonly #settings: LogSettings<T>;
   readonly #isPaused: () => boolean;
   readonly #backlog = new Backlog<Fetched<T>, () => void>();
@@ -43,7 +47,9 @@ export class LogDispatcher<T extends object> {
   #seq = 0;
   #woken = false;
 
-  constructor(settings: LogSettings<T>, isPaused: () => boolean) {
+  constructor(settings: LogSettings<T>, watch: ReplayWatch<T> | undefined, isPaused: () => boolean) {
+    this.crashes = watch?.crashes;
+    this.#watch = watch;
     this.#settings = settings;
     this.#isPaused = isPaused;
     this.#room = new Alarm(settings.runtime);
@@ -79,6 +85,7 @@ export class LogDispatcher<T extends object> {
         failures.report(error, `the relay passes over ${text} in the log, which is no message`);
       }
     }
+    for (const fetched of messages) this.#watch?.read(fetched);
     this.#backlog.append(messages, batch.position === undefined ? undefined : batch.acknowledge.bind(batch));
     this.wake();
     while (this.#backlog.size + batchSize > maxInFlight) await abortable(this.#room.wait(), signal);

@@ -27,6 +27,7 @@ import { type RelayOptions, relaySettings } from '../relay/relay-options.js';
 import type { Relay, RelayStatus } from '../relay/relay-contract.js';
 import { LogDispatcher, type LogSettings } from './dispatcher.js';
 import { textReader } from './record.js';
+import { replayWatch } from './replay-watch.js';
 import { outboxSlotStatus, PUBLICATION, slotOption } from './slot.js';
 
 /** Options of {@link createLogRelay}: those of a relay that do not concern tables, and these. */
@@ -219,6 +220,8 @@ class LogRelay<T extends object> implements Relay {
   async #read({ signal, progress }: Turn): Promise<void> {
     const { runtime, slot, batchSize, timeoutMs } = this.#settings;
     const textOf = await textReader(this.#bounded(signal));
+    // Notes are also taken back after the turn has ended.
+    const watch = await replayWatch(this.#bounded(undefined), this.#settings);
     using ended = linkSignals(signal);
     let connected = false;
     const batches = pgChanges({
@@ -251,6 +254,7 @@ class LogRelay<T extends object> implements Relay {
       for await (const batch of batches) {
         this.#dispatcher ??= new LogDispatcher(
           this.#settings,
+          watch,
           () => this.#paused || this.#state !== 'running',
         );
         await this.#dispatcher.take(batch, textOf, ended.signal);
@@ -258,6 +262,7 @@ class LogRelay<T extends object> implements Relay {
     } finally {
       this.#dispatcher?.abandon();
       this.#dispatcher = this.#stream = undefined;
+      await watch?.crashes.notes.close();
     }
   }
 }

@@ -61,6 +61,11 @@ export class CrashWatch<T extends object> {
     for (const { partition } of exhausted) this.#left.delete(partition);
   }
 
+  /** Watches a message whatever its partition. */
+  watch(fetched: Fetched<T>): void {
+    this.#watched.add(fetched);
+  }
+
   /** The notes on the messages of one call. Undefined unless one of them is watched. */
   notesOn(call: readonly Fetched<T>[]): CallNotes<T> | undefined {
     const isWatched = call.some((fetched) => this.#watched.has(fetched) || this.isSuspect(fetched));

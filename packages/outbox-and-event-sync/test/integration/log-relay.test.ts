@@ -4,11 +4,13 @@ import {
   createOutboxSlot,
   type LogRelayOptions,
   type Message,
+  outboxSchema,
   outboxSlotStatus,
   type OutgoingMessage,
   type Relay,
 } from '@quorate/outbox-and-event-sync';
 import { abortable, errorCode } from '@quorate/runtime';
+import { migrate, type SqlDatabase } from '@quorate/sql';
 import { pgDatabase } from '@quorate/sql/pg';
 import { isolated } from '@quorate/testing';
 import pg from 'pg';
@@ -213,4 +215,47 @@ it('aborts its publisher when the database is killed, and delivers again after t
   expect(await aborted.opened).toBe('LEASE_LOST');
   await server.restart();
   expect(await payloads(2)).toEqual([1, 1]);
+});
+
+it('gives up a message that ends its process, where the database has the table for notes', async () => {
+  await migrate(db, outboxSchema);
+  onTestFinished(async () => void (await db.query('drop schema public cascade; create schema public')));
+  await publish(
+    message('before', 'a'),
+    message('killer', 'b'),
+    message('beside', 'c'),
+    message('after', 'b'),
+  );
+  const never = new Promise<never>(() => {});
+  const dead: unknown[] = [];
+  let deaths = 0;
+  for (; dead.length === 0; deaths++) {
+    expect(deaths).toBeLessThan(5);
+    // A process that dies is played by a relay whose database refuses everything from then on.
+    const ended = gate();
+    let isDead = false;
+    const refuse = (): Promise<never> => Promise.reject(new Error('dead'));
+    const mortal: SqlDatabase = {
+      dialect: 'postgres',
+      query: (...all) => (isDead ? refuse() : db.query(...all)),
+      transaction: (...all) => (isDead ? refuse() : db.transaction(...all)),
+      session: (...all) => (isDead ? refuse() : db.session(...all)),
+    };
+    const t = (received: Message): unknown => {
+      isDead ||= received.payload === 'killer';
+      if (!isDead) return arrived.add(received);
+      ended.open();
+      return never;
+    };
+    const deadLetter = ({ payload }: Message, error: unknown): void => {
+      dead.push([payload, errorCode(error)]);
+      ended.open();
+    };
+    const relay = await start({ db: mortal, publish: { t }, deadLetter });
+    await ended.opened;
+    if (dead.length === 0) await relay.close({ drainMs: 0 });
+  }
+  const seen = new Set<unknown>();
+  for (let count = 1; seen.size < 3; count++) seen.add((await payloads(count))[count - 1]);
+  expect([dead, [...seen].sort()]).toEqual([[['killer', 'HANDLER_CRASHED']], ['after', 'before', 'beside']]);
 });
