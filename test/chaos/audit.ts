@@ -16,7 +16,7 @@ export async function createTables(site: Site): Promise<void> {
     counter: 'id int primary key, seq int',
     orders: `id ${ID} primary key, kind ${ID}, is_refused int, memo text`,
     ledger: `${n}, order_id ${ID}, step ${ID}, amount int`,
-    outcome: `${n}, order_id ${ID}, status ${ID}`,
+    outcome: `${n}, order_id ${ID}, status ${ID}, errors text`,
     sent: `id ${ID} primary key, topic ${ID}, account int, seq int`,
     received: `${n}, id ${ID}`,
     fee: `${n}, tick_ms bigint`,
@@ -100,9 +100,9 @@ const WRONG = {
     select id, kind, debits, credits, undebits, uncredits
     from orders o join outcome e on e.order_id = o.id join fate f on f.order_id = o.id
     where status = 'compensated' and (debits <> undebits or credits <> uncredits or debits > 1 or credits > 1)`,
-  // A step has five attempts. One is also used up by a process that dies or freezes just before it calls the step.
+  // A step has five attempts. A process that is killed may not have reported its last one.
   'sagas that were compensated although no step had failed repeatedly': `
-    select id, kind from orders o join outcome e on e.order_id = o.id
+    select id, kind, errors from orders o join outcome e on e.order_id = o.id
     where status = 'compensated' and is_refused = 0
       and id not in (select order_id from attempt group by order_id, step having count(*) >= 3)`,
   // Only a step with a transaction of its own can outlive its saga.

@@ -1,6 +1,7 @@
 // Bundles the replica into one file, which starts at once: with the working tree's packages, or with those of the last release.
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { build } from 'esbuild';
 
@@ -8,12 +9,27 @@ export const LAST_RELEASE = 'd158571b';
 
 const root = join(import.meta.dirname, '../..');
 
-export function bundleCurrent(folder: string): Promise<string> {
-  return bundle(join(import.meta.dirname, 'bank'), join(folder, 'current.mjs'));
+/** The replica's programs. Each is made when it is first needed, and serves any number of runs. */
+export class Programs implements Disposable {
+  readonly #folder = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
+  #current: Promise<string> | undefined;
+  #lastRelease: Promise<string> | undefined;
+
+  current(): Promise<string> {
+    return (this.#current ??= bundle(join(import.meta.dirname, 'bank'), join(this.#folder, 'current.mjs')));
+  }
+
+  lastRelease(): Promise<string> {
+    return (this.#lastRelease ??= bundleLastRelease(this.#folder));
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
 }
 
 /** The bank and third-party modules are the present ones. */
-export function bundleLastRelease(folder: string): Promise<string> {
+function bundleLastRelease(folder: string): Promise<string> {
   const tree = join(folder, 'release');
   mkdirSync(join(tree, 'node_modules/@quorate'), { recursive: true });
   const paths = [':(glob)packages/*/src/**', ':(glob)packages/*/package.json'];

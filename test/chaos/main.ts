@@ -1,11 +1,12 @@
 // The command `npm run chaos`. docs/internals/chaos.md describes it.
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
-import { systemRuntime } from '@quorate/runtime';
+import { describeError, systemRuntime } from '@quorate/runtime';
+import { Programs } from './bundle.js';
 import { type FaultName, FAULTS } from './plan.js';
 import { runChaos } from './run.js';
 
-const USAGE = `usage: npm run chaos -- [--database postgres|mysql] [--seed N] [--minutes N] [--faults a,b] [--warnings] [--keep]
+const USAGE = `usage: npm run chaos -- [--database postgres|mysql] [--seed N] [--runs N] [--minutes N] [--faults a,b] [--warnings] [--keep]
 faults: ${FAULTS.join(', ')}`;
 
 function refuse(problem: string): never {
@@ -19,6 +20,7 @@ function readFlags() {
       options: {
         database: { type: 'string', default: 'postgres' },
         seed: { type: 'string', default: String(Math.floor(systemRuntime.random() * 1e9)) },
+        runs: { type: 'string', default: '1' },
         minutes: { type: 'string', default: '1' },
         faults: { type: 'string' },
         warnings: { type: 'boolean', default: false },
@@ -37,26 +39,34 @@ async function keepOpen(url: string, findings: readonly string[]): Promise<void>
 
 const flags = readFlags();
 const { database } = flags;
-const [seed, minutes] = [Number(flags.seed), Number(flags.minutes)];
+const [firstSeed, runs, minutes] = [Number(flags.seed), Number(flags.runs), Number(flags.minutes)];
 const faults = flags.faults?.split(',') as FaultName[] | undefined;
 if (database !== 'postgres' && database !== 'mysql') refuse(`--database ${database} is unknown`);
 if (!/^\d{1,12}$/.test(flags.seed)) refuse(`--seed ${flags.seed} is not a whole number of up to 12 digits`);
+if (!/^[1-9]\d{0,3}$/.test(flags.runs)) refuse(`--runs ${flags.runs} is not a whole number from 1 to 9999`);
 if (!(minutes > 0 && minutes <= 60)) refuse(`--minutes ${flags.minutes} is not above 0 and at most 60`);
 for (const name of faults ?? []) if (!FAULTS.includes(name)) refuse(`the fault ${name} is unknown`);
 
-const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes}`;
-console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
-const { findings, counts, warnings } = await runChaos({
-  database,
-  seed,
-  minutes,
-  faults,
-  log: console.log,
-  onFailure: flags.keep ? keepOpen : undefined,
-});
+using programs = new Programs();
+const failed: number[] = [];
+for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+  const command = `npm run chaos -- --database ${database} --seed ${seed} --minutes ${minutes}`;
+  console.log(faults === undefined ? command : `${command} --faults ${faults.join(',')}`);
+  const onFailure = flags.keep ? keepOpen : undefined;
+  const options = { programs, database, seed, minutes, faults, log: console.log, onFailure } as const;
+  // A server that does not start must not keep the other seeds from running.
+  const { findings, counts, warnings } = await runChaos(options).catch((error: unknown) => ({
+    findings: [`the run broke off: ${describeError(error)}`],
+    counts: {},
+    warnings: [],
+  }));
 
-if (flags.warnings || findings.length > 0) console.log(warnings.join('\n'));
-console.log('witnessed:', JSON.stringify(counts));
-for (const finding of findings) console.log(`WRONG: ${finding}`);
-console.log(`seed ${seed} on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
-process.exitCode = findings.length === 0 ? 0 : 1;
+  if (flags.warnings || findings.length > 0) console.log(warnings.join('\n'));
+  console.log('witnessed:', JSON.stringify(counts));
+  for (const finding of findings) console.log(`WRONG: ${finding}`);
+  console.log(`seed ${seed} on ${database} ${findings.length === 0 ? 'passed' : 'FAILED'}`);
+  if (findings.length > 0) failed.push(seed);
+}
+if (runs > 1)
+  console.log(`${runs - failed.length} of ${runs} seeds passed; failed: ${failed.join(', ') || 'none'}`);
+process.exitCode = failed.length === 0 ? 0 : 1;

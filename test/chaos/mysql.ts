@@ -46,6 +46,7 @@ function unless(errno: number): (error: unknown) => false {
 
 async function startServer(): Promise<Instance> {
   const server = await isolated('mysql', {
+    template: 'chaos',
     settings: {
       'server-id': String(++lastServerId),
       'log-bin': 'binlog',

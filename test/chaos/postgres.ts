@@ -36,7 +36,10 @@ export const postgres: Engine = {
   sql,
   async startPrimary() {
     // With PostgreSQL's own default, relays are notified of commits.
-    const server = await isolated('postgres', { settings: { max_prepared_transactions: '0' } });
+    const server = await isolated('postgres', {
+      template: 'chaos',
+      settings: { max_prepared_transactions: '0' },
+    });
     await query(server.url, ['create role bank login', 'create database bank owner bank']);
     await set(server, 'wal_retrieve_retry_interval', '200ms');
     return server;

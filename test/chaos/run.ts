@@ -1,11 +1,8 @@
 // One run: start the bank, upgrade it, inflict the faults, wait for it to recover, close it, and audit the books.
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { describeError, systemRuntime } from '@quorate/runtime';
 import { audit, countOwed, createTables } from './audit.js';
 import { type Database, LOCKS, type Role, trueTimeUs } from './bank/protocol.js';
-import { bundleCurrent, bundleLastRelease, LAST_RELEASE } from './bundle.js';
+import { LAST_RELEASE, type Programs } from './bundle.js';
 import { inflict, type World } from './faults.js';
 import { Fleet, ROLES } from './fleet.js';
 import { mysql } from './mysql.js';
@@ -15,6 +12,7 @@ import { Site } from './site.js';
 import { PATIENCE_MS, pause } from './waiting.js';
 
 export interface ChaosOptions {
+  readonly programs: Programs;
   readonly database: Database;
   readonly seed: number;
   /** How long faults are drawn for. Starting and recovering come on top. */
@@ -41,16 +39,15 @@ type Say = (line: string) => void;
 const MIXED_MS = 2_000;
 
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
-  const { database, seed, minutes, faults, log, onFailure } = options;
+  const { programs, database, seed, minutes, faults, log, onFailure } = options;
   const plan = drawPlan(seed, minutes, faults);
   const startedMs = systemRuntime.monotonic();
   const seconds = (atMs = systemRuntime.monotonic()): string => ((atMs - startedMs) / 1_000).toFixed(1);
   const say: Say = (line) => log?.(`${seconds().padStart(6)} s  ${line}`);
 
-  using folder = temporaryFolder();
-  const program = await bundleCurrent(folder.path);
+  const program = await programs.current();
   const isOld = plan.upgrade.length > 0;
-  const firstProgram = isOld ? await bundleLastRelease(folder.path) : program;
+  const firstProgram = isOld ? await programs.lastRelease() : program;
   await using site = await Site.start(database === 'postgres' ? postgres : mysql);
   await createTables(site);
   const urlOf = (role: Role): string =>
@@ -91,11 +88,6 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     ([kind, times]) => `${times.length} × from ${seconds(times[0])} to ${seconds(times.at(-1))} s: ${kind}`,
   );
   return { findings, counts, warnings };
-}
-
-function temporaryFolder(): Disposable & { readonly path: string } {
-  const path = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
-  return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true, force: true }) };
 }
 
 /** Replaces one replica after the other. No fault falls into this time: the last release has its own known ones. */

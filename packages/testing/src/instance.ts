@@ -6,6 +6,7 @@ import type { Plan, ServiceDescriptor } from './descriptor.js';
 import { freePorts } from './ports.js';
 import type { Source } from './source.js';
 import { type Account, type SupervisedProcess, Supervisor } from './supervised.js';
+import { fromTemplate } from './templates.js';
 
 /** Only for a server that hangs: one that exits fails at once, and on a busy machine RabbitMQ needs more than a minute. */
 const START_TIMEOUT_MS = 240_000;
@@ -20,6 +21,8 @@ const NOBODY: Account = { uid: 65_534, gid: 65_534 };
 export interface InstanceOptions {
   /** Settings of the server by name, such as `{ max_connections: '5' }`. */
   readonly settings?: Readonly<Record<string, string>>;
+  /** PostgreSQL and MySQL servers of one process that give the same name here start from copies of one data folder, which saves seconds. */
+  readonly template?: string;
 }
 
 /** A server that was started for the caller alone, who may stop, kill, pause and restart it. */
@@ -96,7 +99,7 @@ class PrivateInstance implements Instance {
   static async create(
     descriptor: Startable,
     source: Source,
-    { settings = {} }: InstanceOptions,
+    { settings = {}, template }: InstanceOptions,
   ): Promise<PrivateInstance> {
     const supervisor = Supervisor.shared();
     const account = descriptor.unprivileged === true && process.getuid?.() === 0 ? NOBODY : undefined;
@@ -108,7 +111,11 @@ class PrivateInstance implements Instance {
     }
     const plan = { ...descriptor.plan({ program: source.program, folder, ports, settings }), port: ports[0] };
     for (const [name, text] of Object.entries(plan.files ?? {})) await writeFile(join(folder, name), text);
-    for (const command of plan.initialise ?? []) await supervisor.run(command, account);
+    const initialise = async (): Promise<void> => {
+      for (const command of plan.initialise ?? []) await supervisor.run(command, account);
+    };
+    if (template === undefined || plan.initialise === undefined) await initialise();
+    else await fromTemplate(`${descriptor.name} ${template}`, folder, account, initialise);
     return new PrivateInstance(descriptor, source, plan, folder, account, undefined);
   }
 

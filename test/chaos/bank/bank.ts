@@ -84,8 +84,8 @@ export async function openBank(
       });
     },
     {
-      onCompleted: (tx, { input }) => end(tx, input, 'completed'),
-      onCompensated: (tx, { input }) => end(tx, input, 'compensated'),
+      onCompleted: end,
+      onCompensated: end,
     },
   );
 
@@ -113,8 +113,8 @@ export async function openBank(
       },
       compensate: 'none',
     })
-    .onCompleted((tx, { input }) => end(tx, input, 'completed'))
-    .onCompensated((tx, { input }) => end(tx, input, 'compensated'));
+    .onCompleted(end)
+    .onCompensated(end);
 
   /** A job that may skip ticks. */
   const interest: Job = { everyMs: TICK_MS, run: (_signal, _lease, tick) => witnessTick('interest', tick) };
@@ -197,8 +197,15 @@ async function book(tx: Transaction, order: Order, step: Booking): Promise<void>
   await run(tx, 'insert into ledger (order_id, step, amount) values (?, ?, ?)', order.id, step, amount);
 }
 
-function end(tx: Transaction, order: Order, status: string): Promise<void> {
-  return run(tx, 'insert into outcome (order_id, status) values (?, ?)', order.id, status);
+interface Ended {
+  readonly input: Order;
+  readonly status: string;
+  readonly errors: Readonly<Record<string, string>>;
+}
+
+function end(tx: Transaction, { input, status, errors }: Ended): Promise<void> {
+  const text = 'insert into outcome (order_id, status, errors) values (?, ?, ?)';
+  return run(tx, text, input.id, status, JSON.stringify(errors));
 }
 
 function attempt(order: Order, step: string, work: () => Promise<void>): Promise<void> {
