@@ -34,6 +34,10 @@ services:
       etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379
       --unsafe-no-fsync
     ports: ['127.0.0.1:${QUORATE_PORT}:2379']
+  mongodb:
+    image: mongo:8
+    command: --replSet test --bind_ip_all --setParameter enableTestCommands=1
+    ports: ['127.0.0.1:${QUORATE_PORT}:27017']
   kafka:
     image: apache/kafka:4.0.0
     environment:

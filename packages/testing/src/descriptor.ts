@@ -4,7 +4,7 @@ import type { Command } from './supervised.js';
 
 /** The servers that tests can ask for. `mysql` is MariaDB or MySQL. */
 export type ServiceName =
-  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'pgbouncer';
+  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'mongodb' | 'pgbouncer';
 
 /** The place of a private instance. */
 interface Place {
@@ -36,8 +36,8 @@ export interface ServiceDescriptor {
   readonly name: ServiceName;
   /** The environment variable that holds the address of a server to use instead of starting one. */
   readonly variable: string;
-  /** The Debian package that brings it. */
-  readonly debianPackage: string;
+  /** The Debian package that brings it, if there is one. */
+  readonly debianPackage?: string;
   /** The formula of Homebrew that brings it. */
   readonly brewFormula: string;
   /** The package of conda-forge that brings it, if there is one. */

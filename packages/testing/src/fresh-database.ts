@@ -2,6 +2,7 @@ import { randomId, sleep, systemRuntime } from '@quorate/runtime';
 import { createConnection } from 'mysql2/promise';
 import pg from 'pg';
 import { service } from './api.js';
+import { withMongo } from './services/mongodb.js';
 
 /** An empty database of its own on the shared server. */
 export interface FreshDatabase extends AsyncDisposable {
@@ -12,11 +13,12 @@ export interface FreshDatabase extends AsyncDisposable {
 }
 
 /** Creates an empty database on the shared server, for one test file or one test. */
-export async function freshDatabase(kind: 'postgres' | 'mysql'): Promise<FreshDatabase> {
+export async function freshDatabase(kind: 'postgres' | 'mysql' | 'mongodb'): Promise<FreshDatabase> {
   const server = await service(kind);
   const name = `quorate_test_${randomId(systemRuntime).slice(0, 16)}`;
-  const dialect = kind === 'postgres' ? onPostgres : onMysql;
-  await dialect.run(server, `create database ${name}`);
+  const dialect = { postgres: onPostgres, mysql: onMysql, mongodb: onMongodb }[kind];
+  // MongoDB creates a database with its first collection.
+  if ('run' in dialect) await dialect.run(server, `create database ${name}`);
   const url = new URL(server);
   url.pathname = `/${name}`;
   const drop = (): Promise<void> => dialect.drop(server, name);
@@ -55,6 +57,12 @@ const onMysql = {
   },
 
   drop: (url: string, name: string) => onMysql.run(url, `drop database if exists ${name}`),
+};
+
+const onMongodb = {
+  async drop(url: string, name: string): Promise<void> {
+    await withMongo(url, (client) => client.db(name).dropDatabase());
+  },
 };
 
 async function withPostgres(url: string, work: (client: pg.Client) => Promise<unknown>): Promise<void> {

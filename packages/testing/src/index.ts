@@ -14,6 +14,13 @@ export { type CuttingRelay, cuttingRelay } from './cutting-relay.js';
 export type { ServiceName } from './descriptor.js';
 export { type FreshDatabase, freshDatabase } from './fresh-database.js';
 export type { Instance, InstanceOptions } from './instance.js';
+export {
+  type MongoCluster,
+  type MongoReplicaSet,
+  startMongoCluster,
+  startMongoReplicaSet,
+  startMongoStandalone,
+} from './mongo-topologies.js';
 export { type OwnPostgres, type PostgresOptions, startPostgres } from './own-postgres.js';
 export { claimPorts, freePorts } from './ports.js';
 export { type InstalledPrisma, installPrisma } from './prisma.js';

@@ -3,6 +3,7 @@ import type { ServiceDescriptor, ServiceName } from './descriptor.js';
 import { type Instance, startInstance } from './instance.js';
 import { etcd } from './services/etcd.js';
 import { kafka } from './services/kafka.js';
+import { mongodb } from './services/mongodb.js';
 import { mqtt } from './services/mqtt.js';
 import { mysql } from './services/mysql.js';
 import { nats } from './services/nats.js';
@@ -22,6 +23,7 @@ export const DESCRIPTORS: Readonly<Record<ServiceName, ServiceDescriptor>> = {
   mqtt,
   kafka,
   etcd,
+  mongodb,
   pgbouncer,
 };
 

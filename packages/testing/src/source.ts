@@ -26,9 +26,21 @@ export class ServiceUnavailableError extends QuorateError {
 
 /** The command that installs servers on this machine. */
 export function installCommand(descriptors: readonly ServiceDescriptor[]): string {
-  return process.platform === 'darwin' || which('brew') !== undefined
-    ? `brew install ${descriptors.map(({ brewFormula }) => brewFormula).join(' ')}`
-    : `sudo apt-get install ${descriptors.map(({ debianPackage }) => debianPackage).join(' ')}`;
+  if (process.platform === 'darwin' || which('brew') !== undefined) {
+    return `brew install ${descriptors.map(({ brewFormula }) => brewFormula).join(' ')}`;
+  }
+  const debian = debianPackages(descriptors);
+  const conda = descriptors.flatMap((one) =>
+    one.debianPackage === undefined ? (one.condaPackage ?? []) : [],
+  );
+  return [
+    ...(debian.length === 0 ? [] : [`sudo apt-get install ${debian.join(' ')}`]),
+    ...(conda.length === 0 ? [] : [`micromamba install -c conda-forge ${conda.join(' ')}`]),
+  ].join(' && ');
+}
+
+function debianPackages(descriptors: readonly ServiceDescriptor[]): string[] {
+  return descriptors.flatMap(({ debianPackage }) => debianPackage ?? []);
 }
 
 /** Whether `npm run test:newest` wants conda-forge's build of this server, and no other. */
@@ -59,12 +71,12 @@ export async function installMissing(descriptors: readonly ServiceDescriptor[]):
     descriptors.filter(
       (one) => (process.env[one.variable] ?? '') === '' && !wantsNewest(one) && one.locate() === undefined,
     );
-  const wanted = missing();
+  const wanted = missing().filter(({ debianPackage }) => debianPackage !== undefined);
   if (wanted.length === 0 || !canInstall()) return;
   for (const { name } of wanted) tried.add(name);
-  await aptInstall(wanted.map(({ debianPackage }) => debianPackage));
+  await aptInstall(debianPackages(wanted));
   // If one package is not available, apt-get installs none of them.
-  for (const { debianPackage } of missing()) await aptInstall([debianPackage], { refresh: false });
+  for (const name of debianPackages(missing())) await aptInstall([name], { refresh: false });
 }
 
 async function find(descriptor: ServiceDescriptor): Promise<Source> {

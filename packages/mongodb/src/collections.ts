@@ -1,0 +1,96 @@
+// Creates the collections and indexes of a part, once for each version of its layout.
+import { QuorateError } from '@quorate/runtime';
+import type { Collection, Db, Document, IndexDescription } from 'mongodb';
+import { isDuplicateKey, serverCode } from './errors.js';
+
+/** One collection of a part. */
+export interface CollectionLayout {
+  readonly name: string;
+  /** Each has a `name`. A unique index must begin with the fields of the shard key. */
+  readonly indexes?: readonly IndexDescription[];
+  /** Without one, the collection stays on the database's primary shard. */
+  readonly shardKey?: Readonly<Record<string, 1 | 'hashed'>>;
+}
+
+/** The collections of a part. A later version only adds collections and indexes, so that older code runs beside it. */
+export interface CollectionSet {
+  readonly name: string;
+  readonly version: number;
+  readonly collections: readonly CollectionLayout[];
+}
+
+/** The record of a set in {@link VERSIONS}. */
+export interface SetVersion {
+  _id: string;
+  version: number;
+  /** The last version whose collections were sharded. */
+  shardedVersion?: number;
+}
+
+/** The collection that has the version of each set. */
+export const VERSIONS = 'quorate_migrations';
+
+const NAMESPACE_EXISTS = 48;
+const MAJORITY = { w: 'majority' } as const;
+
+/** The needs of {@link createCollections}. */
+export interface Site {
+  readonly db: Db;
+  readonly versions: Collection<SetVersion>;
+  readonly sharded: boolean;
+  /** Runs a statement with a deadline. */
+  run<T>(work: (options: { signal: AbortSignal }) => Promise<T>): Promise<T>;
+}
+
+/** Refuses a server without transactions, and `sharded` on one without shards. `hello` is its answer to that command. */
+export function checkTopology(hello: Document, sharded: boolean): void {
+  const router = hello['msg'] === 'isdbgrid';
+  if (!router && hello['setName'] === undefined) {
+    throw new QuorateError(
+      'MONGODB_STANDALONE',
+      'this MongoDB server is no member of a replica set, so it has no transactions; start it with `--replSet rs0` and run ' +
+        '`rs.initiate()` once in mongosh. One member is enough',
+    );
+  }
+  if (sharded && !router) {
+    throw new QuorateError(
+      'MONGODB_NOT_SHARDED',
+      'the option sharded is set, but the client is connected to a replica set; connect to a mongos, or leave the option out',
+    );
+  }
+}
+
+/** Whether a set needs no work. */
+export function isCurrent(set: CollectionSet, stored: SetVersion | null, sharded: boolean): boolean {
+  return ((sharded ? stored?.shardedVersion : stored?.version) ?? 0) >= set.version;
+}
+
+/** Creates what is missing. Every step may be repeated, so processes that start together need no lock. */
+export async function createCollections(site: Site, set: CollectionSet): Promise<void> {
+  const { db, sharded } = site;
+  const command = (on: Db, body: Document): Promise<Document> =>
+    site.run((options) => on.command({ ...body, writeConcern: MAJORITY }, options));
+  for (const { name, indexes = [], shardKey } of set.collections) {
+    await command(db, { create: name }).catch((error: unknown) => {
+      if (serverCode(error) !== NAMESPACE_EXISTS) throw error;
+    });
+    const shardIndex = sharded && shardKey !== undefined && Object.values(shardKey).includes('hashed');
+    // The server builds the index of a shard key by itself only while the collection is empty.
+    const all = shardIndex ? [...indexes, { key: shardKey, name: indexName(shardKey) }] : indexes;
+    if (all.length > 0) await command(db, { createIndexes: name, indexes: all });
+    if (sharded && shardKey !== undefined) {
+      await command(db.client.db('admin'), { shardCollection: `${db.databaseName}.${name}`, key: shardKey });
+    }
+  }
+  const $max = { version: set.version, ...(sharded && { shardedVersion: set.version }) };
+  const record = (): Promise<unknown> =>
+    site.run((options) => site.versions.updateOne({ _id: set.name }, { $max }, { ...options, upsert: true }));
+  await record().catch((error: unknown) => {
+    if (!isDuplicateKey(error)) throw error;
+    return record();
+  });
+}
+
+function indexName(key: Readonly<Record<string, 1 | 'hashed'>>): string {
+  return Object.entries(key).flat().join('_');
+}

@@ -1,0 +1,25 @@
+// Errors of the driver, recognised by their shape: this package loads no driver, and Mongoose may bring a copy of its own.
+
+const DUPLICATE_KEY = 11_000;
+
+/** The number by which the server names an error. */
+export function serverCode(error: unknown): number | undefined {
+  const code = (error as { code?: unknown } | null | undefined)?.code;
+  return typeof code === 'number' ? code : undefined;
+}
+
+/** Whether a write met a unique index. Inside a transaction, the server has then aborted the whole transaction. */
+export function isDuplicateKey(error: unknown): boolean {
+  return serverCode(error) === DUPLICATE_KEY;
+}
+
+/** Whether the server or the driver gave an error this label. */
+export function hasLabel(error: unknown, label: string): boolean {
+  const labels = (error as { errorLabels?: unknown } | null | undefined)?.errorLabels;
+  return Array.isArray(labels) && labels.includes(label);
+}
+
+/** Whether a transaction did not commit, and may succeed when it runs again from its start. */
+export function isTransient(error: unknown): boolean {
+  return hasLabel(error, 'TransientTransactionError');
+}

@@ -1,0 +1,100 @@
+// A transaction with the two retries that MongoDB asks of applications:
+// https://www.mongodb.com/docs/manual/core/transactions-in-applications/#transaction-error-handling
+// The driver's `withTransaction` has them too, but it takes no signal and its commit has no deadline.
+import { abortable, backoff, deadline, QuorateError, type Runtime, sleep } from '@quorate/runtime';
+import { settleWithin } from '@quorate/runtime/internal';
+import type { ClientSession, MongoClient } from 'mongodb';
+import { hasLabel, isTransient } from './errors.js';
+
+/** How a transaction runs, and whether it runs again. */
+export interface MongoTransactionOptions {
+  /** Rolls the transaction back; the error is its reason. During the commit it only ends the wait, with `UNKNOWN_OUTCOME`. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * The time for the commit, and the time after which a transaction that met a conflict or an election does not run again.
+   * @defaultValue the `timeoutMs` of the database
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * How often the transaction runs again at most. Zero turns that off.
+   * @defaultValue as often as `timeoutMs` allows
+   */
+  readonly retries?: number | undefined;
+}
+
+type Limits = MongoTransactionOptions & { readonly timeoutMs: number };
+
+const BACKOFF = { minMs: 4, maxMs: 250 };
+/** A caller waits this long for a rollback, so that its next transaction does not meet the locks of this one. */
+const ROLLBACK_WAIT_MS = 500;
+
+/** Runs `work` in a transaction that reads one snapshot and commits on a majority. */
+export async function runTransaction<T>(
+  client: MongoClient,
+  runtime: Runtime,
+  work: (session: ClientSession) => Promise<T>,
+  limits: Limits,
+): Promise<T> {
+  const { signal, timeoutMs, retries = Number.POSITIVE_INFINITY } = limits;
+  const delays = backoff(runtime, BACKOFF);
+  const dueMs = runtime.monotonic() + timeoutMs;
+  for (;;) {
+    signal?.throwIfAborted();
+    // Each attempt has a session of its own, so that a late statement of one attempt cannot join the next.
+    const session = client.startSession();
+    try {
+      session.startTransaction({
+        readConcern: { level: 'snapshot' },
+        writeConcern: { w: 'majority' },
+        readPreference: 'primary',
+        maxCommitTimeMS: Math.ceil(timeoutMs),
+      });
+      const result = await abortable(work(session), signal);
+      if (!session.inTransaction()) throw endedByWork();
+      signal?.throwIfAborted();
+      await commit(session, runtime, limits);
+      return result;
+    } catch (error) {
+      if (!isTransient(error) || delays.attempts >= retries || runtime.monotonic() >= dueMs) throw error;
+    } finally {
+      // Ending a session rolls its open transaction back.
+      await settleWithin(runtime, ROLLBACK_WAIT_MS, session.endSession());
+    }
+    await sleep(runtime, delays.nextMs(), { signal });
+  }
+}
+
+/** Commits, and asks again while the outcome is unknown: the server answers a repeated commit with the first one's outcome. */
+async function commit(
+  session: ClientSession,
+  runtime: Runtime,
+  { signal, timeoutMs }: Limits,
+): Promise<void> {
+  using limit = deadline(runtime, timeoutMs, { signal, what: 'the commit' });
+  const delays = backoff(runtime, BACKOFF);
+  try {
+    for (;;) {
+      try {
+        await abortable(session.commitTransaction(), limit.signal);
+        return;
+      } catch (error) {
+        if (!hasLabel(error, 'UnknownTransactionCommitResult')) throw error;
+      }
+      await sleep(runtime, delays.nextMs(), { signal: limit.signal });
+    }
+  } catch (error) {
+    if (!limit.signal.aborted || error !== limit.signal.reason) throw error;
+    throw new QuorateError(
+      'UNKNOWN_OUTCOME',
+      'MongoDB did not confirm the commit, so the transaction may or may not have taken effect; check before you repeat it',
+      { cause: error },
+    );
+  }
+}
+
+function endedByWork(): QuorateError {
+  return new QuorateError(
+    'TRANSACTION_ENDED',
+    'the function committed or aborted the transaction that it was given; return to commit it, or throw to roll it back',
+  );
+}

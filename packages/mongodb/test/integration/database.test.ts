@@ -1,0 +1,109 @@
+import { deferred } from '@quorate/runtime';
+import { type CommandStartedEvent, Long } from 'mongodb';
+import mongoose from 'mongoose';
+import { expect, test } from 'vitest';
+import { handleOf } from '../../src/database.js';
+import { mongoDatabase } from '../../src/index.js';
+import { testDatabase } from './server.js';
+
+interface Counter {
+  _id: string;
+  n: number;
+}
+
+const counters = { name: 'counters', version: 1, collections: [{ name: 'counters' }] };
+
+test('our statements use the primary, majority concerns and plain numbers, whatever the client prefers', async () => {
+  await using site = await testDatabase({
+    w: 1,
+    readConcernLevel: 'available',
+    readPreference: 'secondary',
+    promoteValues: false,
+    promoteLongs: false,
+    monitorCommands: true,
+  });
+  const sent: CommandStartedEvent[] = [];
+  site.client.on('commandStarted', (event) => sent.push(event));
+  const handle = handleOf(site.database);
+  const numbers = handle.collection<{ _id: string; n: Long | number }>('numbers');
+  await handle.run('a write', (o) => numbers.insertOne({ _id: 'a', n: Long.fromNumber(7) }, o));
+  expect(await handle.run('a read', (o) => numbers.findOne({}, o))).toEqual({ _id: 'a', n: 7 });
+  expect(sent.map(({ command }) => command)).toMatchObject([
+    { writeConcern: { w: 'majority' }, maxTimeMS: 10_000 },
+    { readConcern: { level: 'majority' }, maxTimeMS: 10_000 },
+  ]);
+  expect(JSON.stringify(sent[1]?.command)).not.toContain('secondary');
+});
+
+test('transactions that conflict run again until each has committed once, and one that throws leaves nothing', async () => {
+  await using site = await testDatabase({}, { timeoutMs: 60_000 });
+  const all = site.db.collection<Counter>('counters');
+  await all.insertOne({ _id: 'a', n: 0 });
+  const add = (fails: boolean): Promise<void> =>
+    site.database.transaction(async (session) => {
+      await all.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session });
+      if (fails) throw new Error('refused');
+    });
+  await Promise.all([
+    ...Array.from({ length: 8 }, () => add(false)),
+    expect(add(true)).rejects.toThrow('refused'),
+  ]);
+  expect(await all.findOne()).toMatchObject({ n: 8 });
+});
+
+test('a signal rolls a transaction back, and a late statement of it writes nothing', async () => {
+  await using site = await testDatabase();
+  const all = site.db.collection<Counter>('counters');
+  await all.insertOne({ _id: 'a', n: 0 });
+  const stop = new AbortController();
+  const late = deferred<() => Promise<unknown>>();
+  const running = site.database.transaction(
+    async (session) => {
+      const add = (): Promise<unknown> => all.updateOne({ _id: 'a' }, { $inc: { n: 1 } }, { session });
+      await add();
+      late.resolve(add);
+      await deferred().promise;
+    },
+    { signal: stop.signal },
+  );
+  const add = await late.promise;
+  stop.abort(new Error('enough'));
+  await expect(running).rejects.toThrow('enough');
+  await expect(add()).rejects.toThrow();
+  expect(await all.findOne()).toMatchObject({ n: 0 });
+});
+
+test('collections are set up by many processes at once, gain the indexes of a later version, and are checked without migrate', async () => {
+  await using site = await testDatabase();
+  const handle = handleOf(site.database);
+  await expect(handle.setUp(counters, { migrate: false })).rejects.toMatchObject({ code: 'SCHEMA_OUTDATED' });
+  await Promise.all([1, 2, 3].map(() => handle.setUp(counters)));
+  const indexes = [{ key: { n: 1 }, name: 'by_n' }];
+  await handle.setUp({ ...counters, version: 2, collections: [{ name: 'counters', indexes }] });
+  await handle.setUp(counters, { migrate: false });
+  expect(await site.db.collection('counters').indexExists('by_n')).toBe(true);
+  await expect(handleOf(mongoDatabase(site.db, { sharded: true })).setUp(counters)).rejects.toMatchObject({
+    code: 'MONGODB_NOT_SHARDED',
+  });
+});
+
+test("Mongoose's session is accepted inside a transaction; one without a transaction, or of another client, is refused", async () => {
+  await using site = await testDatabase();
+  const connection = mongoose.createConnection(site.url);
+  try {
+    const database = mongoDatabase(connection);
+    expect(database.db.databaseName).toBe(site.db.databaseName);
+    await connection.transaction((session) => {
+      expect(handleOf(database).sessionOf(session, 'begin')).toBe(session);
+      expect(() => handleOf(site.database).sessionOf(session, 'begin')).toThrow('MONGODB_OTHER_CLIENT');
+      return Promise.resolve();
+    });
+    await using idle = site.client.startSession();
+    for (const given of [idle, undefined, site.db]) {
+      expect(() => handleOf(site.database).sessionOf(given, 'begin')).toThrow('NOT_IN_TRANSACTION');
+    }
+    expect(() => mongoDatabase(site.client as never)).toThrow('client.db(name)');
+  } finally {
+    await connection.close();
+  }
+});
