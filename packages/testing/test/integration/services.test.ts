@@ -59,7 +59,7 @@ test('Redis starts empty', async () => {
   await client.quit();
 });
 
-test.each<ServiceName>(['etcd', 'nats', 'mqtt', 'kafka', 'rabbitmq'])(
+test.each<ServiceName>(['etcd', 'mongodb', 'nats', 'mqtt', 'kafka', 'rabbitmq'])(
   '%s starts and answers',
   async (name) => {
     await using server = await isolated(name);
