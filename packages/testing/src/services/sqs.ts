@@ -11,6 +11,7 @@ export const sqs: ServiceDescriptor = {
   variable: 'SQS_URL',
   brewFormula: 'moto',
   condaPackage: 'moto',
+  onDemand: true,
   locate(folder) {
     const server = which('moto_server', folder);
     return server === undefined ? undefined : which('python3', dirname(realpathSync(server)));
