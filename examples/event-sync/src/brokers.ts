@@ -79,7 +79,10 @@ export const brokers: Readonly<Record<string, Choice>> = {
       const { SNSClient } = await import('@aws-sdk/client-sns');
       const { SQSClient } = await import('@aws-sdk/client-sqs');
       const { sqsBroker } = await import('@quorate/outbox-and-event-sync/sqs');
-      const clients = { sqs: new SQSClient(awsSettings(url, 'sqs')), sns: new SNSClient(awsSettings(url, 'sns')) };
+      const clients = {
+        sqs: new SQSClient(awsSettings(url, 'sqs')),
+        sns: new SNSClient(awsSettings(url, 'sns')),
+      };
       return sqsBroker<ProductEvents>(clients, { prefix: `quorate-test-${run}`, leaseMs: 3_000 });
     },
   },

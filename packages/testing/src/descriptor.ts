@@ -4,7 +4,17 @@ import type { Command } from './supervised.js';
 
 /** The servers that tests can ask for. `mysql` is MariaDB or MySQL. */
 export type ServiceName =
-  'postgres' | 'mysql' | 'redis' | 'rabbitmq' | 'nats' | 'mqtt' | 'kafka' | 'etcd' | 'mongodb' | 'pgbouncer' | 'sqs';
+  | 'postgres'
+  | 'mysql'
+  | 'redis'
+  | 'rabbitmq'
+  | 'nats'
+  | 'mqtt'
+  | 'kafka'
+  | 'etcd'
+  | 'mongodb'
+  | 'pgbouncer'
+  | 'sqs';
 
 /** The place of a private instance. */
 interface Place {

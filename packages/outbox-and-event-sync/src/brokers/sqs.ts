@@ -71,7 +71,10 @@ const ENVELOPE_BYTES = 4_096;
  * All members of a group work, and the messages of a key stay in order between them. Topics, queues and subscriptions are
  * created only where they are missing. It is tested on an emulator, and has not met AWS itself.
  */
-export function sqsBroker<T extends object = Topics>(clients: SqsClients, options: SqsBrokerOptions = {}): Broker<T> {
+export function sqsBroker<T extends object = Topics>(
+  clients: SqsClients,
+  options: SqsBrokerOptions = {},
+): Broker<T> {
   optionNames('clients', clients, { sqs: true, sns: true });
   for (const name of ['sqs', 'sns'] as const)
     if (typeof (clients[name] as Partial<SQSClient> | undefined)?.send !== 'function')
@@ -133,7 +136,8 @@ function sqsDriver(topology: Topology, times: SqsTimes, warn: (error: Error) => 
       queues.set(group, queue);
       for (const error of unsafeSettings(queue)) warn(error);
     },
-    consume: async (request) => new SqsConsumer(topology, await queueOf(request.group), request, times).start(),
+    consume: async (request) =>
+      new SqsConsumer(topology, await queueOf(request.group), request, times).start(),
     missing: (topics, group) => topology.missing(topics, group),
     crashRecord: (group) => new SqsNotes(topology, `${group}.crashes`),
     async lag(_topics, group) {
@@ -158,7 +162,8 @@ function sqsDriver(topology: Topology, times: SqsTimes, warn: (error: Error) => 
       }
     },
     waitingEnds: true,
-    redrive: async (record, group) => topology.sendTo(await queueOf(group), toOutgoing(record, requests.runtime)),
+    redrive: async (record, group) =>
+      topology.sendTo(await queueOf(group), toOutgoing(record, requests.runtime)),
     close() {
       requests.close();
       return Promise.resolve();

@@ -7,7 +7,10 @@ import { awsSettings } from '@quorate/testing/aws';
 /** The start of all names that the tests leave in an account. */
 export const PREFIX = 'quorate-test';
 
-export function sqsClients(url: string, relays: { sqs?: string; sns?: string } = {}): SqsClients & Disposable {
+export function sqsClients(
+  url: string,
+  relays: { sqs?: string; sns?: string } = {},
+): SqsClients & Disposable {
   const sqs = new SQSClient(awsSettings(url, 'sqs', relays.sqs));
   const sns = new SNSClient(awsSettings(url, 'sns', relays.sns));
   return {

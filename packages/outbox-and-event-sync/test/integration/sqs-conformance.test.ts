@@ -17,7 +17,10 @@ conformance({
   restarts: false,
   async setup({ faults }) {
     const url = await service('sqs');
-    const [sqs, sns] = [await cuttingProxy(awsAddress(url, 'sqs')), await cuttingProxy(awsAddress(url, 'sns'))];
+    const [sqs, sns] = [
+      await cuttingProxy(awsAddress(url, 'sqs')),
+      await cuttingProxy(awsAddress(url, 'sns')),
+    ];
     const opened = new Set<Disposable>();
     // A lease that lapses or a request that is repeated brings copies, which only the checks with faults accept.
     const leaseMs = faults ? 3_000 : 60_000;

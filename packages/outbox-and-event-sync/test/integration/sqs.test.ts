@@ -28,10 +28,15 @@ import { PREFIX, sqsClients } from './sqs-clients.js';
 vi.setConfig({ maxConcurrency: 4 });
 
 /** Sees each request. `send` passes it on, with another input if one is given. */
-type Middleware = (action: string, input: unknown, send: (input?: unknown) => Promise<object>) => Promise<object>;
+type Middleware = (
+  action: string,
+  input: unknown,
+  send: (input?: unknown) => Promise<object>,
+) => Promise<object>;
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
-const codeOf = (outcome: PublishOutcome): unknown => (typeof outcome === 'object' ? errorCode(outcome.failed) : outcome);
+const codeOf = (outcome: PublishOutcome): unknown =>
+  typeof outcome === 'object' ? errorCode(outcome.failed) : outcome;
 const refusal = (name: string, message: string, httpStatusCode = 400): Error =>
   Object.assign(new Error(message), { name, $metadata: { httpStatusCode } });
 
@@ -51,7 +56,8 @@ async function scene({ onTestFinished }: TestContext) {
       ({ id: `m${++count}`, topic, key, payload, headers, createdAt: count }) as Message,
     publish: async (broker: Broker, ...messages: Message[]) =>
       (await broker.publish(messages, new AbortController().signal)).map(codeOf),
-    queueUrl: async () => (await admin.sqs.send(new GetQueueUrlCommand({ QueueName: `${PREFIX}-${group}.fifo` }))).QueueUrl,
+    queueUrl: async () =>
+      (await admin.sqs.send(new GetQueueUrlCommand({ QueueName: `${PREFIX}-${group}.fifo` }))).QueueUrl,
     open(options: SqsBrokerOptions = {}, middleware?: Middleware): Broker {
       const clients = sqsClients(url);
       for (const client of middleware === undefined ? [] : [clients.sqs, clients.sns as unknown as SQSClient])
@@ -61,7 +67,13 @@ async function scene({ onTestFinished }: TestContext) {
           return { output, response: {} } as never;
         });
       const onError = (error: Error): void => void errors.push(describeError(error.cause));
-      const broker = sqsBroker(clients, { prefix: PREFIX, leaseMs: 60_000, timeoutMs: 60_000, onError, ...options });
+      const broker = sqsBroker(clients, {
+        prefix: PREFIX,
+        leaseMs: 60_000,
+        timeoutMs: 60_000,
+        onError,
+        ...options,
+      });
       onTestFinished(() => broker.close({ drainMs: 0 }).finally(clients[Symbol.dispose]));
       return broker;
     },
@@ -71,7 +83,21 @@ async function scene({ onTestFinished }: TestContext) {
 it.concurrent('carries any key, header and payload unchanged and in order', async (context) => {
   const { topic, group, open, message, publish, take, got } = await scene(context);
   const random = seededRandom(58);
-  const pieces = ['a', ' ', '"', '\\', '<&>', '%20+', 'ß', '🌍', '\ufffe', '\uffff', '\u0085', '\u2028', 'k'.repeat(129)];
+  const pieces = [
+    'a',
+    ' ',
+    '"',
+    '\\',
+    '<&>',
+    '%20+',
+    'ß',
+    '🌍',
+    '\ufffe',
+    '\uffff',
+    '\u0085',
+    '\u2028',
+    'k'.repeat(129),
+  ];
   const text = (more: readonly string[] = []): string => {
     const all = [...pieces, ...more];
     return range(1 + Math.floor(3 * random()))
@@ -123,12 +149,14 @@ it.concurrent('keeps the names and the body that other programs rely on', async 
   });
   for (const name of ['a.b', 'a_b', 'a b', 'x'.repeat(200)])
     await context.expect(watched.group(name).lag([`none-${run}`])).rejects.toThrow('GROUP_NOT_FOUND');
-  context.expect(queues).toEqual([
-    'quorate-test-a_b.fifo',
-    'quorate-test-a_b-648fa9b31bc7.fifo',
-    'quorate-test-a_b-c8687a08aa5d.fifo',
-    `quorate-test-${'x'.repeat(49)}-aa20c23e3201.fifo`,
-  ]);
+  context
+    .expect(queues)
+    .toEqual([
+      'quorate-test-a_b.fifo',
+      'quorate-test-a_b-648fa9b31bc7.fifo',
+      'quorate-test-a_b-c8687a08aa5d.fifo',
+      `quorate-test-${'x'.repeat(49)}-aa20c23e3201.fifo`,
+    ]);
 });
 
 it.concurrent('lets no refused message stop its batch, or be overtaken by its key', async (context) => {
@@ -136,7 +164,8 @@ it.concurrent('lets no refused message stop its batch, or be overtaken by its ke
   const broker = open({}, async (action, input, send) => {
     if (action !== 'PublishBatch') return await send();
     const { PublishBatchRequestEntries: entries = [], TopicArn } = input as PublishBatchCommandInput;
-    if (entries.some(({ Message }) => Message?.includes('invalid'))) throw refusal('InvalidParameterException', 'no');
+    if (entries.some(({ Message }) => Message?.includes('invalid')))
+      throw refusal('InvalidParameterException', 'no');
     const failing = entries.filter(({ Message }) => Message?.includes('unlucky'));
     const rest = entries.filter((entry) => !failing.includes(entry));
     return {
@@ -174,7 +203,12 @@ it.concurrent("makes a dead letter of another producer's message, and goes on", 
   const QueueUrl = await queueUrl();
   for (const [index, MessageBody] of bodies.entries())
     await admin.sqs.send(
-      new SendMessageCommand({ QueueUrl, MessageBody, MessageGroupId: 'a', MessageDeduplicationId: `${index}` }),
+      new SendMessageCommand({
+        QueueUrl,
+        MessageBody,
+        MessageGroupId: 'a',
+        MessageDeduplicationId: `${index}`,
+      }),
     );
   await publish(broker, message('a', 'good'));
   await context.expect.poll(payloads).toEqual(['good']);
@@ -183,33 +217,39 @@ it.concurrent("makes a dead letter of another producer's message, and goes on", 
     .toEqual(bodies);
 });
 
-it.concurrent('lists more than ten dead letters of a key, and redrives them twice within five minutes', async (context) => {
-  const { topic, group, open, message, publish, take, payloads } = await scene(context);
-  const { expect } = context;
-  const broker = open();
-  const admin = broker.group(group);
-  let failures = 0;
-  const handle = (one: ReceivedMessage): void => {
-    if (failures++ < 24) throw new Error('broken');
-    take(one);
-  };
-  await broker.subscribe([topic], group, handle, { retry: { attempts: 1 } });
-  await publish(broker, ...range(12).map((n) => message('a', n)));
-  const listed = async () => (await admin.listDead()).map(({ payload }) => payload);
-  for (const round of [1, 2]) {
-    await expect.poll(() => failures).toBe(12 * round);
-    await expect.poll(() => Promise.all([listed(), listed()])).toEqual([range(12), range(12)]);
-    expect(await admin.redrive()).toBe(12);
-  }
-  await expect.poll(payloads).toEqual(range(12));
-});
+it.concurrent(
+  'lists more than ten dead letters of a key, and redrives them twice within five minutes',
+  async (context) => {
+    const { topic, group, open, message, publish, take, payloads } = await scene(context);
+    const { expect } = context;
+    const broker = open();
+    const admin = broker.group(group);
+    let failures = 0;
+    const handle = (one: ReceivedMessage): void => {
+      if (failures++ < 24) throw new Error('broken');
+      take(one);
+    };
+    await broker.subscribe([topic], group, handle, { retry: { attempts: 1 } });
+    await publish(broker, ...range(12).map((n) => message('a', n)));
+    const listed = async () => (await admin.listDead()).map(({ payload }) => payload);
+    for (const round of [1, 2]) {
+      await expect.poll(() => failures).toBe(12 * round);
+      await expect.poll(() => Promise.all([listed(), listed()])).toEqual([range(12), range(12)]);
+      expect(await admin.redrive()).toBe(12);
+    }
+    await expect.poll(payloads).toEqual(range(12));
+  },
+);
 
 it.concurrent('ends a listing while more dead letters keep coming', async (context) => {
   const { topic, group, open, message, publish } = await scene(context);
   const dead = `${group}.dead`;
   const publisher = open();
   const bury = () =>
-    publish(publisher, { ...message('a', 1, { 'dead-letter-topic': topic, 'dead-letter-group': group }), topic: dead });
+    publish(publisher, {
+      ...message('a', 1, { 'dead-letter-topic': topic, 'dead-letter-group': group }),
+      topic: dead,
+    });
   await publisher.declare([dead], dead);
   await bury();
   let receives = 0;
@@ -231,98 +271,113 @@ it.concurrent('hides a message for as long as its handler runs', async (context)
     await sleep(systemRuntime, 5_000, { signal });
     isDone ||= runs.at(-1) === signal;
   };
-  for (const broker of [open({ leaseMs: 2_000 }), open({ leaseMs: 2_000 })]) await broker.subscribe([topic], group, handle);
+  for (const broker of [open({ leaseMs: 2_000 }), open({ leaseMs: 2_000 })])
+    await broker.subscribe([topic], group, handle);
   await publish(open(), message('a', 1));
   await context.expect.poll(() => isDone, { timeout: 200_000 }).toBe(true);
 });
 
-it.concurrent('gives up a key whose visibility SQS will not extend, as after twelve hours', async (context) => {
-  const { topic, group, open, message, publish, take, payloads, errors } = await scene(context);
-  const { expect } = context;
-  let isRefusing = true;
-  const broker = open({ leaseMs: 2_000 }, async (action, input, send) => {
-    if (action !== 'ChangeMessageVisibilityBatch' || !isRefusing) return await send();
-    const [first, ...rest] = (input as ChangeMessageVisibilityBatchCommandInput).Entries ?? [];
-    const Message = 'Total VisibilityTimeout for the message is beyond the limit [43200 seconds]';
-    return { Successful: rest, Failed: [{ Id: first?.Id, SenderFault: true, Code: 'InvalidParameterValue', Message }] };
-  });
-  await broker.declare([topic], group);
-  await publish(broker, ...range(3).map((n) => message('a', n)));
-  let status = '';
-  await broker.subscribe([topic], group, async (one, signal) => {
-    if (isRefusing) {
-      await once(signal, 'abort');
-      isRefusing = !describeError(signal.reason).includes('43200');
-      status = broker.health().status;
-      signal.throwIfAborted();
+it.concurrent(
+  'gives up a key whose visibility SQS will not extend, as after twelve hours',
+  async (context) => {
+    const { topic, group, open, message, publish, take, payloads, errors } = await scene(context);
+    const { expect } = context;
+    let isRefusing = true;
+    const broker = open({ leaseMs: 2_000 }, async (action, input, send) => {
+      if (action !== 'ChangeMessageVisibilityBatch' || !isRefusing) return await send();
+      const [first, ...rest] = (input as ChangeMessageVisibilityBatchCommandInput).Entries ?? [];
+      const Message = 'Total VisibilityTimeout for the message is beyond the limit [43200 seconds]';
+      return {
+        Successful: rest,
+        Failed: [{ Id: first?.Id, SenderFault: true, Code: 'InvalidParameterValue', Message }],
+      };
+    });
+    await broker.declare([topic], group);
+    await publish(broker, ...range(3).map((n) => message('a', n)));
+    let status = '';
+    await broker.subscribe([topic], group, async (one, signal) => {
+      if (isRefusing) {
+        await once(signal, 'abort');
+        isRefusing = !describeError(signal.reason).includes('43200');
+        status = broker.health().status;
+        signal.throwIfAborted();
+      }
+      take(one);
+    });
+    await expect.poll(() => [...new Set(payloads())]).toEqual([0, 1, 2]);
+    expect(errors.join()).toContain('43200 seconds');
+    expect(status).toBe('degraded');
+  },
+);
+
+it.concurrent(
+  'makes a dead letter of the message that kills its process, and of no other',
+  async (context) => {
+    const { url, topic, group, open, message, publish } = await scene(context);
+    const broker = open();
+    await broker.declare([topic], group);
+    await publish(broker, message('a', 'poison'), message('a', 'behind'), message('b', 'beside'));
+    const program = await compiled(join(import.meta.dirname, 'sqs-member.fixture.ts'));
+    const handled = new Set<unknown>();
+    for (let deaths = 0; handled.size < 2; deaths++) {
+      context.expect(deaths).toBeLessThan(10);
+      const child = fork(program, [url, topic, group], { execArgv: ['--no-warnings'] });
+      context.onTestFinished(() => void child.kill('SIGKILL'));
+      child.on('message', (payload) => handled.add(payload).size === 2 && child.kill('SIGKILL'));
+      await once(child, 'exit');
     }
-    take(one);
-  });
-  await expect.poll(() => [...new Set(payloads())]).toEqual([0, 1, 2]);
-  expect(errors.join()).toContain('43200 seconds');
-  expect(status).toBe('degraded');
-});
+    const letters = await broker.group(group).listDead();
+    context.expect(new Set(letters.map(({ payload }) => payload))).toEqual(new Set(['poison']));
+    context.expect(letters[0]?.reason).toContain('HANDLER_CRASHED');
+  },
+);
 
-it.concurrent('makes a dead letter of the message that kills its process, and of no other', async (context) => {
-  const { url, topic, group, open, message, publish } = await scene(context);
-  const broker = open();
-  await broker.declare([topic], group);
-  await publish(broker, message('a', 'poison'), message('a', 'behind'), message('b', 'beside'));
-  const program = await compiled(join(import.meta.dirname, 'sqs-member.fixture.ts'));
-  const handled = new Set<unknown>();
-  for (let deaths = 0; handled.size < 2; deaths++) {
-    context.expect(deaths).toBeLessThan(10);
-    const child = fork(program, [url, topic, group], { execArgv: ['--no-warnings'] });
-    context.onTestFinished(() => void child.kill('SIGKILL'));
-    child.on('message', (payload) => handled.add(payload).size === 2 && child.kill('SIGKILL'));
-    await once(child, 'exit');
-  }
-  const letters = await broker.group(group).listDead();
-  context.expect(new Set(letters.map(({ payload }) => payload))).toEqual(new Set(['poison']));
-  context.expect(letters[0]?.reason).toContain('HANDLER_CRASHED');
-});
-
-it.concurrent('works with the rights of the manual on resources that were made by other means', async (context) => {
-  const { run, topic, group, open, message, publish, take, payloads, admin, errors } = await scene(context);
-  const { expect } = context;
-  const nameOf = (name: string): string => `${PREFIX}-own-${name.replaceAll('.', '-')}.fifo`;
-  const arns = new Map<string, string>();
-  for (const [from, to] of [
-    [topic, group],
-    [`${group}.dead`, `${group}.dead`],
-  ] as const) {
-    const { TopicArn = '' } = await admin.sns.send(
-      new CreateTopicCommand({ Name: nameOf(from), Attributes: { FifoTopic: 'true' } }),
+it.concurrent(
+  'works with the rights of the manual on resources that were made by other means',
+  async (context) => {
+    const { run, topic, group, open, message, publish, take, payloads, admin, errors } = await scene(context);
+    const { expect } = context;
+    const nameOf = (name: string): string => `${PREFIX}-own-${name.replaceAll('.', '-')}.fifo`;
+    const arns = new Map<string, string>();
+    for (const [from, to] of [
+      [topic, group],
+      [`${group}.dead`, `${group}.dead`],
+    ] as const) {
+      const { TopicArn = '' } = await admin.sns.send(
+        new CreateTopicCommand({ Name: nameOf(from), Attributes: { FifoTopic: 'true' } }),
+      );
+      const Resource = TopicArn.replace(':sns:', ':sqs:').replace(/[^:]+$/, nameOf(to));
+      const Principal = { Service: 'sns.amazonaws.com' };
+      const Condition = { ArnEquals: { 'aws:SourceArn': TopicArn } };
+      const Statement = [{ Effect: 'Allow', Principal, Action: 'sqs:SendMessage', Resource, Condition }];
+      const Attributes = { FifoQueue: 'true', Policy: JSON.stringify({ Version: '2012-10-17', Statement }) };
+      await admin.sqs.send(new CreateQueueCommand({ QueueName: nameOf(to), Attributes }));
+      // Without raw delivery, as by default.
+      await admin.sns.send(new SubscribeCommand({ TopicArn, Protocol: 'sqs', Endpoint: Resource }));
+      arns.set(from, TopicArn);
+    }
+    const allowed =
+      /^(Publish|ListSubscriptionsByTopic|GetQueueUrl|GetQueueAttributes|(Send|Receive|Delete)Message|ChangeMessageVisibility)(Batch)?$/;
+    const names = { topic: (name: string) => arns.get(name) ?? nameOf(name), queue: nameOf };
+    const broker = open({ names }, (action, _, send) =>
+      allowed.test(action)
+        ? send()
+        : Promise.reject(refusal('AccessDenied', `not authorized to perform ${action}`, 403)),
     );
-    const Resource = TopicArn.replace(':sns:', ':sqs:').replace(/[^:]+$/, nameOf(to));
-    const Principal = { Service: 'sns.amazonaws.com' };
-    const Condition = { ArnEquals: { 'aws:SourceArn': TopicArn } };
-    const Statement = [{ Effect: 'Allow', Principal, Action: 'sqs:SendMessage', Resource, Condition }];
-    const Attributes = { FifoQueue: 'true', Policy: JSON.stringify({ Version: '2012-10-17', Statement }) };
-    await admin.sqs.send(new CreateQueueCommand({ QueueName: nameOf(to), Attributes }));
-    // Without raw delivery, as by default.
-    await admin.sns.send(new SubscribeCommand({ TopicArn, Protocol: 'sqs', Endpoint: Resource }));
-    arns.set(from, TopicArn);
-  }
-  const allowed =
-    /^(Publish|ListSubscriptionsByTopic|GetQueueUrl|GetQueueAttributes|(Send|Receive|Delete)Message|ChangeMessageVisibility)(Batch)?$/;
-  const names = { topic: (name: string) => arns.get(name) ?? nameOf(name), queue: nameOf };
-  const broker = open({ names }, (action, _, send) =>
-    allowed.test(action) ? send() : Promise.reject(refusal('AccessDenied', `not authorized to perform ${action}`, 403)),
-  );
-  const handle = (one: ReceivedMessage): void => {
-    if (one.payload === 'bad') throw new Error('broken');
-    take(one);
-  };
-  await broker.subscribe([topic], group, handle, { retry: { attempts: 1 } });
-  expect(errors).toEqual([]);
-  await publish(broker, message('a', 'bad'), message('a', 'good'));
-  await expect.poll(payloads).toEqual(['good']);
-  await expect.poll(() => broker.group(group).redrive()).toBe(1);
-  await expect(broker.declare([topic], `other-${run}`)).rejects.toThrow(
-    `BROKER_REFUSED: creating the missing queue ${nameOf(`other-${run}`)} was refused`,
-  );
-});
+    const handle = (one: ReceivedMessage): void => {
+      if (one.payload === 'bad') throw new Error('broken');
+      take(one);
+    };
+    await broker.subscribe([topic], group, handle, { retry: { attempts: 1 } });
+    expect(errors).toEqual([]);
+    await publish(broker, message('a', 'bad'), message('a', 'good'));
+    await expect.poll(payloads).toEqual(['good']);
+    await expect.poll(() => broker.group(group).redrive()).toBe(1);
+    await expect(broker.declare([topic], `other-${run}`)).rejects.toThrow(
+      `BROKER_REFUSED: creating the missing queue ${nameOf(`other-${run}`)} was refused`,
+    );
+  },
+);
 
 it.concurrent('reports once each setting of a queue that loses messages', async (context) => {
   const { topic, group, open, admin, errors } = await scene(context);
@@ -331,27 +386,31 @@ it.concurrent('reports once each setting of a queue that loses messages', async 
   const broker = open();
   await broker.declare([topic], group);
   await broker.declare([topic], group);
-  context.expect(errors.map((text) => /^BROKER_UNSAFE.*?(no policy|encrypted|1024 bytes)/.exec(text)?.[1])).toEqual([
-    'no policy',
-    'encrypted',
-    '1024 bytes',
-  ]);
+  context
+    .expect(errors.map((text) => /^BROKER_UNSAFE.*?(no policy|encrypted|1024 bytes)/.exec(text)?.[1]))
+    .toEqual(['no policy', 'encrypted', '1024 bytes']);
 });
 
 it.concurrent.for(['subscription', 'queue'])(
   'is unhealthy while its %s is deleted, and declares it again when it may',
   async (deleted, context) => {
-    const { topic, group, open, message, publish, take, payloads, admin, errors, queueUrl } = await scene(context);
+    const { topic, group, open, message, publish, take, payloads, admin, errors, queueUrl } =
+      await scene(context);
     const { expect } = context;
     let mayCreate = true;
     const broker = open({ leaseMs: 1_000 }, (action, _, send) =>
-      mayCreate || !/^(Create|Subscribe)/.test(action) ? send() : Promise.reject(refusal('AccessDenied', 'no', 403)),
+      mayCreate || !/^(Create|Subscribe)/.test(action)
+        ? send()
+        : Promise.reject(refusal('AccessDenied', 'no', 403)),
     );
     await broker.subscribe([topic], group, take);
     mayCreate = false;
     if (deleted === 'queue') await admin.sqs.send(new DeleteQueueCommand({ QueueUrl: await queueUrl() }));
     else {
-      const existing = { Name: `${PREFIX}-${topic.replace('.', '_')}.fifo`, Attributes: { FifoTopic: 'true' } };
+      const existing = {
+        Name: `${PREFIX}-${topic.replace('.', '_')}.fifo`,
+        Attributes: { FifoTopic: 'true' },
+      };
       const { TopicArn } = await admin.sns.send(new CreateTopicCommand(existing));
       const { Subscriptions = [] } = await admin.sns.send(new ListSubscriptionsByTopicCommand({ TopicArn }));
       await admin.sns.send(new UnsubscribeCommand({ SubscriptionArn: Subscriptions[0]?.SubscriptionArn }));
@@ -392,5 +451,7 @@ it.concurrent('names the option that is wrong', async (context) => {
   expect(() => sqsBroker({ sqs: admin.sqs } as never)).toThrow('clients.sns');
   expect(() => sqsBroker(admin, { prefix: 'a.b' })).toThrow('prefix');
   expect(() => sqsBroker(admin, { longPollMs: 21_000 })).toThrow('longPollMs');
-  await expect(open({ names: { topic: () => 'standard' } }).declare([topic], group)).rejects.toThrow('ends in .fifo');
+  await expect(open({ names: { topic: () => 'standard' } }).declare([topic], group)).rejects.toThrow(
+    'ends in .fifo',
+  );
 });

@@ -37,7 +37,11 @@ export function naming(prefix = 'quorate', names: SqsNames = {}): Naming {
       );
     };
   };
-  return { topic: of('topic'), queue: of('queue'), anyTopic: names.topic === undefined ? `${prefix}-*` : '*' };
+  return {
+    topic: of('topic'),
+    queue: of('queue'),
+    anyTopic: names.topic === undefined ? `${prefix}-*` : '*',
+  };
 }
 
 /** Dots become underscores. A name that could then be taken for another, or is too long, ends in its hash. */

@@ -84,5 +84,7 @@ export class SqsNotes implements CrashRecord {
 
 function versionOf({ message }: Receipt): Version {
   const { version, text } = fieldsOf(message.Body ?? '');
-  return typeof version === 'number' && typeof text === 'string' ? { version, text } : { version: 0, text: '' };
+  return typeof version === 'number' && typeof text === 'string'
+    ? { version, text }
+    : { version: 0, text: '' };
 }

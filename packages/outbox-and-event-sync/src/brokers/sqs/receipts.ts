@@ -18,7 +18,14 @@ import {
 import { BrokerError } from '@quorate/outbox-and-event-sync';
 import { describeError, type Health, randomId, type Timer } from '@quorate/runtime';
 import { HealthTracker, type Loop, startLoop, worstHealth } from '@quorate/runtime/internal';
-import { type BatchAnswer, batchesOf, entryFailure, type Gathered, gathering, type Requests } from './requests.js';
+import {
+  type BatchAnswer,
+  batchesOf,
+  entryFailure,
+  type Gathered,
+  gathering,
+  type Requests,
+} from './requests.js';
 import type { Queue } from './topology.js';
 
 /** A message that was received. */
@@ -180,7 +187,9 @@ export class Receipts {
       }
     };
     for (const batches of batchesOf(batchesOf(due)))
-      await Promise.all(batches.map((batch) => extend(batch).catch((error: unknown) => failures.push(error))));
+      await Promise.all(
+        batches.map((batch) => extend(batch).catch((error: unknown) => failures.push(error))),
+      );
     if (failures.length > 0) throw failures[0];
   }
 

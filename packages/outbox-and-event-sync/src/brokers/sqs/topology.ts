@@ -71,7 +71,9 @@ export class Topology {
     do {
       const command = new ListSubscriptionsByTopicCommand({ TopicArn: arn, NextToken });
       const page = await ifFound(
-        this.requests.send(`listing the subscriptions of ${name}`, (options) => this.sns.send(command, options)),
+        this.requests.send(`listing the subscriptions of ${name}`, (options) =>
+          this.sns.send(command, options),
+        ),
       );
       if (page === undefined) return undefined;
       // A subscription that is pending or deleted has a word in place of its ARN.
@@ -168,7 +170,8 @@ function startOf(arn: string): string {
 export function unsafeSettings({ name, attributes }: Queue): BrokerError[] {
   const { Policy, KmsMasterKeyId, MaximumMessageSize, RedrivePolicy } = attributes;
   return [
-    Policy === undefined && 'has no policy, so SNS drops its messages; allow sns.amazonaws.com sqs:SendMessage',
+    Policy === undefined &&
+      'has no policy, so SNS drops its messages; allow sns.amazonaws.com sqs:SendMessage',
     KmsMasterKeyId === 'alias/aws/sqs' &&
       'is encrypted with alias/aws/sqs, which SNS cannot use, so SNS drops its messages; use SSE-SQS or a key of your own',
     Number(MaximumMessageSize) < MAX_BODY_BYTES &&
@@ -176,5 +179,7 @@ export function unsafeSettings({ name, attributes }: Queue): BrokerError[] {
     (RedrivePolicy ?? '') !== '' &&
       'has a redrive policy, which also takes away messages that only waited behind a failing one; remove it, since the ' +
         'group has its own dead letters',
-  ].flatMap((problem) => (problem === false ? [] : [new BrokerError('BROKER_UNSAFE', `queue ${name} ${problem}`)]));
+  ].flatMap((problem) =>
+    problem === false ? [] : [new BrokerError('BROKER_UNSAFE', `queue ${name} ${problem}`)],
+  );
 }

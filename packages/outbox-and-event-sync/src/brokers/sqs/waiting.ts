@@ -14,9 +14,9 @@ export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenera
   const removed = new Set<string>();
   const begunAtMs = receipts.options.requests.runtime.now();
   try {
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       const page: Receipt[] = [];
-      for (let characters = 0; !isLast && page.length < PAGE.messages && characters < PAGE.characters; ) {
+      for (let characters = 0; !isLast && page.length < PAGE.messages && characters < PAGE.characters;) {
         const more = await receipts.receive(BATCH_ENTRIES, WAIT_MS);
         for (const { message } of more) characters += message.Body?.length ?? 0;
         page.push(...more);
@@ -29,7 +29,11 @@ export async function* waitingIn(receipts: Receipts, topic: string): AsyncGenera
         receipts.checkLeases();
         signal.throwIfAborted();
         const record = fromBody(message.Body ?? '', topic);
-        const name = JSON.stringify([record.id, record.headers['dead-letter-topic'], record.headers['dead-letter-group']]);
+        const name = JSON.stringify([
+          record.id,
+          record.headers['dead-letter-topic'],
+          record.headers['dead-letter-group'],
+        ]);
         if (record.topic !== topic || removedBefore.has(name)) continue;
         yield { record, remove: () => remove().then(() => void removed.add(name)) };
       }
