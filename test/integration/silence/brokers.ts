@@ -1,6 +1,4 @@
 import { connect as connectSocket } from 'node:net';
-import { SNSClient } from '@aws-sdk/client-sns';
-import { SQSClient } from '@aws-sdk/client-sqs';
 import { jetstream } from '@nats-io/jetstream';
 import { connect as connectNats } from '@nats-io/transport-node';
 import type { Broker, BrokerOptions, Message } from '@quorate/outbox-and-event-sync';
@@ -10,7 +8,6 @@ import { natsBroker } from '@quorate/outbox-and-event-sync/nats';
 import { postgresBroker, queueSchema } from '@quorate/outbox-and-event-sync/postgres';
 import { rabbitmqBroker } from '@quorate/outbox-and-event-sync/rabbitmq';
 import { redisBroker } from '@quorate/outbox-and-event-sync/redis';
-import { sqsBroker } from '@quorate/outbox-and-event-sync/sqs';
 import { retry, systemRuntime } from '@quorate/runtime';
 import { migrate } from '@quorate/sql';
 import { service } from '@quorate/testing';
@@ -61,6 +58,9 @@ const BROKERS = {
     return kafkaBroker(kafkajsClient(kafka), { ...options, sessionTimeoutMs: leaseMs });
   },
   async sqs({ directUrl, leaseMs, defer }, url, options, side) {
+    const { SNSClient } = await import('@aws-sdk/client-sns');
+    const { SQSClient } = await import('@aws-sdk/client-sqs');
+    const { sqsBroker } = await import('@quorate/outbox-and-event-sync/sqs');
     // AWS has a host for each service, and the relay leads to the one that this side works with.
     const address = await service('sqs');
     const settings = (name: 'sqs' | 'sns') =>
@@ -81,6 +81,8 @@ function row(server: keyof typeof BROKERS, side: Side, partitioned = false): Row
     ...(side === 'subscriber' && { takeover: {} }),
     // Each rebalance takes a session, and the client has its own time-outs.
     ...(server === 'kafka' && { slow: true, toldWithinMs: 10_000, backWithinMs: 40_000 }),
+    // The emulator takes long to install, and serves one request at a time.
+    ...(server === 'sqs' && { slow: true }),
     async start(site) {
       const { name, copy, timeoutMs, tell, defer } = site;
       const open: Open = BROKERS[server];

@@ -37,7 +37,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   readonly concurrency?: number;
   /**
    * `key`: messages of a key are handled one after the other in the order in which they were published, and one process of
-   * the group receives while the others stand by; on Kafka they share the partitions. `none`:
+   * the group receives while the others stand by; on Kafka and SQS they share the keys. `none`:
    * all processes share the work, in no order.
    * @defaultValue 'key'
    */
@@ -45,7 +45,7 @@ export interface SubscribeOptions<T extends object = Topics> extends ErrorReport
   /**
    * Whether all processes of an ordered group work, each on its share of the keys. A key moves only when its former holder
    * is done with it or has lost it. A running group can change over. Refused where `capabilities.partitioned` is not set;
-   * on Kafka it always holds.
+   * on Kafka and SQS it always holds.
    * @defaultValue false
    */
   readonly partitioned?: boolean;
